@@ -1,0 +1,3 @@
+//! Lua for scripts and functions.
+
+mod libraries;
