@@ -23,8 +23,8 @@ pub trait Reply {
     fn protocol(&self) -> Protocol;
     /// Writes a status such as `OK`.
     fn simple(&mut self, text: &str);
-    /// Writes an error in place of a reply, such as one of the replies within EXEC.
-    fn error(&mut self, error: &CommandError);
+    /// Writes an error in place of a reply: its code, a blank and the message.
+    fn error(&mut self, text: &str);
     /// Writes an integer.
     fn integer(&mut self, number: i64);
     /// Writes bytes.
@@ -43,6 +43,10 @@ pub trait Reply {
     fn double(&mut self, number: f64);
     /// Writes a boolean.
     fn boolean(&mut self, yes: bool);
+    /// Writes an integer of any length, given in decimal.
+    fn big_number(&mut self, digits: &str) {
+        self.bulk(digits.as_bytes());
+    }
     /// Writes text for people. `format` is `txt` or `mkd`.
     fn verbatim(&mut self, format: &str, text: &str);
 

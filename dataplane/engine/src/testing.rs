@@ -1,7 +1,7 @@
 //! Commands and replies as text, for tests. Replies look as `redis-cli` shows them in a terminal, nested with brackets.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use crate::{CommandError, Protocol, Reply};
+use crate::{Protocol, Reply};
 
 /// Splits a line into words. A word in double quotes may contain spaces, and the escapes `\n`, `\0`, `\\`, `\"` and `\xNN`.
 pub fn words(line: &str) -> Vec<Vec<u8>> {
@@ -124,8 +124,8 @@ impl Reply for TextReply {
     fn simple(&mut self, text: &str) {
         self.put(text);
     }
-    fn error(&mut self, error: &CommandError) {
-        self.put(&format!("(error) {error}"));
+    fn error(&mut self, text: &str) {
+        self.put(&format!("(error) {text}"));
     }
     fn integer(&mut self, number: i64) {
         self.put(&format!("(integer) {number}"));

@@ -231,7 +231,7 @@ impl Reply for Full {
         self.strings += 1;
     }
     fn simple(&mut self, _: &str) {}
-    fn error(&mut self, _: &CommandError) {}
+    fn error(&mut self, _: &str) {}
     fn integer(&mut self, _: i64) {}
     fn null(&mut self) {}
     fn null_array(&mut self) {}

@@ -39,7 +39,7 @@ fn run(shard: &mut Shard, mode: Mode, line: &str) -> (String, Vec<u8>) {
     };
     if let Err(error) = (command.run)(&mut call) {
         reply = TextReply::new(shard.protocol);
-        reply.error(&error);
+        reply.error(&error.to_string());
     }
     (reply.finish(), shard.replica.take_effects())
 }

@@ -40,7 +40,7 @@ impl<'o> Writer<'o> {
     pub(crate) fn piece(&mut self, piece: Piece<'_>) {
         match piece {
             Piece::Simple(text) => self.simple(text),
-            Piece::Error(text) => self.write(text.len(), |writer| writer.error(text)),
+            Piece::Error(text) => self.error(text),
             Piece::Integer(number) => self.integer(number),
             Piece::Bulk(bytes) => self.bulk(bytes),
             Piece::Null => self.null(),
@@ -85,9 +85,8 @@ impl Reply for Writer<'_> {
         self.write(text.len(), |writer| writer.simple(text));
     }
 
-    fn error(&mut self, error: &CommandError) {
-        let text = error.to_string();
-        self.write(text.len(), |writer| writer.error(&text));
+    fn error(&mut self, text: &str) {
+        self.write(text.len(), |writer| writer.error(text));
     }
 
     fn integer(&mut self, number: i64) {
@@ -124,6 +123,10 @@ impl Reply for Writer<'_> {
 
     fn boolean(&mut self, yes: bool) {
         self.write(0, |writer| writer.boolean(yes));
+    }
+
+    fn big_number(&mut self, digits: &str) {
+        self.write(digits.len(), |writer| writer.big_number(digits));
     }
 
     fn verbatim(&mut self, format: &str, text: &str) {

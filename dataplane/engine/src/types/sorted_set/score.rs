@@ -87,7 +87,7 @@ impl Score {
     }
 
     /// Formats the score as `%.17g` of C's `printf` does.
-    pub(crate) fn to_text(self) -> String {
+    pub fn to_text(self) -> String {
         if self.0.is_infinite() {
             return if self.0 > 0.0 { "inf" } else { "-inf" }.to_owned();
         }

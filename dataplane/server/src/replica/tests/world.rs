@@ -625,8 +625,8 @@ impl Reply for Text {
     fn simple(&mut self, text: &str) {
         self.0 = text.to_owned();
     }
-    fn error(&mut self, error: &CommandError) {
-        self.0 = error.to_string();
+    fn error(&mut self, text: &str) {
+        self.0 = text.to_owned();
     }
     fn integer(&mut self, number: i64) {
         self.0 = format!("(integer) {number}");

@@ -1,0 +1,331 @@
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use tenure_engine::testing::TextReply;
+use tenure_engine::{Args, OwnedArgs, Protocol, Reply};
+
+use crate::{Host, Interpreter, Options, Progress, ScriptError, Stopped};
+
+/// Host that answers every command with its arguments.
+#[derive(Default)]
+struct Echo {
+    calls: usize,
+}
+
+impl Host for Echo {
+    fn call(&mut self, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), String> {
+        self.calls += 1;
+        match args.get(0) {
+            Some(b"fail") => return Err("OOPS it failed".to_owned()),
+            Some(b"map") => {
+                reply.map(1);
+                reply.bulk(b"key");
+                reply.double(1.5);
+            }
+            _ => {
+                reply.array(args.len());
+                args.iter().for_each(|arg| reply.bulk(arg));
+            }
+        }
+        Ok(())
+    }
+
+    fn may_call(&mut self, args: Args<'_>) -> Option<bool> {
+        (args.get(0) != Some(b"nosuch")).then_some(true)
+    }
+
+    fn log(&mut self, _: i64, _: &[u8]) {}
+}
+
+fn interpreter() -> Interpreter {
+    let options = Options {
+        memory_bytes_max: 32 << 20,
+        version: "7.2.4",
+    };
+    Interpreter::new(options).unwrap()
+}
+
+/// Runs a script to its end. Returns its reply and the number of pauses.
+fn run(interpreter: &Interpreter, code: &str) -> (Result<String, ScriptError>, usize) {
+    let script = match interpreter.compile("name", code.as_bytes()) {
+        Ok(script) => script,
+        Err(error) => return (Err(error), 0),
+    };
+    let (keys, args): (OwnedArgs, OwnedArgs) = (["k1", "k2"].iter().collect(), ["a1"].iter().collect());
+    let mut execution = interpreter.begin(&script, keys.as_args(), args.as_args()).unwrap();
+    let (mut host, mut pauses) = (Echo::default(), 0);
+    loop {
+        match interpreter.resume(&mut execution, &mut host, Duration::from_millis(1)) {
+            Progress::Paused => pauses += 1,
+            Progress::Ended(Err(error)) => return (Err(error), pauses),
+            Progress::Ended(Ok(answer)) => {
+                let mut reply = TextReply::new(Protocol::Resp2);
+                answer.write(&mut reply);
+                return (Ok(reply.finish()), pauses);
+            }
+        }
+    }
+}
+
+/// Returns the reply of a script, or its error.
+fn reply(interpreter: &Interpreter, code: &str) -> String {
+    run(interpreter, code)
+        .0
+        .unwrap_or_else(|error| format!("(error) {error}"))
+}
+
+#[test]
+fn results_become_the_replies_of_redis() {
+    let interpreter = interpreter();
+    for (code, expected) in [
+        ("return 3.99", "(integer) 3"),
+        ("return -3.99", "(integer) -3"),
+        ("return 1e20", "(integer) -9223372036854775808"),
+        ("return 0/0", "(integer) -9223372036854775808"),
+        ("return true", "(integer) 1"),
+        ("return false", "(nil)"),
+        ("return nil", "(nil)"),
+        ("return", "(nil)"),
+        ("return 'a', 'b'", "\"a\""),
+        (
+            "return print == nil",
+            "(error) ERR user_script:1: Script attempted to access nonexistent global variable 'print' script: name, on @user_script:1.",
+        ),
+        ("return {1, 2, nil, 3}", "[(integer) 1 (integer) 2]"),
+        (
+            "return {1, {2, 'x', {ok = 'a'}}, false}",
+            "[(integer) 1 [(integer) 2 \"x\" a] (nil)]",
+        ),
+        ("return {err = 'X y'}", "(error) X y"),
+        ("return redis.error_reply('-X y')", "(error) X y"),
+        (
+            "return redis.error_reply(1)",
+            "(error) ERR wrong number or type of arguments",
+        ),
+        ("return redis.status_reply('fine')", "fine"),
+        ("return {double = 1.5}", "(double) 1.5"),
+        ("return {map = {a = 1}}", "[\"a\" (integer) 1]"),
+        ("return {set = {a = true}}", "[\"a\"]"),
+        (
+            "return {big_number = '12345678901234567890'}",
+            "\"12345678901234567890\"",
+        ),
+        ("return {verbatim_string = {format = 'txt', string = 'x'}}", "x"),
+        (
+            "return {KEYS[1], KEYS[2], #KEYS, ARGV[1]}",
+            "[\"k1\" \"k2\" (integer) 2 \"a1\"]",
+        ),
+        (
+            "return redis.call('x', 1, 2.0, 0.1, 1e17)",
+            "[\"x\" \"1\" \"2\" \"0.10000000000000001\" \"100000000000000000\"]",
+        ),
+        ("return redis.call('map')", "[\"key\" \"1.5\"]"),
+        (
+            "redis.setresp(3) return redis.call('map').map.key.double * 2",
+            "(integer) 3",
+        ),
+        (
+            "return redis.sha1hex('')",
+            "\"da39a3ee5e6b4b0d3255bfef95601890afd80709\"",
+        ),
+        ("return redis.REDIS_VERSION_NUM", "(integer) 459268"),
+        ("return loadstring('return 7')()", "(integer) 7"),
+        ("return string.format('%d', 3.7)", "\"3\""),
+        ("return getmetatable('').__index == string", "(integer) 1"),
+        ("return redis.acl_check_cmd('get', 'x')", "(integer) 1"),
+    ] {
+        assert_eq!(reply(&interpreter, code), expected, "{code}");
+    }
+}
+
+#[test]
+fn errors_have_the_text_of_redis_and_name_the_place() {
+    let interpreter = interpreter();
+    for (code, text, line) in [
+        ("\nerror('x')", "ERR user_script:2: x", 2),
+        ("error()", "ERR nil", 1),
+        ("error({err = 'My thing'})", "My thing", 1),
+        ("error({a = 1})", "ERR unknown error", 1),
+        ("return redis.call('fail')", "OOPS it failed", 1),
+        (
+            "return redis.call()",
+            "ERR Please specify at least one argument for this redis lib call",
+            1,
+        ),
+        (
+            "return redis.call({})",
+            "ERR Lua redis lib command arguments must be strings or integers",
+            1,
+        ),
+        ("return redis.sha1hex()", "ERR wrong number of arguments", 1),
+        ("return redis.setresp(4)", "ERR RESP version must be 2 or 3.", 1),
+        (
+            "return redis.set_repl(99)",
+            "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+            1,
+        ),
+        (
+            "return redis.acl_check_cmd('nosuch')",
+            "ERR Invalid command passed to redis.acl_check_cmd()",
+            1,
+        ),
+        (
+            "return foo",
+            "ERR user_script:1: Script attempted to access nonexistent global variable 'foo'",
+            1,
+        ),
+    ] {
+        let expected = format!("(error) {text} script: name, on @user_script:{line}.");
+        assert_eq!(reply(&interpreter, code), expected, "{code}");
+    }
+    assert_eq!(
+        reply(&interpreter, "return redis.pcall('fail').err"),
+        "\"OOPS it failed\""
+    );
+    assert_eq!(
+        reply(&interpreter, "return {pcall(redis.call, 'fail')}"),
+        "[(nil) \"OOPS it failed\"]"
+    );
+    let (error, _) = run(&interpreter, "return {1, 2");
+    assert!(matches!(error, Err(ScriptError::Compile { .. })), "{error:?}");
+}
+
+#[test]
+fn a_script_changes_nothing_that_others_see_and_reaches_only_its_host() {
+    let interpreter = interpreter();
+    for code in [
+        "foo = 1",
+        "_G.x = 1",
+        "rawset(_G, 'x', 1)",
+        "setmetatable(_G, {})",
+        "string.foo = 1",
+        "redis.call = nil",
+        "cjson.decode = nil",
+        "getmetatable('').__index = {}",
+        "getmetatable(_G).__index = {}",
+        "getmetatable(_G).__index.x = 1",
+    ] {
+        let error = reply(&interpreter, code);
+        assert!(error.to_lowercase().contains("readonly table"), "{code}: {error}");
+    }
+    for name in [
+        "require", "io", "debug", "dofile", "loadfile", "getfenv", "setfenv", "print", "newproxy", "package",
+    ] {
+        let error = reply(&interpreter, &format!("return {name}"));
+        assert!(error.contains("nonexistent global variable"), "{name}: {error}");
+    }
+    assert_eq!(reply(&interpreter, "return {os.execute, os.getenv, os.exit}"), "[]");
+    // Compiled code could do anything.
+    assert_eq!(reply(&interpreter, "return loadstring('\\27Lua')"), "(nil)");
+}
+
+#[test]
+fn a_long_script_pauses_and_notices_nothing() {
+    let interpreter = interpreter();
+    let (result, pauses) = run(
+        &interpreter,
+        "local sum = 0
+         local ok, made = pcall(function()
+             for i = 1, 3000000 do sum = sum + i end
+             return redis.call('x')
+         end)
+         return {sum, made[1]}",
+    );
+    assert_eq!(result.unwrap(), "[(integer) 4500001500000 \"x\"]");
+    assert!(pauses > 1);
+    // A pause would end the coroutine's first step, and the comparison of a sort can't pause.
+    let (result, _) = run(
+        &interpreter,
+        "local step = coroutine.wrap(function()
+             for i = 1, 1000000 do end
+             return 'whole'
+         end)
+         local numbers = {}
+         for i = 1, 20000 do numbers[i] = i * 7919 % 20011 end
+         table.sort(numbers, function(a, b) return a < b end)
+         return {step(), numbers[1]}",
+    );
+    assert_eq!(result.unwrap(), "[\"whole\" (integer) 1]");
+}
+
+#[test]
+fn a_script_that_exceeds_a_limit_ends_with_an_error_and_others_run_on() {
+    let interpreter = interpreter();
+    let bytes_max = 32 << 20;
+    let (result, _) = run(
+        &interpreter,
+        "local t = {} while true do t[#t + 1] = ('x'):rep(100000) .. #t end",
+    );
+    assert_eq!(result, Err(ScriptError::Stopped(Stopped::Memory { bytes_max })));
+    for (code, expected) in [
+        ("local function f() return 1 + f() end return f()", "stack overflow"),
+        (
+            "return string.find(('a'):rep(2^20), ('.?'):rep(2^20))",
+            "pattern too complex",
+        ),
+        ("return string.rep('x', 2^40)", "too large"),
+        ("return unpack({}, 1, 2^31 - 1)", "too many results to unpack"),
+        ("local t = {} t[1] = t return t", "reached lua stack limit"),
+        ("return string.format('%99999d', 1)", "invalid"),
+    ] {
+        let error = reply(&interpreter, code);
+        assert!(error.contains(expected), "{code}: {error}");
+    }
+    assert_eq!(
+        interpreter
+            .load_library(b"#!lua name=x\nwhile true do end")
+            .unwrap_err(),
+        ScriptError::Stopped(Stopped::LoadTimeout)
+    );
+    assert_eq!(reply(&interpreter, "return 1"), "(integer) 1");
+}
+
+#[test]
+fn a_library_registers_its_functions() {
+    let interpreter = interpreter();
+    let library = b"#!lua name=mylib
+        local count = 0
+        redis.register_function('one', function(keys, args) count = count + 1 return {keys[1], args[1], count} end)
+        redis.register_function{function_name = 'two', callback = function() return redis.call('x') end,
+            flags = {'no-writes'}, description = 'reads'}";
+    let functions = interpreter.load_library(library).unwrap();
+    let names: Vec<_> = functions
+        .iter()
+        .map(|function| (&*function.name, function.script.flags.no_writes))
+        .collect();
+    assert_eq!(names, [("one", false), ("two", true)]);
+    assert_eq!(functions[1].description.as_deref(), Some("reads"));
+    let (keys, args): (OwnedArgs, OwnedArgs) = (["k"].iter().collect(), ["a"].iter().collect());
+    for count in 1..=2 {
+        let mut execution = interpreter
+            .begin(&functions[0].script, keys.as_args(), args.as_args())
+            .unwrap();
+        let Progress::Ended(Ok(answer)) =
+            interpreter.resume(&mut execution, &mut Echo::default(), Duration::from_secs(9))
+        else {
+            panic!("it failed");
+        };
+        let mut reply = TextReply::new(Protocol::Resp2);
+        answer.write(&mut reply);
+        assert_eq!(reply.finish(), format!("[\"k\" \"a\" (integer) {count}]"));
+    }
+    for (code, expected) in [
+        (
+            "redis.register_function('a b', function() end)",
+            "can only contain letters",
+        ),
+        (
+            "redis.register_function('a', 1)",
+            "second argument to redis.register_function must be a function",
+        ),
+        ("redis.call('x')", "can only be called inside a script invocation"),
+        ("x = 1", "readonly table"),
+    ] {
+        let error = interpreter
+            .load_library(format!("#!lua name=x\n{code}").as_bytes())
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(expected), "{code}: {error}");
+    }
+}
