@@ -232,6 +232,9 @@ impl Flags {
     /// Allowed only in clusters with one shard.
     pub const ONE_SHARD: Self = Self(1 << 23);
 
+    /// Runs a script, which may write.
+    pub const RUNS_SCRIPT: Self = Self(1 << 24);
+
     /// Combines two sets of flags.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
@@ -245,7 +248,7 @@ impl Flags {
 
     /// Whether the command may change data. A command that needs memory may, because eviction deletes keys.
     pub const fn may_write(self) -> bool {
-        self.has(Self::WRITE) || self.has(Self::DENYOOM)
+        self.has(Self::WRITE) || self.has(Self::DENYOOM) || self.has(Self::RUNS_SCRIPT)
     }
 
     /// Returns the names that COMMAND shows, in its order.

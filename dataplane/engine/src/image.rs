@@ -379,10 +379,29 @@ impl Image {
         Ok(())
     }
 
-    /// Returns the encoded effects since the last call. Empty if nothing was changed.
+    /// Returns the encoded effects since the last call, without those that can still be undone. Empty if nothing was changed.
     pub fn take_effects(&mut self) -> Vec<u8> {
-        self.effects_database = DatabaseNumber::FIRST;
-        std::mem::take(&mut self.effects)
+        let Some(undo) = &mut self.undo else {
+            self.effects_database = DatabaseNumber::FIRST;
+            return std::mem::take(&mut self.effects);
+        };
+        let (settled_bytes, database) = std::mem::replace(&mut undo.effects, (0, DatabaseNumber::FIRST));
+        let undoable = self.effects.split_off(settled_bytes);
+        let settled = std::mem::take(&mut self.effects);
+        if database != DatabaseNumber::FIRST && !undoable.is_empty() {
+            // The next record begins in the first database again.
+            Effect::Select { database }.encode(&mut self.effects);
+        }
+        self.effects.extend_from_slice(&undoable);
+        if undoable.is_empty() {
+            self.effects_database = DatabaseNumber::FIRST;
+        }
+        settled
+    }
+
+    /// Bytes that [`Image::take_effects`] would return.
+    pub fn settled_bytes(&self) -> usize {
+        self.undo.as_ref().map_or(self.effects.len(), |undo| undo.effects.0)
     }
 
     /// Bytes of effects that were not taken yet.

@@ -20,6 +20,7 @@ use crate::reply::{LuaReply, text_of};
 
 /// Source of the global variables and of `redis`.
 const GLOBALS: &str = include_str!("redis.luau");
+const GLOBALS_NAME: &str = "redis";
 
 /// Maximum time for which a script can go on after it was asked to pause. Only a script that runs inside a coroutine, a
 /// comparison or a replacement function takes longer than moments.
@@ -101,6 +102,13 @@ pub struct Script {
     pub flags: Flags,
     /// Whether the keys and arguments are parameters. Otherwise they are global variables.
     has_parameters: bool,
+}
+
+impl Script {
+    /// Name of the script: its SHA-1, or the name of the function.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
 }
 
 /// Function of a library.
@@ -197,7 +205,7 @@ impl Interpreter {
             is_full: Cell::new(false),
         });
         let server = server_table(&lua, options.version, &control)?;
-        let chunk = lua.load(GLOBALS).set_name("=redis").set_mode(ChunkMode::Text);
+        let chunk = lua.load(GLOBALS).set_name(format!("={GLOBALS_NAME}")).set_mode(ChunkMode::Text);
         let parts: Table = chunk.call(server)?;
         lua.set_globals(parts.get("globals")?)?;
         lua.sandbox(true)?;
@@ -433,7 +441,12 @@ impl Control {
             return Err(Error::runtime(stopped));
         }
         let is_main = self.main.borrow().as_ref() == Some(&lua.current_thread());
-        Ok(if is_main { VmState::Yield } else { VmState::Continue })
+        // A pause within `redis.call` would keep the function that belongs to this step.
+        let is_asking = lua.inspect_stack(0, |debug| debug.source().short_src.as_deref() == Some(GLOBALS_NAME));
+        Ok(match is_main && is_asking == Some(false) {
+            true => VmState::Yield,
+            false => VmState::Continue,
+        })
     }
 }
 

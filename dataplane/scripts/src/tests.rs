@@ -234,6 +234,9 @@ fn a_long_script_pauses_and_notices_nothing() {
     );
     assert_eq!(result.unwrap(), "[(integer) 4500001500000 \"x\"]");
     assert!(pauses > 1);
+    let (result, pauses) = run(&interpreter, "for i = 1, 100000 do redis.call('x') end return 'done'");
+    assert_eq!(result.unwrap(), "\"done\"");
+    assert!(pauses > 1);
     // A pause would end the coroutine's first step, and the comparison of a sort can't pause.
     let (result, _) = run(
         &interpreter,
@@ -264,7 +267,7 @@ fn a_script_that_exceeds_a_limit_ends_with_an_error_and_others_run_on() {
             "return string.find(('a'):rep(2^20), ('.?'):rep(2^20))",
             "pattern too complex",
         ),
-        ("return string.rep('x', 2^40)", "too large"),
+        ("return string.rep('x', 2^31 - 1)", "too large"),
         ("return unpack({}, 1, 2^31 - 1)", "too many results to unpack"),
         ("local t = {} t[1] = t return t", "reached lua stack limit"),
         ("return string.format('%99999d', 1)", "invalid"),

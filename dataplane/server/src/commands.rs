@@ -11,6 +11,7 @@ mod config;
 mod container;
 mod discard;
 mod echo;
+mod eval;
 mod exec;
 #[cfg(test)]
 pub(crate) mod harness;
@@ -26,6 +27,7 @@ mod readonly;
 mod refused;
 mod reset;
 mod role;
+mod script;
 mod select;
 mod slowlog;
 #[cfg(test)]
@@ -59,6 +61,10 @@ const ALL: &[SessionCommand] = &[
     command::COMMAND,
     config::CONFIG,
     echo::ECHO,
+    eval::EVAL,
+    eval::EVAL_RO,
+    eval::EVALSHA,
+    eval::EVALSHA_RO,
     hello::HELLO,
     info::INFO,
     lastsave::LASTSAVE,
@@ -70,6 +76,7 @@ const ALL: &[SessionCommand] = &[
     readonly::READWRITE,
     reset::RESET,
     role::ROLE,
+    script::SCRIPT,
     select::SELECT,
     slowlog::SLOWLOG,
     time::TIME,

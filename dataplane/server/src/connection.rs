@@ -232,12 +232,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             // Requests that the latest turn left over run first. The input would grow without limit otherwise.
             && !matches!(self.stop, Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull)
             // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
-            && !(self.is_parked() && self.input.len() >= PARKED_BYTES_AHEAD)
+            && !((self.is_parked() || self.stop == Stop::Scripting) && self.input.len() >= PARKED_BYTES_AHEAD)
     }
 
     /// Whether the next request waits for the shard. It is dropped if the client disconnects.
     fn is_parked(&self) -> bool {
-        matches!(self.stop, Stop::AwaitsOwner | Stop::AwaitsMemory { .. })
+        matches!(self.stop, Stop::AwaitsShard | Stop::AwaitsMemory { .. })
     }
 
     /// Runs requests in one turn.
@@ -246,7 +246,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.phase == Phase::Closing {
             return Stop::Closing;
         }
-        if self.input.is_empty() && self.session.blocked().is_none() {
+        if self.input.is_empty() && self.session.blocked().is_none() && self.session.script.is_none() {
             return Stop::Drained;
         }
         self.buffers.lend_output(self.output.bytes().buffer());
@@ -289,12 +289,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         match done.stop {
             Stop::Backlogged { behind } => self.request_backlog_wake_up(behind),
-            Stop::AwaitsOwner => self.replica.wake_when_owned(&self.client),
+            Stop::AwaitsShard => self.replica.wake_when_ready(&self.client),
             Stop::AwaitsMemory { .. } => self.replica.clients.wake_when_memory_is_freed(&self.client),
             Stop::Closing => self.close(),
-            Stop::Drained | Stop::LimitReached | Stop::OutputFull | Stop::Blocked => {}
+            Stop::Drained | Stop::LimitReached | Stop::OutputFull | Stop::Blocked | Stop::Scripting => {}
         }
-        if !matches!(done.stop, Stop::Drained | Stop::Blocked | Stop::Closing) {
+        if !matches!(
+            done.stop,
+            Stop::Drained | Stop::Blocked | Stop::Scripting | Stop::Closing
+        ) {
             // The wait restarts with another request or another reason.
             let goes_on = done.input_bytes == 0 && discriminant(&done.stop) == discriminant(&self.stop);
             let since = waits_since.filter(|_| goes_on);
@@ -436,7 +439,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let may_execute = self.output.len() < OUTPUT_BYTES_AHEAD;
         match stop {
             Stop::LimitReached | Stop::OutputFull => may_execute,
-            Stop::Drained | Stop::Blocked | Stop::AwaitsOwner | Stop::AwaitsMemory { .. } => {
+            Stop::Scripting => true,
+            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsMemory { .. } => {
                 read == Read::MayHaveMore && self.may_read()
             }
             Stop::Backlogged { .. } | Stop::Closing => false,
@@ -452,7 +456,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
         match self.step(cx) {
             Ok(has_more) => {
                 if has_more {
-                    cx.waker().wake_by_ref();
+                    // Runs again after the runtime has looked at the sockets. Otherwise it would first run busy connections 60 times.
+                    let _ = pin!(tokio::task::yield_now()).poll(cx);
                 }
                 Poll::Pending
             }
@@ -468,6 +473,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         self.session.unblock(&self.replica.blocked);
+        if self.session.script.is_some() {
+            self.replica.stop_script_of(&self.client);
+        }
         self.client.held_since.set(None);
         self.replica.clients.remove(self.client.id);
     }

@@ -33,6 +33,7 @@ mod node;
 mod output;
 mod plugin;
 mod replica;
+mod scripts;
 mod session;
 mod snapshots;
 mod statistics;

@@ -61,6 +61,7 @@ use crate::engines::Engines;
 use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::leases::{Leases, Pulse};
 use crate::plugin::{Evictor, PluginError, Plugins};
+use crate::scripts::Scripts;
 use crate::snapshots::Snapshots;
 use crate::statistics::{CommandStatistics, Statistics};
 use crate::topology::Topology;
@@ -75,7 +76,8 @@ pub(crate) use self::renew::renew_now;
 pub(crate) use self::replicas::Replicas;
 pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
-pub(crate) use self::turn::{ReplyTo, TRANSACTION_BYTES_MAX, Turn};
+use self::turn::PausedScript;
+pub(crate) use self::turn::{ReplyTo, ScriptEnd, ScriptInfo, TRANSACTION_BYTES_MAX, Turn};
 pub(crate) use self::watch::Watch;
 
 /// Reason for refusing a command on data.
@@ -99,6 +101,10 @@ pub(crate) enum Refusal {
     TurnFull { max: usize },
     #[error("ERR A key may have at most {max} bytes, nothing was executed")]
     KeyTooLong { max: usize },
+    #[error("BUSY The shard is running a script. Wait for it, or stop it with {kill} KILL")]
+    Busy { kill: &'static str },
+    #[error("NOTBUSY No scripts in execution right now.")]
+    NotBusy,
     #[error(transparent)]
     Command(#[from] CommandError),
     /// Error of a plugin's command, which changed nothing.
@@ -173,6 +179,7 @@ pub(crate) struct Replica {
     pub(crate) statistics: Statistics,
     watches: Rc<RefCell<Watches>>,
     pub(crate) blocked: Blocked,
+    pub(crate) scripts: Scripts,
     owner_change: OwnerChange,
     state: RefCell<State>,
     /// Notified when a turn has left effects to commit.
@@ -201,6 +208,8 @@ const FIRST_ENGINE: EngineVersion = EngineVersion::new(1);
 
 struct State {
     image: Image,
+    /// Script that continues in a later turn.
+    script: Option<PausedScript>,
     /// Attached eviction policy.
     evictor: Option<Evictor>,
     /// Whether the image holds the stream up to `position`. Otherwise it is empty, and `initial_data` loads it.
@@ -335,9 +344,11 @@ impl Replica {
             statistics: Statistics::default(),
             watches: Rc::default(),
             blocked: Blocked::default(),
+            scripts: Scripts::default(),
             owner_change: OwnerChange::default(),
             state: RefCell::new(State {
                 image,
+                script: None,
                 evictor: None,
                 has_initial_data: false,
                 position: LogPosition::start_of(parts.shard.stream),
@@ -633,6 +644,7 @@ impl Replica {
     /// connections end only if they have replies that can never leave. Data that was visible stays visible unless the log has permanently
     /// lost it: a new image is shown only once it has caught up with the old one. Transactions that watch a key are aborted.
     fn change_role(&self, role: Role) {
+        self.abandon_script();
         let owns = role.pipeline().is_some();
         let owned = {
             let mut state = self.state.borrow_mut();

@@ -6,6 +6,7 @@ mod dispatch;
 mod error;
 mod rejection;
 mod routes;
+mod script;
 mod table;
 mod transaction;
 
@@ -19,6 +20,7 @@ pub(crate) use dispatch::Dispatch;
 pub(crate) use error::{Reason, SessionError};
 pub(crate) use rejection::Rejection;
 pub(crate) use routes::{KeySlots, Routes};
+pub(crate) use script::RunningScript;
 pub(crate) use table::{Found, Registered, Table};
 pub(crate) use transaction::Transaction;
 
@@ -53,6 +55,8 @@ pub(crate) struct Session {
     pub(crate) watch: Option<Watch>,
     /// Commands queued since MULTI. `None` outside of a transaction. Boxed, because most connections have none.
     pub(crate) transaction: Option<Box<Transaction>>,
+    /// Script that has begun. Later requests wait for its end.
+    pub(crate) script: Option<Box<RunningScript>>,
     /// Request that waits for keys. Later requests wait for it.
     blocked: Option<Rc<BlockedRequest>>,
     /// Whether EXEC is running the queued commands.
@@ -87,6 +91,7 @@ impl Session {
             replies: Replies::default(),
             watch: None,
             transaction: None,
+            script: None,
             blocked: None,
             runs_queue: false,
         }

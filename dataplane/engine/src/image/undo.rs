@@ -36,7 +36,7 @@ pub(super) struct Undo {
     /// Bytes that were copied into notes.
     copied_bytes: usize,
     /// Length of the effects at the beginning, and the database that they had selected.
-    effects: (usize, DatabaseNumber),
+    pub(super) effects: (usize, DatabaseNumber),
     /// Number of keys that were noted as written at the beginning, and whether all were.
     written: (usize, bool),
 }

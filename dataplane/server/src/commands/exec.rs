@@ -35,6 +35,11 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     // A reply says that nobody has changed the watched keys. That needs the lease, even if nothing was queued.
     let can_run = can_run_all(transaction, watch.is_some(), call.turn);
+    let mut queue = transaction.queue().iter();
+    if has_plugins(transaction) && queue.any(|queued| queued.command.spec().flags.has(Flags::RUNS_SCRIPT)) {
+        call.session.transaction = None;
+        return Err(SessionError::ScriptAndPlugin);
+    }
     let (needs_memory, writes) = (needs_memory(transaction), transaction.may_write());
     if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(needs_memory, writes)) {
         call.session.transaction = None;
@@ -68,7 +73,8 @@ fn may_fill_turn(transaction: &Transaction) -> bool {
         let queue = transaction.queue().iter();
         queue.filter(|queued| queued.command.spec().flags.has(flags)).count()
     };
-    count(Flags::AMPLIFIES) + count(Flags::ALL_KEYS) > 0 || count(Flags::WRITES_DIGITS) > LONG_NUMBERS_MAX
+    count(Flags::AMPLIFIES) + count(Flags::ALL_KEYS) + count(Flags::RUNS_SCRIPT) > 0
+        || count(Flags::WRITES_DIGITS) > LONG_NUMBERS_MAX
 }
 
 /// Whether the transaction calls a plugin. It can't be undone then, because each call of a plugin has an undo log of its own.

@@ -54,11 +54,13 @@ pub(super) enum Stop {
     /// The next request waits until this ticket is released, because the log is behind.
     Backlogged { behind: Ticket },
     /// The next request waits for an owner of the shard.
-    AwaitsOwner,
+    AwaitsShard,
     /// The next request waits for memory for its reply, which has at least this many bytes.
     AwaitsMemory { bytes: usize },
     /// A request waits for keys.
     Blocked,
+    /// A script is paused, so that other connections can be served.
+    Scripting,
     /// The connection ends.
     Closing,
 }
@@ -86,6 +88,11 @@ impl<'c> Run<'c> {
             let (then, writes) = (dispatch.blocked(), dispatch.has_run_write);
             // Null means that the keys were empty, and the write that emptied them may still wait for the log.
             turn.hold_until(self.output.newest_ticket());
+            stop = self.finish(then, writes, &mut turn);
+        }
+        if self.session.script.is_some() {
+            let mut dispatch = self.dispatch(&mut turn);
+            let (then, writes) = (dispatch.resume_script(), dispatch.has_run_write);
             stop = self.finish(then, writes, &mut turn);
         }
         let mut requests = 0;
@@ -117,9 +124,9 @@ impl<'c> Run<'c> {
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
                     match then {
-                        Then::AwaitOwner => break Stop::AwaitsOwner,
+                        Then::AwaitShard => break Stop::AwaitsShard,
                         Then::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
-                        Then::GoOn | Then::Close | Then::Block | Then::RunQueue => {}
+                        Then::GoOn | Then::Close | Then::Block | Then::Pause | Then::RunQueue | Then::RunScript => {}
                     }
                     input_bytes += consumed;
                     stop = self.finish(then, writes, &mut turn);
@@ -178,13 +185,14 @@ impl<'c> Run<'c> {
         }
         let timed = Timed::one(self.waits_since.unwrap_or(turn.now()), writes);
         let may_leave = self.output.end_reply(hold, turn.now(), timed);
-        if may_leave && then != Then::Block {
+        if may_leave && !matches!(then, Then::Block | Then::Pause) {
             self.replica.tallies.replied(timed, turn.looked_at());
         }
         match then {
             Then::Block => Some(Stop::Blocked),
+            Then::Pause => Some(Stop::Scripting),
             Then::Close => Some(Stop::Closing),
-            Then::GoOn | Then::RunQueue | Then::AwaitOwner | Then::AwaitMemory { .. } => None,
+            Then::GoOn | Then::RunQueue | Then::RunScript | Then::AwaitShard | Then::AwaitMemory { .. } => None,
         }
     }
 

@@ -133,7 +133,7 @@ impl Replica {
     /// Whether the open turn should wait for more turns.
     fn awaits_more_turns(&self) -> bool {
         let mut state = self.state.borrow_mut();
-        let open_bytes = state.image.effects_bytes();
+        let open_bytes = state.image.settled_bytes();
         let pipeline = state.role.pipeline_mut().filter(|_| open_bytes > 0);
         pipeline.is_some_and(|pipeline| pipeline.awaits_more_turns(open_bytes, self.clock.boot()))
     }
@@ -145,7 +145,7 @@ impl Replica {
         let Some(pipeline) = state.role.pipeline_mut() else {
             return Ok(());
         };
-        if !awaits_more && state.image.effects_bytes() > 0 && pipeline.may_close() {
+        if !awaits_more && state.image.settled_bytes() > 0 && pipeline.may_close() {
             let written_at = state.written_at.max(state.image.now());
             state.written_by = state.written_by.max(self.engine_version);
             state.written_at = written_at;
@@ -178,7 +178,7 @@ impl Replica {
                 spikes.note("log-commit", took, || self.clock.wall());
             }
             pipeline.note_answered_turns(now);
-            if pipeline.ends_with_large_turn(state.image.effects_bytes()) {
+            if pipeline.ends_with_large_turn(state.image.settled_bytes()) {
                 // The log can trim a large turn only after another record follows it. Such turns could fill the quota of a tenant and
                 // block all of its writes. So this record needs no credit.
                 state.image.write(Effect::Tick);

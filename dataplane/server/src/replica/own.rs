@@ -292,6 +292,7 @@ impl Replica {
     /// Releases the replies to committed records. Keeps the image if it holds nothing else. Otherwise it holds records that will never be
     /// committed, and is discarded.
     fn on_fenced(&self, fenced: &Fenced) {
+        self.abandon_script();
         let now = self.clock.boot();
         let retained = {
             let mut state = self.state.borrow_mut();
@@ -349,6 +350,7 @@ impl Replica {
 
     /// Stops executing commands in this epoch. Released replies can still leave.
     fn end_epoch(&self) {
+        self.abandon_script();
         if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {
             pipeline.end();
         }

@@ -72,8 +72,11 @@ impl Replica {
         self.notify_change();
     }
 
-    /// Wakes the client once its request doesn't have to wait any more.
-    pub(crate) fn wake_when_owned(&self, client: &Rc<Client>) {
+    /// Wakes the client once its request doesn't have to wait any more: after a change of the owner, or a long script.
+    pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
+        if self.wake_after_script(client) {
+            return;
+        }
         self.owner_change
             .waiting
             .borrow_mut()

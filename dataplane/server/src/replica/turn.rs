@@ -3,6 +3,7 @@
 //! see the same time of day. Its changes are committed atomically, possibly together with those of other turns (see `group_commit` in `dataplane/ownership`).
 
 mod plugin_call;
+mod script;
 
 use std::cell::RefMut;
 use std::rc::Rc;
@@ -16,6 +17,7 @@ use tenure_types::{BootTime, ClusterSpec};
 use tracing::error;
 
 pub(crate) use self::plugin_call::ReplyTo;
+pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
 use super::role::Role;
 use super::{Loading, Refusal, Replica, State, Watch};
 use crate::client::{Client, End};
@@ -66,22 +68,29 @@ pub(crate) struct Turn<'r> {
     mode: Mode,
     /// Handling of expired keys by commands that only read.
     mode_of_reads: Mode,
-    /// Whether a transaction is running. Keys were evicted for it at its start.
-    in_transaction: bool,
-    /// Whether the transaction has a command that writes.
-    transaction_writes: bool,
-    /// Size of the effects at the start of the transaction.
-    effects_before: usize,
-    /// Size of the data that RESTORE had unpacked at the start of the transaction.
-    unpacked_before: usize,
-    /// Whether the changes of the transaction can be rolled back.
-    is_undoable: bool,
+    /// Transaction or script that is running.
+    transaction: Option<OpenTransaction>,
     /// Whether the image is being changed. If this is still set at the end of the turn, a command has panicked.
     is_changing: bool,
     hold: Option<Ticket>,
     /// Whether a client has changed data.
     has_written: bool,
     stopwatch: Stopwatch,
+}
+
+/// Transaction or script that is running. Keys were evicted for it at its start.
+#[derive(Debug, Clone, Copy)]
+struct OpenTransaction {
+    /// Whether one of its commands may write.
+    writes: bool,
+    /// Size of the effects at its start.
+    effects_before: usize,
+    /// Size of the data that RESTORE had unpacked at its start.
+    unpacked_before: usize,
+    /// Whether its changes can be rolled back.
+    is_undoable: bool,
+    /// Whether it has continued after a pause.
+    has_paused: bool,
 }
 
 impl<'r> Turn<'r> {
@@ -92,7 +101,9 @@ impl<'r> Turn<'r> {
         let standing = state.standing(now);
         let (mode, mode_of_reads, may_write) = (state.mode(true), state.mode(false), state.may_write());
         let awaits_owner = standing != Standing::Primary && replica.awaits_owner_change(&state.role, standing);
-        state.image.begin_turn(wall, mode);
+        if state.script.is_none() {
+            state.image.begin_turn(wall, mode);
+        }
         Self {
             replica,
             state,
@@ -102,11 +113,7 @@ impl<'r> Turn<'r> {
             may_write,
             mode,
             mode_of_reads,
-            in_transaction: false,
-            transaction_writes: false,
-            effects_before: 0,
-            unpacked_before: 0,
-            is_undoable: false,
+            transaction: None,
             is_changing: false,
             hold: None,
             has_written: false,
@@ -193,28 +200,41 @@ impl<'r> Turn<'r> {
     /// more than announced. `writes`: whether one of its commands writes.
     pub(crate) fn begin_transaction(&mut self, needs_memory: bool, writes: bool) -> Result<(), Refusal> {
         if needs_memory {
-            self.begin_change(Flags::WRITE);
-            // Far beyond the memory limit, eviction takes several attempts. Until then refuse the whole transaction, not a part of it.
-            let made = self.evict().and_then(|()| self.state.image.admit_bytes(0));
-            self.note();
-            made?;
+            self.make_room()?;
         }
-        self.effects_before = self.state.image.effects_bytes();
-        self.unpacked_before = self.state.image.unpacked_bytes();
-        self.in_transaction = true;
-        self.transaction_writes = writes;
+        self.open_transaction(writes);
         Ok(())
+    }
+
+    /// Evicts keys until the memory is below its limit. Fails if it isn't after that: far beyond the limit, this takes several attempts.
+    fn make_room(&mut self) -> Result<(), Refusal> {
+        self.begin_change(Flags::WRITE);
+        let made = self.evict().and_then(|()| self.state.image.admit_bytes(0));
+        self.note();
+        Ok(made?)
+    }
+
+    fn open_transaction(&mut self, writes: bool) {
+        self.transaction = Some(OpenTransaction {
+            writes,
+            effects_before: self.state.image.effects_bytes(),
+            unpacked_before: self.state.image.unpacked_bytes(),
+            is_undoable: false,
+            has_paused: false,
+        });
     }
 
     /// Starts to record undo data for [`Turn::roll_back`].
     pub(crate) fn begin_undoable(&mut self) {
-        self.state.image.begin_undoable();
-        self.is_undoable = true;
+        if let Some(transaction) = &mut self.transaction {
+            transaction.is_undoable = true;
+            self.state.image.begin_undoable();
+        }
     }
 
     /// Rolls back the changes of the transaction. Returns false if it has no undo data.
     pub(crate) fn roll_back(&mut self) -> bool {
-        if !self.is_undoable {
+        if !self.transaction.is_some_and(|transaction| transaction.is_undoable) {
             return false;
         }
         self.state.image.roll_back();
@@ -225,9 +245,12 @@ impl<'r> Turn<'r> {
 
     /// Ends the transaction after its last command.
     pub(crate) fn end_transaction(&mut self) {
-        self.in_transaction = false;
-        self.transaction_writes = false;
-        if std::mem::take(&mut self.is_undoable) {
+        if let Some(transaction) = self.transaction.take()
+            && transaction.is_undoable
+        {
+            if transaction.has_paused {
+                self.note_all_written();
+            }
             self.state.image.settle();
         }
     }
@@ -247,7 +270,7 @@ impl<'r> Turn<'r> {
         let (mut outcome, mut wait) = (Ok(()), None);
         if command.spec.flags.has(Flags::DENYOOM) {
             // Keys were evicted for the transaction at its start, but its commands must still respect the limit.
-            outcome = match self.in_transaction {
+            outcome = match self.transaction.is_some() {
                 true => self.state.image.admit_bytes(0),
                 false => self.evict().and_then(|()| admit_large(&self.state.image, args)),
             };
@@ -278,10 +301,9 @@ impl<'r> Turn<'r> {
         reply: &mut dyn Reply,
     ) -> Result<Option<Wait>, Refusal> {
         self.check_log_space(args.bytes())?;
-        self.effects_before = self.state.image.effects_bytes();
-        self.in_transaction = true;
+        self.open_transaction(false);
         let outcome = self.run(command, args, reply);
-        self.in_transaction = false;
+        self.end_transaction();
         outcome
     }
 
@@ -292,9 +314,9 @@ impl<'r> Turn<'r> {
 
     /// Checks the space for the effects of a command: in the turn if it belongs to a transaction, otherwise in the log.
     fn check_space(&self, flags: Flags, args: Args<'_>) -> Result<(), Refusal> {
-        if self.in_transaction {
+        if let Some(transaction) = &self.transaction {
             // This includes reads, because they delete expired keys.
-            self.check_turn_space()
+            self.check_turn_space(transaction)
         } else if flags.has(Flags::WRITE) {
             self.check_log_space(args.bytes())
         } else {
@@ -312,13 +334,13 @@ impl<'r> Turn<'r> {
     }
 
     /// Checks that the running transaction may write more. Other commands wait before they run, see [`Turn::backlog`].
-    fn check_turn_space(&self) -> Result<(), Refusal> {
+    fn check_turn_space(&self, transaction: &OpenTransaction) -> Result<(), Refusal> {
         let image = &self.state.image;
-        let written_bytes = image.effects_bytes().saturating_sub(self.effects_before);
+        let written_bytes = image.effects_bytes().saturating_sub(transaction.effects_before);
         // Data that RESTORE unpacks wasn't counted when the transaction was queued, and the effects of very many short elements understate
         // their size in memory. This limit must not leave a transaction half done, so it applies only if all of it can be rolled back.
-        let unpacked_bytes = if self.is_undoable {
-            image.unpacked_bytes().saturating_sub(self.unpacked_before)
+        let unpacked_bytes = if transaction.is_undoable {
+            image.unpacked_bytes().saturating_sub(transaction.unpacked_before)
         } else {
             0
         };
@@ -348,7 +370,7 @@ impl<'r> Turn<'r> {
 
     /// Whether there is credit to delete expired keys.
     pub(super) fn can_expire(&self) -> bool {
-        self.mode == Mode::Primary
+        self.mode == Mode::Primary && self.state.script.is_none()
     }
 
     /// Deletes some of the expired keys. Returns their number.
@@ -437,7 +459,7 @@ impl<'r> Turn<'r> {
     fn begin_change(&mut self, flags: Flags) {
         self.is_changing = true;
         // No read may fail in the middle of a transaction that writes.
-        let writes = self.transaction_writes || flags.may_write();
+        let writes = self.transaction.is_some_and(|transaction| transaction.writes) || flags.may_write();
         let mode = if writes { self.mode } else { self.mode_of_reads };
         self.state.image.set_mode(mode);
         self.state.image.forget_lookups();

@@ -65,11 +65,15 @@ pub(crate) enum Then {
     Close,
     /// Run no further request until keys have changed: the request is [`Session::blocked`]. Its reply so far is dropped.
     Block,
-    /// Keep the request in the input and retry it: no node owns the shard now, but one soon will.
-    AwaitOwner,
+    /// Keep the request in the input and retry it: the shard can't answer now, but soon will. It changes its owner, or runs a script.
+    AwaitShard,
     /// Retry the request later: unread replies to other clients leave too little memory for its reply, which has at
     /// least this many bytes.
     AwaitMemory { bytes: usize },
     /// Run the queued commands of the transaction. Their replies follow the header that EXEC wrote.
     RunQueue,
+    /// Run the script that the session has begun.
+    RunScript,
+    /// Run no further request until the script has ended: it is paused. There is no reply yet.
+    Pause,
 }

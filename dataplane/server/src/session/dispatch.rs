@@ -56,7 +56,7 @@ impl Dispatch<'_, '_> {
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
         let then = self.finish(start, outcome);
-        if !matches!(then, Then::AwaitOwner | Then::AwaitMemory { .. }) {
+        if !matches!(then, Then::AwaitShard | Then::AwaitMemory { .. }) {
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
@@ -97,7 +97,10 @@ impl Dispatch<'_, '_> {
     }
 
     /// Serves the clients that are blocked on keys which were just changed.
-    fn serve_blocked(&mut self) {
+    pub(super) fn serve_blocked(&mut self) {
+        if self.turn.paused_script().is_some() {
+            return;
+        }
         while let Some((position, any)) = self.replica.blocked.next_changed() {
             let mut last: Option<Rc<BlockedRequest>> = None;
             while let Some(type_name) = self.type_at(position, &any)
@@ -179,7 +182,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Memory limit for all connections of the replica, in bytes.
-    fn all_bytes_max(&self) -> usize {
+    pub(super) fn all_bytes_max(&self) -> usize {
         limit(self.routes.cluster().spec.clients_memory_bytes())
     }
 
@@ -213,7 +216,15 @@ impl Dispatch<'_, '_> {
             transaction.update_plugins(self.replica.plugins());
         }
         if self.turn.awaits_owner() && self.needs_owner(&command, args) {
-            return Ok(Then::AwaitOwner);
+            return Ok(Then::AwaitShard);
+        }
+        let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
+        if self.session.user.is_some() && !is_allowed_busy {
+            match self.turn.awaits_script() {
+                Ok(false) => {}
+                Ok(true) => return Ok(Then::AwaitShard),
+                Err(busy) => return Err(self.reject(Some(&command), busy.into())),
+            }
         }
         if self.client.is_forwarded.get()
             && self.replica.sends_forwarded_away(self.turn.standing())
@@ -279,7 +290,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Checks whether a command may run or be queued. Returns the slots of its keys.
-    fn admit(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
+    pub(super) fn admit(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
         let spec = command.spec();
         if !spec.arity.allows(args.len()) {
             return Err(Rejection::WrongArity {
@@ -372,19 +383,21 @@ impl Dispatch<'_, '_> {
         let flags = command.spec().flags;
         self.has_run_write |= flags.may_write();
         let mut outcome = self.run(command, args);
-        let runs_queue = matches!(outcome, Ok(Then::RunQueue));
-        if runs_queue {
-            outcome = self.run_queue();
+        let runs_others = matches!(outcome, Ok(Then::RunQueue | Then::RunScript));
+        match outcome {
+            Ok(Then::RunQueue) => outcome = self.run_queue(),
+            Ok(Then::RunScript) => outcome = self.run_script(command, args),
+            _ => {}
         }
         let bytes = args.bytes() + self.output.len().saturating_sub(before);
         let is_quick = flags.has(Flags::FAST.and(Flags::READONLY)) && bytes <= QUICK_BYTES_MAX;
         let mut took = self.turn.lap(is_quick);
-        if runs_queue {
+        if runs_others {
             took = self.turn.looked_at().elapsed_since(began);
         }
         match &outcome {
-            Ok(Then::Block | Then::AwaitOwner | Then::AwaitMemory { .. }) => {}
-            Ok(Then::GoOn | Then::Close | Then::RunQueue) => self.record(command, args, took, false),
+            Ok(Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitMemory { .. }) => {}
+            Ok(Then::GoOn | Then::Close | Then::RunQueue | Then::RunScript) => self.record(command, args, took, false),
             Err(rejection) if self.retry(rejection).is_some() => {}
             Err(rejection) if rejection.is_failure() => self.record(command, args, took, true),
             Err(_) => self.replica.statistics.record_rejection(command.name().as_str()),
@@ -393,7 +406,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Records a command that has run, in the statistics, the latency spikes and the slow log.
-    fn record(&self, command: &Registered, args: Args<'_>, took: Duration, has_failed: bool) {
+    pub(super) fn record(&self, command: &Registered, args: Args<'_>, took: Duration, has_failed: bool) {
         let (name, flags, statistics) = (command.name(), command.spec().flags, &self.replica.statistics);
         statistics.record(name.as_str(), took, has_failed);
         let event = match flags.has(Flags::FAST) {
@@ -495,13 +508,8 @@ impl Dispatch<'_, '_> {
             let start = self.output.len();
             match self.run_timed(&queued.command, queued.args.as_args()) {
                 Ok(Then::Close) => outcome = Ok(Then::Close),
-                Ok(Then::GoOn | Then::Block | Then::AwaitOwner | Then::AwaitMemory { .. } | Then::RunQueue) => {}
-                Err(
-                    error @ Rejection::Refused(
-                        Refusal::TurnFull { .. }
-                        | Refusal::Command(CommandError::UndoTooLarge { .. } | CommandError::ReplyTooLong { .. }),
-                    ),
-                ) if self.turn.roll_back() => {
+                Ok(_) => {}
+                Err(error) if error.undoes_all() && self.turn.roll_back() => {
                     self.session.database = database;
                     let because = Box::new(error);
                     outcome = Err(Rejection::Exec { because });
@@ -524,13 +532,16 @@ impl Dispatch<'_, '_> {
     }
 
     /// Replaces the partial reply of a failed command by its error, and drops a reply that the client has turned off.
-    fn finish(&mut self, start: usize, outcome: Result<Then, Rejection>) -> Then {
+    pub(super) fn finish(&mut self, start: usize, outcome: Result<Then, Rejection>) -> Then {
         let then = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
             self.write_error(&rejection.text());
             Then::GoOn
         });
-        let runs_again = matches!(then, Then::Block | Then::AwaitOwner | Then::AwaitMemory { .. });
+        let runs_again = matches!(
+            then,
+            Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitMemory { .. }
+        );
         match self.session.replies {
             Replies::On | Replies::SkipNext => {}
             Replies::Off => self.output.truncate(start),

@@ -10,6 +10,27 @@ pub(crate) enum SessionError {
     /// Error that commands on data return, too.
     #[error(transparent)]
     Command(#[from] tenure_engine::CommandError),
+    /// Error of a script, or the reason why it was stopped.
+    #[error(transparent)]
+    Script(#[from] tenure_scripts::ScriptError),
+    #[error(transparent)]
+    ScriptEnded(#[from] crate::replica::ScriptEnd),
+    #[error("NOSCRIPT No matching script. Please use EVAL.")]
+    NoScript,
+    #[error("ERR Number of keys can't be negative")]
+    NegativeKeys,
+    #[error("ERR Number of keys can't be greater than number of args")]
+    TooManyKeys,
+    #[error("ERR Can not execute a script with write flag using *_ro command.")]
+    ScriptWrites,
+    #[error("ERR Can not run script on cluster, 'no-cluster' flag is set.")]
+    ScriptNotOnCluster,
+    #[error("ERR a script can't call the command of a plugin")]
+    PluginInScript,
+    #[error("ERR a transaction can't have both a script and the command of a plugin")]
+    ScriptAndPlugin,
+    #[error("ERR {command} FLUSH only support SYNC|ASYNC option")]
+    FlushMode { command: String },
     #[error("ERR MULTI calls can not be nested")]
     NestedMulti,
     #[error("ERR EXEC without MULTI")]

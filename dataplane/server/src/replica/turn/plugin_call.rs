@@ -58,7 +58,7 @@ impl Turn<'_> {
     /// Makes the changes that stay even if the call fails: evicts keys, and deletes expired ones. Returns the indexes of the keys.
     fn prepare(&mut self, command: &PluginCommand, args: Args<'_>) -> Result<Vec<usize>, Refusal> {
         let spec = command.spec();
-        if spec.flags.has(Flags::DENYOOM) && !self.in_transaction {
+        if spec.flags.has(Flags::DENYOOM) && self.transaction.is_none() {
             self.evict()?;
         }
         let image = &mut self.state.image;

@@ -1,0 +1,109 @@
+//! EVAL, EVALSHA and their read-only forms: run a script.
+//! Leaves to `session` the commands that the script calls, and its pauses.
+
+use std::rc::Rc;
+
+use tenure_engine::Args;
+use tenure_engine::command::{Flags, specs};
+use tenure_scripts::{Interpreter, Script};
+
+use super::argument::integer;
+use crate::layout::limit;
+use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
+
+/// Part of the memory for connections that the interpreter of a shard may use.
+const MEMORY_SHARE: usize = 4;
+
+pub(super) const EVAL: SessionCommand = SessionCommand::new(
+    specs::EVAL
+        .with(Flags::RUNS_SCRIPT)
+        .doc("Runs a script.", "Depends on the script."),
+    |call| eval(call, by_text, true),
+);
+
+pub(super) const EVAL_RO: SessionCommand = SessionCommand::new(
+    specs::EVAL_RO.doc("Runs a script that doesn't write.", "Depends on the script."),
+    |call| eval(call, by_text, false),
+);
+
+pub(super) const EVALSHA: SessionCommand = SessionCommand::new(
+    specs::EVALSHA
+        .with(Flags::RUNS_SCRIPT)
+        .doc("Runs a cached script, by its SHA-1.", "Depends on the script."),
+    |call| eval(call, by_hash, true),
+);
+
+pub(super) const EVALSHA_RO: SessionCommand = SessionCommand::new(
+    specs::EVALSHA_RO.doc(
+        "Runs a cached script that doesn't write, by its SHA-1.",
+        "Depends on the script.",
+    ),
+    |call| eval(call, by_hash, false),
+);
+
+type Find = fn(&SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
+
+fn by_text(call: &SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
+    Ok(call.replica.scripts.load(interpreter, &call.args[1], false)?)
+}
+
+fn by_hash(call: &SessionCall<'_, '_>, _: &Interpreter) -> Result<Script, SessionError> {
+    call.replica.scripts.find(&call.args[1]).ok_or(SessionError::NoScript)
+}
+
+fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<Then, SessionError> {
+    let (keys, args) = keys_and_args(call.args)?;
+    let interpreter = interpreter(call)?;
+    let script = find(call, &interpreter)?;
+    begin(call, interpreter, &script, (keys, args), may_write)
+}
+
+/// Returns the interpreter of the shard.
+pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Rc<Interpreter>, SessionError> {
+    let clients_bytes = limit(call.replica.cluster().spec.clients_memory_bytes());
+    Ok(call.replica.scripts.interpreter(clients_bytes / MEMORY_SHARE)?)
+}
+
+/// Splits what follows the number of keys.
+pub(super) fn keys_and_args(args: Args<'_>) -> Result<(Args<'_>, Args<'_>), SessionError> {
+    let count = integer(&args[2])?;
+    let rest = args.from(3);
+    match usize::try_from(count) {
+        Err(_) => Err(SessionError::NegativeKeys),
+        Ok(count) if count > rest.len() => Err(SessionError::TooManyKeys),
+        Ok(count) => Ok((rest.up_to(count), rest.from(count))),
+    }
+}
+
+/// Begins a script or function with these keys and arguments.
+pub(super) fn begin(
+    call: &mut SessionCall<'_, '_>,
+    interpreter: Rc<Interpreter>,
+    script: &Script,
+    (keys, args): (Args<'_>, Args<'_>),
+    may_write: bool,
+) -> Result<Then, SessionError> {
+    let flags = script.flags;
+    let writes = may_write && !flags.no_writes;
+    if flags.is_strict {
+        if !may_write && !flags.no_writes {
+            return Err(SessionError::ScriptWrites);
+        }
+        if flags.no_cluster && !call.replica.cluster().has_one_shard() {
+            return Err(SessionError::ScriptNotOnCluster);
+        }
+        if writes {
+            call.turn.can_run(Flags::WRITE)?;
+        }
+        if !flags.allow_stale {
+            call.turn.can_answer(Flags::NONE)?;
+        }
+    }
+    let execution = interpreter.begin(script, keys, args)?;
+    let mut running = RunningScript::new(interpreter, execution, call.session.database);
+    running.writes = writes;
+    running.needs_memory = writes && flags.is_strict && !flags.allow_oom;
+    running.may_cross_slots = flags.allow_cross_slot_keys;
+    call.session.script = Some(Box::new(running));
+    Ok(Then::RunScript)
+}

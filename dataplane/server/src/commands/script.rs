@@ -1,0 +1,79 @@
+//! SCRIPT: the cached scripts of this shard, and the end of a long one.
+
+use tenure_engine::command::specs;
+
+use super::argument::to_text;
+use super::container::help;
+use super::eval::interpreter;
+use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+
+pub(super) const SCRIPT: SessionCommand = SessionCommand::container(
+    specs::SCRIPT.doc("Commands about scripts.", "O(1)"),
+    &[EXISTS, FLUSH, KILL, LOAD, help(specs::SCRIPT_HELP)],
+);
+
+const EXISTS: SessionCommand = SessionCommand::new(
+    specs::SCRIPT_EXISTS.doc(
+        "Returns which scripts are cached, by their SHA-1.",
+        "O(N) for N scripts",
+    ),
+    |call| {
+        let hashes = call.args.from(2);
+        call.reply.array(hashes.len());
+        for hash in hashes.iter() {
+            call.reply.integer(call.replica.scripts.find(hash).is_some().into());
+        }
+        Ok(Then::GoOn)
+    },
+);
+
+const FLUSH: SessionCommand = SessionCommand::new(
+    specs::SCRIPT_FLUSH.doc("Forgets all cached scripts.", "O(N) for N scripts"),
+    flush,
+);
+
+fn flush(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+    check_flush_mode(call, 2)?;
+    call.replica.scripts.flush();
+    call.reply.ok();
+    Ok(Then::GoOn)
+}
+
+/// Checks the argument ASYNC or SYNC at an index. It makes no difference.
+pub(super) fn check_flush_mode(call: &SessionCall<'_, '_>, at: usize) -> Result<(), SessionError> {
+    let mode = call.args.get(at).map(to_text).unwrap_or_default();
+    let is_mode = ["", "ASYNC", "SYNC"]
+        .iter()
+        .any(|known| mode.eq_ignore_ascii_case(known));
+    match is_mode && call.args.len() <= at + 1 {
+        true => Ok(()),
+        false => Err(SessionError::FlushMode {
+            command: to_text(&call.args[0]).to_ascii_uppercase(),
+        }),
+    }
+}
+
+const KILL: SessionCommand = SessionCommand::new(
+    specs::SCRIPT_KILL.doc(
+        "Stops the script that is running, and takes back its changes.",
+        "O(N) for N changes",
+    ),
+    |call| {
+        call.turn.kill_script(false)?;
+        call.reply.ok();
+        Ok(Then::GoOn)
+    },
+);
+
+const LOAD: SessionCommand = SessionCommand::new(
+    specs::SCRIPT_LOAD.doc(
+        "Caches a script until SCRIPT FLUSH, and returns its SHA-1.",
+        "O(N) for a script of N bytes",
+    ),
+    |call| {
+        let interpreter = interpreter(call)?;
+        let script = call.replica.scripts.load(&interpreter, &call.args[2], true)?;
+        call.reply.bulk(script.name().as_bytes());
+        Ok(Then::GoOn)
+    },
+);
