@@ -6,7 +6,7 @@
 
 use std::env;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use tempfile::TempDir;
 use tenure_engine::{
-    DatabaseNumber, Effect, HashChange, Image, ImageOptions, ListChange, ListEnd, Random, Score, SetChange,
+    DatabaseNumber, Effect, HashChange, Image, ImageOptions, Libraries, ListChange, ListEnd, Random, Score, SetChange,
     SortedSetChange, rdb,
 };
 use tenure_types::{EvictionPolicy, WallTime};
@@ -225,6 +225,15 @@ impl Server {
         reply.trim_end().to_owned()
     }
 
+    /// Runs a command whose reply is a string.
+    fn run_for_bytes(&mut self, words: &[&[u8]]) -> Vec<u8> {
+        let length: usize = self.run(words)[1..].parse().unwrap();
+        let mut bytes = vec![0; length + 2];
+        self.client.read_exact(&mut bytes).unwrap();
+        bytes.truncate(length);
+        bytes
+    }
+
     fn select(&mut self, key: &Key) {
         self.run(&[b"SELECT", key.database().get().to_string().as_bytes()]);
     }
@@ -294,7 +303,7 @@ impl Drop for Server {
 fn file_of(image: &Image) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let file = File::create(folder.path().join("dump.rdb")).unwrap();
-    rdb::write(image.keyspace(), &[("tenure-ver", "0.1.0")], file).unwrap();
+    rdb::write(image, &[("tenure-ver", "0.1.0")], file).unwrap();
     folder
 }
 
@@ -313,7 +322,7 @@ fn the_engine_loads_files_of_redis() {
     .unwrap();
     assert_eq!((read.keys, read.skipped), (keys.len() as u64, 0));
     assert!(read.facts.iter().any(|(name, _)| name.ends_with("-ver")), "{read:?}");
-    assert_eq!(image.keyspace().digest(), image_of(&keys).keyspace().digest());
+    assert_eq!(image.digest(), image_of(&keys).digest());
 }
 
 #[test]
@@ -331,6 +340,32 @@ fn redis_loads_files_of_the_engine() {
     filled.fill(&keys);
     let mut loaded = Server::start(ours.path());
     assert_eq!(loaded.digest(&keys), filled.digest(&keys));
+}
+
+#[test]
+fn libraries_of_functions_go_to_redis_and_come_back() {
+    let mut image = new_image();
+    for (name, answer) in [("one", "1"), ("two", "2")] {
+        let code = format!("#!lua name={name}\nredis.register_function('{name}', function() return {answer} end)");
+        let (name, code) = (name.as_bytes(), code.as_bytes());
+        image.write(Effect::SetLibrary { name, code });
+    }
+    let folder = file_of(&image);
+    let mut server = Server::start(folder.path());
+    let answers = |server: &mut Server| [&b"one"[..], b"two"].map(|name| server.run(&[b"FCALL", name, b"0"]));
+    assert_eq!(answers(&mut server), [":1", ":2"], "loaded from a file");
+    server.run(&[b"FUNCTION", b"FLUSH"]);
+    server.run(&[b"FUNCTION", b"RESTORE", &image.libraries().dump()]);
+    assert_eq!(answers(&mut server), [":1", ":2"], "restored from a payload");
+
+    server.run(&[b"SAVE"]);
+    let (mut copy, file) = (new_image(), File::open(folder.path().join("dump.rdb")).unwrap());
+    rdb::read(file, &mut copy, |_, _| true).unwrap();
+    assert_eq!(copy.libraries(), image.libraries());
+    assert_eq!(
+        Libraries::of_dump(&server.run_for_bytes(&[b"FUNCTION", b"DUMP"])).unwrap(),
+        *image.libraries()
+    );
 }
 
 /// Also prints how fast the engine writes and reads the files, compared to the server. To run it:
@@ -374,7 +409,7 @@ fn a_million_keys_are_the_same_after_a_server_loaded_and_saved_them() {
         let (begun, mut copy) = (Instant::now(), new_image());
         rdb::read(File::open(&path).unwrap(), &mut copy, |_, _| true).unwrap();
         let seconds = begun.elapsed().as_secs_f64();
-        assert_eq!(copy.keyspace().digest(), image.keyspace().digest());
+        assert_eq!(copy.digest(), image.digest());
         println!(
             "engine: read the {origin} file, {} bytes, in {seconds:.2} s",
             fs::metadata(&path).unwrap().len()

@@ -1,4 +1,4 @@
-//! DUMP payloads: one value in the format of Redis' snapshot files.
+//! DUMP payloads: one value, or libraries of functions, in the format of Redis' snapshot files.
 //! Reads payloads of every version of Redis and Valkey up to 7.4 and 8. Any bytes are read without a panic; the time and memory that this
 //! takes are bounded by the length of the payload, the limit for compressed strings, and [`STRINGS_MAX`]. Writes what every server since
 //! Redis 4 reads.
@@ -14,6 +14,7 @@
 mod input;
 mod intset;
 mod layout;
+mod libraries;
 mod listpack;
 mod lzf;
 mod output;
@@ -26,6 +27,7 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 pub(crate) use input::{Input, Prefix};
 pub(crate) use layout::{Layout, Packing, Scores, unsupported};
+pub(crate) use libraries::put_libraries;
 pub(crate) use lzf::unpack;
 pub(crate) use output::{Output, put_length, put_string};
 use reader::Reader;
@@ -55,6 +57,9 @@ pub enum DumpError {
     /// The checksum is right, but the value is malformed.
     #[error("ERR Bad data format")]
     BadFormat,
+    /// FUNCTION RESTORE of something other than libraries.
+    #[error("ERR given type is not a function")]
+    NotALibrary,
     /// The value is of a type that Redis has and we don't have.
     #[error("ERR DUMP payload holds a {kind}, which cannot be restored here")]
     UnsupportedType {
@@ -85,6 +90,11 @@ pub(crate) fn encode(value: ValueRef<'_>) -> Vec<u8> {
     };
     let mut payload = vec![value.format()];
     value.write(&mut payload);
+    sealed(payload, version)
+}
+
+/// Appends version and checksum.
+fn sealed(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload.extend_from_slice(&version.to_le_bytes());
     let checksum = CRC.checksum(&payload);
     payload.extend_from_slice(&checksum.to_le_bytes());

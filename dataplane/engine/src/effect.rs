@@ -155,6 +155,19 @@ encoded! {
             /// Number of the other one.
             other: DatabaseNumber,
         } = 83,
+        /// Adds a library of functions, or replaces its code. Before, a command parses its first line and calls
+        /// [`Image::admit_library`](crate::Image::admit_library): files contain only the code, and are loaded by the same rules.
+        SetLibrary {
+            /// Name of the library, as in its first line.
+            name: &'a [u8],
+            /// The code, with its first line.
+            code: &'a [u8],
+        } = 84,
+        /// Removes a library of functions.
+        RemoveLibrary {
+            /// Name of the library.
+            name: &'a [u8],
+        } = 85,
     }
 }
 

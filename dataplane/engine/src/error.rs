@@ -1,7 +1,7 @@
 //! Errors of commands, as clients read them.
 //! If Redis has the same error, the text is that of Redis. The first word is the error code.
 
-use crate::DumpError;
+use crate::{DumpError, LibraryError};
 
 /// Error of a command. The command has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -244,6 +244,9 @@ pub enum CommandError {
     /// RESTORE of an invalid payload.
     #[error(transparent)]
     Dump(#[from] DumpError),
+    /// Library of functions that can't be stored.
+    #[error("ERR {0}")]
+    Library(#[from] LibraryError),
     /// Missing FIELDS before the number of fields.
     #[error("ERR Mandatory argument FIELDS is missing or not at the right position")]
     FieldsMissing,

@@ -1,6 +1,6 @@
 //! Image: the data of one shard, and its clock.
 //! Every change is an [`Effect`], which is encoded for the log as it is applied; replicas apply it with the same code. Only
-//! [`crate::rdb::read`] adds keys without effects. Every key that is looked up or changed is recorded, whether it exists or not: the server
+//! [`crate::rdb::read`] adds data without effects. Every key that is looked up or changed is recorded, whether it exists or not: the server
 //! holds a reply back until earlier writes to these keys are committed.
 //! Leaves to the server: when a turn begins and ends, when there is time to delete expired keys, and which writes are not committed yet.
 
@@ -18,7 +18,7 @@ use self::undo::Undo;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
 use crate::keyspace::{Entry, Keyspace, Position, Usage};
 use crate::slices::{self, OpenTurn};
-use crate::{Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, Random, ValueRef};
+use crate::{Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, Libraries, Random, ValueRef};
 
 /// Maximum bytes before the key in an encoded [`Effect::Remove`], with an [`Effect::Select`] before it.
 const REMOVE_HEAD_BYTES: usize = 13;
@@ -35,7 +35,7 @@ const EXPIRIES_SAMPLED: usize = 64;
 pub struct ImageOptions {
     /// Seed of the cluster for hashes of keys. The same on all of its nodes, and secret.
     pub seed: u64,
-    /// Bytes of memory that the keys may take before the policy evicts some. `None`: no limit.
+    /// Bytes of memory that keys and libraries may take before the policy evicts some keys. `None`: no limit.
     pub memory_bytes_max: Option<usize>,
     /// Eviction policy.
     pub policy: EvictionPolicy,
@@ -84,6 +84,7 @@ pub struct Stats {
 #[derive(Debug)]
 pub struct Image {
     keyspace: Keyspace,
+    libraries: Libraries,
     options: ImageOptions,
     mode: Mode,
     /// Time of this turn, or of the newest record that was replayed since. Moves back only by more than [`SKEW_MAX_MILLIS`].
@@ -137,6 +138,7 @@ impl Image {
         keyspace.set_queues(queues(Method::of(options.policy), options.policy), now);
         Self {
             keyspace,
+            libraries: Libraries::default(),
             options,
             mode: Mode::Replica,
             now,
@@ -219,6 +221,16 @@ impl Image {
     /// Keys of all databases, for counting and scanning. A command whose reply depends on them must call [`Image::look_at_all`] too.
     pub fn keyspace(&self) -> &Keyspace {
         &self.keyspace
+    }
+
+    /// Libraries of functions. A command whose reply depends on them must call [`Image::look_at_libraries`] too.
+    pub fn libraries(&self) -> &Libraries {
+        &self.libraries
+    }
+
+    /// Digest of all data, without access data: keys with their databases, values and expiries, and libraries.
+    pub fn digest(&self) -> u64 {
+        self.keyspace.digest().wrapping_add(self.libraries.revision())
     }
 
     /// Options of the image.
@@ -328,6 +340,11 @@ impl Image {
     /// Records that the reply depends on all keys of the shard.
     pub fn look_at_all(&mut self) {
         self.lookups.all = true;
+    }
+
+    /// Records that the reply depends on the libraries.
+    pub fn look_at_libraries(&mut self) {
+        self.lookups.keys.push(Position::LIBRARIES);
     }
 
     /// Applies an effect, and adds it to the effects of the turn.

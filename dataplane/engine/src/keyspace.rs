@@ -111,7 +111,7 @@ impl Keyspace {
     }
 
     /// Bytes of memory that all keys, their tables and queues take.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let tables: usize = self.tables.iter().map(SplitTable::memory_bytes).sum();
         let queues = self.queued.as_ref().map_or(0, |queued| queued.memory_bytes());
         tables + class_bytes(self.tables.capacity() * size_of::<SplitTable<Entry>>()) + queues

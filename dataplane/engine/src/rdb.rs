@@ -1,4 +1,4 @@
-//! RDB files: all keys of a shard, from all of its databases, in the format of Redis and Valkey.
+//! RDB files: all keys of a shard, from all of its databases, and its libraries of functions, in the format of Redis and Valkey.
 //! Guarantees that written files are read back as the same data, here and by every server since Redis 4. Files of any of these servers can
 //! be read, even if they come from an attacker: damage is an error that names its position, no memory is allocated for a length before the
 //! bytes arrive, the caller limits the memory, and unsupported data is an error, never left out.
@@ -24,11 +24,11 @@ pub use read::{Read, read, read_within};
 pub use write::{Written, write};
 
 /// Kinds of sections other than keys.
-mod section {
+pub(crate) mod section {
     pub(super) const SLOT_IMPORT: u8 = 243;
     pub(super) const SLOT_INFO: u8 = 244;
-    pub(super) const FUNCTIONS: u8 = 245;
-    pub(super) const FUNCTION_OF_CANDIDATE: u8 = 246;
+    pub(crate) const LIBRARY: u8 = 245;
+    pub(super) const LIBRARY_OF_CANDIDATE: u8 = 246;
     pub(super) const MODULE_FACTS: u8 = 247;
     pub(super) const IDLE_TIME: u8 = 248;
     pub(super) const FREQUENCY: u8 = 249;

@@ -543,8 +543,8 @@ impl Replica {
     /// Returns the report of the replica.
     pub(crate) fn report(&self) -> ReplicaReport {
         let state = self.state.borrow();
-        let keyspace = state.image.keyspace();
-        self.tallies.memory_peak(keyspace.memory_bytes());
+        let memory_bytes = state.image.memory_bytes();
+        self.tallies.memory_peak(memory_bytes);
         let trouble = self.trouble.borrow().clone().map(|reason| Refused {
             cluster: ClusterName::of(&self.cluster()),
             stream: Some(self.stream),
@@ -558,8 +558,8 @@ impl Replica {
             epoch: self.topology.epoch_of(self.stream),
             lsn: state.committed_position(),
             loading: state.loading.as_ref().and_then(Progress::loading),
-            keys: keyspace.len() as u64,
-            memory_bytes: keyspace.memory_bytes() as u64,
+            keys: state.image.keyspace().len() as u64,
+            memory_bytes: memory_bytes as u64,
             clients: self.clients.len() as u64,
             slots_crossed_at: self.slots_crossed_at.get(),
             has_settled: self.has_settled.get(),

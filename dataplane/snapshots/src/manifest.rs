@@ -46,9 +46,9 @@ pub struct Manifest {
     pub crc32c: u32,
     /// Number of keys.
     pub keys: u64,
-    /// Digest of the keys: [`Keyspace::digest`](tenure_engine::Keyspace::digest).
+    /// Digest of the data: [`Image::digest`](tenure_engine::Image::digest).
     pub digest: u64,
-    /// Memory used by the keys.
+    /// Memory used by the data.
     pub memory_bytes: u64,
     /// Bytes that the log had charged for the stream's records up to `lsn`. The difference to the current value is the size of the log to
     /// replay.

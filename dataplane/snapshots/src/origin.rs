@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::archive::covered_to;
 use crate::history::{Batch, History, HistoryError};
@@ -111,7 +111,7 @@ pub(crate) enum OriginError {
     },
     /// The keys need more memory than the cluster has.
     #[error(
-        "{file} cannot be imported: the keys of shard {shard} need more than its {memory_bytes_max} bytes: \
+        "{file} cannot be imported: the data of shard {shard} needs more than its {memory_bytes_max} bytes: \
          create the cluster with more memory or shards"
     )]
     ShardFull {
@@ -124,7 +124,7 @@ pub(crate) enum OriginError {
     },
     /// The keys need more memory than the snapshotter may use.
     #[error(
-        "{file} cannot be imported: the keys of shard {shard} need more than the {memory_bytes_max} bytes that the snapshotter may use: \
+        "{file} cannot be imported: the data of shard {shard} needs more than the {memory_bytes_max} bytes that the snapshotter may use: \
          raise its memory_bytes, or create the cluster with more shards"
     )]
     SnapshotterFull {
@@ -302,7 +302,8 @@ impl Rounds {
         Ok((!began_with_data).then(|| (self.empty_data(), Position::start_of(moment.stream))))
     }
 
-    /// Reads those keys of an RDB file that are in the slots of the shard and have not expired.
+    /// Reads those keys of an RDB file that are in the slots of the shard and have not expired, and its libraries of functions, which every
+    /// shard needs.
     async fn import(&self, file: &str, order: &Order, now: WallTime) -> Result<Data, OriginError> {
         let path = import(file).ok_or_else(|| OriginError::NoImport { file: file.to_owned() })?;
         if !self.store.objects.is_regular_file(&path).await? {
@@ -354,18 +355,14 @@ impl Importing {
             is_in(&order.slots, key_slot(key)) && expires_at.is_none_or(|at| at > now)
         };
         let within = usize::try_from(self.memory_bytes_max).unwrap_or(usize::MAX);
-        let read = rdb::read_within(within, from, &mut image, wanted).map_err(|error| self.refused(error))?;
+        rdb::read_within(within, from, &mut image, wanted).map_err(|error| self.refused(error))?;
         self.check_memory(&image)?;
-        if read.functions > 0 {
-            let (stream, file, functions) = (order.stream, &self.file, read.functions);
-            warn!(%stream, file, functions, "function libraries are not imported because they are not supported");
-        }
         Ok(image)
     }
 
-    /// Fails if the keys exceed the memory that data nodes have reserved for the shard.
+    /// Fails if the data exceeds the memory that data nodes have reserved for the shard.
     fn check_memory(&self, image: &Image) -> Result<(), OriginError> {
-        let memory_bytes = image.keyspace().memory_bytes() as u64;
+        let memory_bytes = image.memory_bytes() as u64;
         match self.order.memory_bytes_max {
             Some(memory_bytes_max) if memory_bytes > memory_bytes_max => Err(OriginError::ShardFull {
                 file: self.file.clone(),

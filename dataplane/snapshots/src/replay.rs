@@ -110,7 +110,7 @@ impl Data {
     }
 
     fn check_size(&self, memory_bytes_max: u64) -> Result<(), ReplayError> {
-        let memory_bytes = self.image.keyspace().memory_bytes() + self.image.open_turn_bytes();
+        let memory_bytes = self.image.memory_bytes() + self.image.open_turn_bytes();
         if memory_bytes as u64 > memory_bytes_max {
             return Err(ReplayError::TooLarge { memory_bytes_max });
         }

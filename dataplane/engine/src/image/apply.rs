@@ -62,6 +62,8 @@ impl Image {
             Effect::Clear => self.clear(),
             Effect::ClearDatabase => self.clear_database(),
             Effect::SwapDatabases { one, other } => self.swap_databases(*one, *other),
+            Effect::SetLibrary { name, code } => self.set_library(name, Some(code)),
+            Effect::RemoveLibrary { name } => self.set_library(name, None),
             Effect::Select { database } => {
                 self.select(*database);
                 Applied::default()
@@ -297,6 +299,18 @@ impl Image {
         self.discard_keys(queues);
         self.note_swapped(one, other);
         Applied::default()
+    }
+
+    /// Replaces the code of a library, or removes the library.
+    fn set_library(&mut self, name: &[u8], code: Option<&[u8]>) -> Applied {
+        self.written.keys.push(Position::LIBRARIES);
+        let replaced = self.libraries.set(name, code.map(Box::from));
+        let applied = Applied {
+            added: code.is_some().into(),
+            removed: replaced.is_some().into(),
+        };
+        self.note_library(name, replaced);
+        applied
     }
 
     /// Key, expiry and access data of an entry that is created now.

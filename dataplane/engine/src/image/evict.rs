@@ -48,10 +48,15 @@ impl Image {
         self.options.request_bytes_max = request_bytes_max;
     }
 
-    /// Whether the keys take more memory than allowed.
+    /// Bytes of memory that keys and libraries take.
+    pub fn memory_bytes(&self) -> usize {
+        self.keyspace.memory_bytes() + self.libraries.memory_bytes()
+    }
+
+    /// Whether keys and libraries take more memory than allowed.
     pub fn is_over_limit(&self) -> bool {
         let max = self.options.memory_bytes_max;
-        max.is_some_and(|max| self.keyspace.memory_bytes() > max)
+        max.is_some_and(|max| self.memory_bytes() > max)
     }
 
     /// Checks whether a command may take this many bytes more. Needed for commands that can take much more than they were sent, and within
@@ -66,10 +71,21 @@ impl Image {
         } else {
             max
         };
-        if self.keyspace.memory_bytes().saturating_add(more) > max.saturating_add(excess) {
+        if self.memory_bytes().saturating_add(more) > max.saturating_add(excess) {
             return Err(CommandError::OutOfMemory);
         }
         Ok(())
+    }
+
+    /// Checks whether a library may be added, or get this code.
+    pub fn admit_library(&self, name: &[u8], code: &[u8]) -> Result<(), CommandError> {
+        self.admit_libraries([(name, code)].into_iter())
+    }
+
+    /// Checks the same for several libraries with different names. A command that adds them must call it before it writes the first one.
+    pub fn admit_libraries<'a>(&self, added: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), CommandError> {
+        let more = self.libraries.admit(added)?;
+        self.admit_bytes(more)
     }
 
     /// Checks the same for bytes that RESTORE has unpacked, and counts them.

@@ -1,9 +1,9 @@
-//! Keys from RDB files and DUMP payloads.
+//! Keys and libraries from RDB files and DUMP payloads.
 
 use tenure_types::WallTime;
 
 use super::Image;
-use crate::{CommandError, Effect, Entry, dump};
+use crate::{CommandError, Effect, Entry, LibraryError, dump};
 
 impl Image {
     /// Replaces the value of a key by that of a payload. If it is already expired, the key is only removed. Changes nothing if it fails.
@@ -49,5 +49,10 @@ impl Image {
             self.keyspace.insert(position, entry);
         }
         is_new
+    }
+
+    /// Adds a library of a snapshot, without an effect.
+    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<(), LibraryError> {
+        self.libraries.load(code)
     }
 }

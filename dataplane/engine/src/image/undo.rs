@@ -1,5 +1,6 @@
 //! Undo: takes back the changes of a plugin's command that fails half-way, or of a transaction that must not go on.
-//! After [`Image::roll_back`] the keys, values, expiries, effects and notes of written keys are as they were at [`Image::begin_undoable`].
+//! After [`Image::roll_back`] the keys, values, expiries, libraries, effects and notes of written keys are as they were at
+//! [`Image::begin_undoable`].
 //! Lookups stay noted, since the error depends on them. Access data for eviction stays as well.
 //!
 //! Before a change, a small value is copied whole, and a value that is replaced is moved into a note. Of a large value only the changed
@@ -19,7 +20,7 @@ use crate::collections::memory::class_bytes;
 use crate::keyspace::{Entry, Keyspace, Position};
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
-use crate::{CommandError, DatabaseNumber, ValueRef};
+use crate::{CommandError, DatabaseNumber, Libraries, ValueRef};
 
 /// Bytes that may be copied before elements of a large value are removed. The server ends a call that has copied as much.
 const COPIED_BYTES_MAX: usize = 32 << 20;
@@ -64,6 +65,8 @@ pub(super) enum Note {
     Database(Box<Keyspace>),
     /// The database has been swapped with this one.
     Swapped(DatabaseNumber),
+    /// The code of a library. `None`: it didn't exist.
+    Library { name: Box<[u8]>, code: Option<Box<[u8]>> },
 }
 
 /// Part of a value before a change.
@@ -119,7 +122,7 @@ impl Image {
         let selected = self.selected();
         for (database, note) in undo.notes.into_iter().rev() {
             self.keyspace.select(database);
-            note.restore(&mut self.keyspace);
+            note.restore(&mut self.keyspace, &mut self.libraries);
         }
         self.keyspace.select(selected);
         let (effects_bytes, effects_database) = undo.effects;
@@ -266,6 +269,15 @@ impl Image {
             undo.saved.clear();
         }
     }
+
+    /// Notes the code that a library had.
+    pub(super) fn note_library(&mut self, name: &[u8], code: Option<Box<[u8]>>) {
+        let database = self.selected();
+        if let Some(undo) = &mut self.undo {
+            let name = undo.copy(name);
+            undo.notes.push((database, Note::Library { name, code }));
+        }
+    }
 }
 
 impl Undo {
@@ -307,14 +319,17 @@ impl Note {
         match self {
             Self::Entry(entry) => entry.memory_bytes() >= LARGE_BYTES,
             Self::Keyspace(keys) | Self::Database(keys) => keys.memory_bytes() >= LARGE_BYTES,
-            Self::Missing(_) | Self::Renamed { .. } | Self::Expiry { .. } | Self::Part { .. } | Self::Swapped(_) => {
-                false
-            }
+            Self::Missing(_)
+            | Self::Renamed { .. }
+            | Self::Expiry { .. }
+            | Self::Part { .. }
+            | Self::Swapped(_)
+            | Self::Library { .. } => false,
         }
     }
 
     /// Restores the state in the selected database.
-    fn restore(self, keyspace: &mut Keyspace) {
+    fn restore(self, keyspace: &mut Keyspace, libraries: &mut Libraries) {
         match self {
             Self::Entry(entry) => keyspace.put(entry),
             Self::Missing(key) => {
@@ -336,6 +351,7 @@ impl Note {
             Self::Keyspace(all) => *keyspace = *all,
             Self::Database(mut keys) => keyspace.exchange(&mut keys),
             Self::Swapped(other) => drop(keyspace.swap(keyspace.selected().number(), other)),
+            Self::Library { name, code } => drop(libraries.set(&name, code)),
         }
     }
 }

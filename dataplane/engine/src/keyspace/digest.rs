@@ -9,7 +9,7 @@ use crate::types::digest_of_all;
 
 impl Keyspace {
     /// Digest of all keys with their databases, values and expiries, without access data.
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let tables = self.tables.iter().zip(DatabaseNumber::all());
         digest_of_all(tables.flat_map(|(table, database)| table.iter().map(move |entry| of_entry(entry, database))))
     }

@@ -2,6 +2,8 @@
 
 use std::io::Error;
 
+use crate::LibraryError;
+
 /// Error of reading an RDB file. Positions are in bytes from its start.
 #[derive(Debug, thiserror::Error)]
 pub enum RdbError {
@@ -47,8 +49,8 @@ pub enum RdbError {
         /// Checksum of the file's bytes.
         computed: u64,
     },
-    /// The keys take more memory than the caller allows.
-    #[error("the keys before byte {at} of the RDB file take more than {memory_bytes_max} bytes of memory")]
+    /// The data takes more memory than the caller allows.
+    #[error("the data before byte {at} of the RDB file takes more than {memory_bytes_max} bytes of memory")]
     TooLarge {
         /// Position up to which the file was read.
         at: u64,
@@ -100,6 +102,14 @@ pub enum RdbError {
         at: u64,
         /// Number of the database.
         database: u64,
+    },
+    /// A library of functions cannot be loaded.
+    #[error("the library of functions before byte {at} of the RDB file cannot be loaded")]
+    Library {
+        /// Position up to which the file was read.
+        at: u64,
+        /// Reason.
+        source: LibraryError,
     },
     /// A key is in the file twice, or was in the image before.
     #[error("the key \"{key}\" at byte {at} of the RDB file exists already")]

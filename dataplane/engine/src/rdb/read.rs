@@ -36,8 +36,6 @@ pub struct Read {
     pub keys: u64,
     /// Number of keys that were not wanted, or had no elements.
     pub skipped: u64,
-    /// Number of libraries of functions, which are skipped.
-    pub functions: u64,
     /// Length of the file in bytes.
     pub bytes: u64,
     /// Facts about the writer of the file: names and values, in the order of the file.
@@ -51,7 +49,8 @@ impl Read {
 }
 
 /// Reads a whole RDB file of Redis or Valkey into an image, without effects. `wanted` returns whether to add a key, given its expiry: all
-/// keys of Tenure's own snapshots are needed, but only those keys of other files that are not expired.
+/// keys of Tenure's own snapshots are needed, but only those keys of other files that are not expired. Libraries of functions are always
+/// added.
 ///
 /// Eviction treats the keys as created at the time of the image, so [`Image::begin_turn`] must be called before. After an error the image
 /// contains some of the keys, and must be discarded.
@@ -144,11 +143,8 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
                 section::SLOT_IMPORT => self.slots_arriving()?,
                 section::FACT => self.fact()?,
                 section::MODULE_FACTS => self.skip_module_facts()?,
-                section::FUNCTIONS => {
-                    self.source.skip_string()?;
-                    self.done.functions += 1;
-                }
-                section::FUNCTION_OF_CANDIDATE => {
+                section::LIBRARY => self.library()?,
+                section::LIBRARY_OF_CANDIDATE => {
                     return Err(self
                         .source
                         .damage("it has functions in the format of release candidates of Redis 7.0"));
@@ -202,7 +198,14 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
             });
         }
         self.done.keys += 1;
-        self.source.set_keys_bytes(self.image.keyspace().memory_bytes())
+        self.source.set_image_bytes(self.image.memory_bytes())
+    }
+
+    fn library(&mut self) -> Result<(), RdbError> {
+        let loaded = self.image.load_library(&self.source.string()?);
+        let at = self.source.at();
+        loaded.map_err(|source| RdbError::Library { at, source })?;
+        self.source.set_image_bytes(self.image.memory_bytes())
     }
 
     fn key_name(&mut self) -> Result<(), RdbError> {

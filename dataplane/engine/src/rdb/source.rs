@@ -28,11 +28,11 @@ pub(super) struct Source<R> {
     checksum: Digest<'static, u64, Table<16>>,
     /// Digits of the last number that was read as a string.
     digits: Vec<u8>,
-    /// Limit of the memory that the keys may take.
+    /// Limit of the memory that the data may take.
     memory_bytes_max: usize,
-    /// Memory of the keys that were read.
-    keys_bytes: usize,
-    /// Memory of these keys and of the value that is being read.
+    /// Memory of the image that the file is read into.
+    image_bytes: usize,
+    /// Memory of the image and of the value that is being read.
     memory_bytes: usize,
 }
 
@@ -87,7 +87,7 @@ impl<R: Read> Input for Source<R> {
     }
 
     fn grow(&mut self, value_bytes: usize) -> Result<(), RdbError> {
-        self.memory_bytes = self.keys_bytes.saturating_add(value_bytes);
+        self.memory_bytes = self.image_bytes.saturating_add(value_bytes);
         self.check_room(0)
     }
 
@@ -107,14 +107,14 @@ impl<R: Read> Source<R> {
             checksum: CRC.digest(),
             digits: Vec::new(),
             memory_bytes_max,
-            keys_bytes: 0,
+            image_bytes: 0,
             memory_bytes: 0,
         }
     }
 
-    /// Sets the memory that the keys read so far take. Fails if it exceeds the limit. Further strings must fit into the rest.
-    pub(super) fn set_keys_bytes(&mut self, keys_bytes: usize) -> Result<(), RdbError> {
-        self.keys_bytes = keys_bytes;
+    /// Sets the memory that the image takes now. Fails if it exceeds the limit. Further strings must fit into the rest.
+    pub(super) fn set_image_bytes(&mut self, image_bytes: usize) -> Result<(), RdbError> {
+        self.image_bytes = image_bytes;
         self.grow(0)
     }
 

@@ -47,10 +47,10 @@ fn bytes_written_and_loaded(keys: usize, elements: impl Fn(&mut Random) -> usize
         }
     }
     let (mut file, mut loaded) = (Vec::new(), new_image());
-    write(image.keyspace(), &[], &mut file).unwrap();
+    write(&image, &[], &mut file).unwrap();
     read(&file[..], &mut loaded, |_, _| true).unwrap();
     assert_eq!(loaded.keyspace().memory_bytes(), loaded.keyspace().recount());
-    [&image, &loaded].map(|image| image.keyspace().memory_bytes())
+    [&image, &loaded].map(|image| image.memory_bytes())
 }
 
 #[test]
@@ -104,14 +104,14 @@ fn a_small_file_takes_no_more_memory_than_it_may() {
         for effect in effects {
             image.write(effect);
         }
-        write(image.keyspace(), &[], &mut file).unwrap();
-        let whole = image.keyspace().memory_bytes();
+        write(&image, &[], &mut file).unwrap();
+        let whole = image.memory_bytes();
         assert!(whole > limit, "{whole}");
 
         let mut loaded = new_image();
         let error = read_within(limit, &file[..], &mut loaded, |_, _| true).unwrap_err();
         assert!(matches!(error, RdbError::TooLarge { .. }), "{error}");
-        assert!(loaded.keyspace().memory_bytes() <= limit + (limit >> 1));
+        assert!(loaded.memory_bytes() <= limit + (limit >> 1));
         read_within(whole + (whole >> 2), &file[..], &mut new_image(), |_, _| true).unwrap();
     }
 }

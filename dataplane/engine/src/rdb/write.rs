@@ -4,11 +4,13 @@ use std::io::{Result, Write};
 
 use super::section;
 use super::sink::Sink;
-use crate::dump::{Output, put_length, put_string};
-use crate::{Cursor, Entry, Keyspace};
+use crate::dump::{Output, put_length, put_libraries, put_string};
+use crate::{Cursor, Entry, Image};
 
-/// Header with the lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
-const START: &[u8] = b"REDIS0008";
+/// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
+const SCORES_START: &[u8] = b"REDIS0008";
+/// Lowest version that has libraries. Redis 7.0 wrote it, and every server since reads it.
+const LIBRARIES_START: &[u8] = b"REDIS0010";
 
 /// Number of keys that are written between checks for errors.
 const KEYS_AT_ONCE: usize = 4_096;
@@ -24,14 +26,20 @@ pub struct Written {
 
 /// Writes a whole RDB file. `facts` are names and values that readers skip if they don't know them. Expired keys are written too, because
 /// later effects in the log may refer to them.
-pub fn write<W: Write>(keyspace: &Keyspace, facts: &[(&str, &str)], out: W) -> Result<Written> {
+pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
+    let (keyspace, libraries) = (image.keyspace(), image.libraries());
     let mut sink = Sink::new(out);
-    sink.put(START);
+    sink.put(if libraries.is_empty() {
+        SCORES_START
+    } else {
+        LIBRARIES_START
+    });
     for (name, value) in facts {
         sink.put(&[section::FACT]);
         put_string(&mut sink, name.as_bytes());
         put_string(&mut sink, value.as_bytes());
     }
+    put_libraries(&mut sink, libraries);
     for database in keyspace.databases() {
         sink.put(&[section::DATABASE]);
         put_length(&mut sink, database.number().get().into());

@@ -118,8 +118,8 @@ fn only_flushall_removes_the_keys_of_other_databases() {
             ("FLUSHALL", "OK"),
             ("DBSIZE", "(integer) 0"),
         ]);
-        let empty = Image::new(options()).keyspace().memory_bytes();
-        assert_eq!(shard.primary.keyspace().memory_bytes(), empty);
+        let empty = Image::new(options()).memory_bytes();
+        assert_eq!(shard.primary.memory_bytes(), empty);
     }
 }
 
@@ -234,7 +234,7 @@ fn the_databases_share_the_memory_limit() {
         });
         image.select(number(9));
         image.write(Effect::ClearDatabase);
-        image.set_limits(Some(image.keyspace().memory_bytes() / 2), policy);
+        image.set_limits(Some(image.memory_bytes() / 2), policy);
         let mut random = Random::new(1);
         while image.is_over_limit() {
             image.begin_turn(at(1), Mode::Primary);
@@ -263,23 +263,23 @@ fn a_file_has_the_keys_of_every_database() {
         shard.run(line);
     }
     let mut file = Vec::new();
-    let written = rdb::write(shard.primary.keyspace(), &[], &mut file).unwrap();
+    let written = rdb::write(&shard.primary, &[], &mut file).unwrap();
     assert_eq!(written.keys, 4);
     let mut copy = Image::new(options());
     assert_eq!(rdb::read(&file[..], &mut copy, |_, _| true).unwrap().keys, 4);
     assert_eq!(dump(&copy), dump(&shard.primary));
-    assert_eq!(copy.keyspace().digest(), shard.primary.keyspace().digest());
+    assert_eq!(copy.digest(), shard.primary.digest());
 }
 
 #[test]
 fn equal_keys_in_different_databases_are_different_data() {
     let mut shard = Shard::new();
     shard.run("SET a 1");
-    let digest = shard.primary.keyspace().digest();
+    let digest = shard.primary.digest();
     shard.run("SWAPDB 0 1");
-    assert_ne!(shard.primary.keyspace().digest(), digest);
+    assert_ne!(shard.primary.digest(), digest);
     shard.run("SWAPDB 0 1");
-    assert_eq!(shard.primary.keyspace().digest(), digest);
+    assert_eq!(shard.primary.digest(), digest);
 }
 
 #[test]

@@ -229,6 +229,8 @@ fn stored_bytes_of_every_effect_stay() {
             },
             "530002",
         ),
+        (Effect::SetLibrary { name: to, code: v }, "5402746f0176"),
+        (Effect::RemoveLibrary { name: to }, "5502746f"),
     ];
     for (effect, bytes) in cases {
         assert_eq!(hex(&encoded(&effect)), bytes, "{effect:?}");
@@ -359,6 +361,8 @@ fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
             one: database(*number),
             other: database(number / 2),
         },
+        32 => Effect::SetLibrary { name: key, code: bytes },
+        33 => Effect::RemoveLibrary { name: key },
         _ => Effect::Tick,
     }
 }
@@ -394,7 +398,7 @@ fn ranks(number: u64) -> std::ops::Range<u64> {
 fn parts() -> impl Strategy<Value = Parts> {
     let bytes = || vec(any::<u8>(), 0..200);
     let number = prop_oneof![0..300_u64, any::<u64>()];
-    (0..33_u8, vec(0..4_u8, 0..2), bytes(), number, vec(bytes(), 0..6))
+    (0..35_u8, vec(0..4_u8, 0..2), bytes(), number, vec(bytes(), 0..6))
 }
 
 proptest! {
@@ -438,11 +442,12 @@ proptest! {
         let mut replica = Image::new(options());
         replica.replay(at(5), &effects).unwrap();
         prop_assert_eq!(dump(&primary), dump(&replica));
-        prop_assert_eq!(primary.keyspace().memory_bytes(), replica.keyspace().memory_bytes());
+        prop_assert_eq!(primary.memory_bytes(), replica.memory_bytes());
         prop_assert_eq!(primary.keyspace().volatile(), replica.keyspace().volatile());
         replica.begin_turn(at(6), Mode::Primary);
         replica.write(Effect::Clear);
-        prop_assert_eq!(replica.keyspace().memory_bytes(), Image::new(options()).keyspace().memory_bytes());
+        let libraries_bytes = replica.libraries().memory_bytes();
+        prop_assert_eq!(replica.memory_bytes(), Image::new(options()).memory_bytes() + libraries_bytes);
     }
 }
 

@@ -35,7 +35,7 @@ fn key(number: u64) -> String {
 
 /// Halves the memory limit. Returns the keys that are left.
 fn halve(image: &mut Image) -> Vec<u64> {
-    let max = image.keyspace().memory_bytes() / 2;
+    let max = image.memory_bytes() / 2;
     let policy = image.options().policy;
     image.set_limits(Some(max), policy);
     let mut random = Random::new(1);
@@ -86,7 +86,7 @@ fn no_command_takes_far_more_than_the_shard_may_have() {
         let suffix = "x".repeat(400_000);
         let appended = (0..100).take_while(|_| shard.run(&format!("APPEND big {suffix}")) != oom);
         assert!(appended.count() < 3, "{policy}");
-        assert!(shard.primary.keyspace().memory_bytes() <= 5 << 19, "{policy}");
+        assert!(shard.primary.memory_bytes() <= 5 << 19, "{policy}");
     }
 }
 
@@ -184,7 +184,7 @@ fn keys_without_expiry_are_spared_if_the_policy_says_so() {
 #[test]
 fn of_the_keys_with_expiry_those_that_expire_soonest_go() {
     let mut image = with_policy(EvictionPolicy::VolatileTtl);
-    let max = image.keyspace().memory_bytes() / 4 * 3;
+    let max = image.memory_bytes() / 4 * 3;
     image.set_limits(Some(max), EvictionPolicy::VolatileTtl);
     let mut random = Random::new(1);
     while image.is_over_limit() {
@@ -219,7 +219,7 @@ fn the_size_aware_policy_evicts_what_takes_much_memory_for_few_uses() {
     for number in 0..100 {
         image.write(Effect::set(large(number).as_bytes(), &[b'v'; 2_000]));
     }
-    let max = image.keyspace().memory_bytes() - 150_000;
+    let max = image.memory_bytes() - 150_000;
     image.set_limits(Some(max), EvictionPolicy::AllKeysGdsf);
     while image.is_over_limit() {
         image
@@ -234,7 +234,7 @@ fn the_size_aware_policy_evicts_what_takes_much_memory_for_few_uses() {
 #[test]
 fn a_policy_can_change_while_keys_are_evicted() {
     let mut image = with_policy(EvictionPolicy::AllKeysLru);
-    let max = image.keyspace().memory_bytes();
+    let max = image.memory_bytes();
     let mut random = Random::new(1);
     for (round, policy) in EvictionPolicy::ALL.into_iter().cycle().skip(1).take(30).enumerate() {
         if policy == EvictionPolicy::NoEviction {

@@ -136,7 +136,7 @@ pub(crate) fn run_any(some_command: fn(&mut Random) -> String) {
             let line = some_command(&mut random);
             let reply = shard.run(&line);
             assert!(!reply.contains("unknown command"), "{line}: {reply}");
-            let memory = [&shard.primary, &shard.replica].map(|image| image.keyspace().memory_bytes());
+            let memory = [&shard.primary, &shard.replica].map(|image| image.memory_bytes());
             assert_eq!(memory[0], memory[1], "{line}");
         }
     }
@@ -167,6 +167,8 @@ pub(crate) fn dump(image: &Image) -> Vec<String> {
             from = database.scan(cursor, 100, |entry| all.push(format!("{prefix}{}", shown(entry))));
         }
     }
+    let libraries = image.libraries().iter();
+    all.extend(libraries.map(|(name, code)| format!("library {} = {}", name.escape_ascii(), code.escape_ascii())));
     all.sort();
     all
 }

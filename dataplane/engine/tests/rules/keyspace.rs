@@ -58,7 +58,7 @@ fn a_scan_goes_through_the_slots_in_order_and_sees_each_key_once() {
 #[test]
 fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
     let mut image = image();
-    let empty_bytes = image.keyspace().memory_bytes();
+    let empty_bytes = image.memory_bytes();
     for key_len in [0, 1, 100, 1_000, 1_030] {
         let key = vec![b'k'; key_len];
         for len in (0..2_200).step_by(37).chain([100_000, 1, 1_024, 0]) {
@@ -72,7 +72,7 @@ fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
             );
         }
         image.write(Effect::Remove { key: &key });
-        assert_eq!(image.keyspace().memory_bytes(), empty_bytes);
+        assert_eq!(image.memory_bytes(), empty_bytes);
     }
 }
 
@@ -83,7 +83,7 @@ fn a_string_that_grows_byte_by_byte_does_not_move_each_time() {
         image.write(Effect::change(b"k", StringChange::Append { suffix: b"x" }));
         image.take_effects();
         image.forget_lookups();
-        let bytes = image.keyspace().memory_bytes();
+        let bytes = image.memory_bytes();
         moves += usize::from(bytes != bytes_before);
         bytes_before = bytes;
         assert!(bytes < len * 3 / 2 + 400, "{len}: {bytes}");
@@ -96,9 +96,9 @@ fn a_string_that_grows_byte_by_byte_does_not_move_each_time() {
 fn replacing_a_value_changes_neither_the_count_nor_what_is_forgotten_of_it() {
     let mut image = image();
     assert_eq!(set(&mut image, b"k", b"first"), 1);
-    let before = image.keyspace().memory_bytes();
+    let before = image.memory_bytes();
     assert_eq!(set(&mut image, b"k", b"other"), 0);
-    assert_eq!((image.keyspace().len(), image.keyspace().memory_bytes()), (1, before));
+    assert_eq!((image.keyspace().len(), image.memory_bytes()), (1, before));
 }
 
 #[test]

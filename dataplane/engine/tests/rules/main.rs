@@ -39,6 +39,8 @@ mod keys_restore_damage;
 #[cfg(test)]
 mod keyspace;
 #[cfg(test)]
+mod libraries;
+#[cfg(test)]
 mod list;
 #[cfg(test)]
 mod payload;

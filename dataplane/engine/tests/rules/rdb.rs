@@ -8,7 +8,7 @@ use crate::harness::{self, Shard, dump, options};
 
 fn written(image: &Image) -> Vec<u8> {
     let mut file = Vec::new();
-    let written = rdb::write(image.keyspace(), &[("tenure-ver", "0.1.0")], &mut file).unwrap();
+    let written = rdb::write(image, &[("tenure-ver", "0.1.0")], &mut file).unwrap();
     let (keys, bytes) = (image.keyspace().len() as u64, file.len() as u64);
     assert_eq!(written, Written { keys, bytes });
     file
@@ -35,7 +35,12 @@ fn write_some(image: &mut Image, random: &mut Random) {
     let key = key.as_bytes();
     let elements = [0, 1, 3, 10, 140, 600][random.below(6)];
     let texts: Vec<_> = (0..elements).map(|_| (text(random), text(random))).collect();
-    match random.below(6) {
+    match random.below(7) {
+        6 => {
+            let name = [b'a' + random.next().to_le_bytes()[0] % 26];
+            let code = &[b"#!lua name=", &name[..], b"\n", &text(random)].concat();
+            image.write(Effect::SetLibrary { name: &name, code });
+        }
         0 => {
             let longest = [1, 20, 70, 1_100, 200_000][random.below(5)];
             let (value, expires_at) = (&text(random).repeat(random.below(longest)), None);
@@ -86,7 +91,7 @@ fn what_is_written_is_read_back() {
         let file = written(&image);
         let (copy, read) = read(&file).unwrap();
         assert!(dump(&copy) == dump(&image));
-        assert_eq!(copy.keyspace().digest(), image.keyspace().digest());
+        assert_eq!(copy.digest(), image.digest());
         assert_eq!((read.keys, read.skipped), (image.keyspace().len() as u64, 0));
         assert_eq!(read.bytes, file.len() as u64);
         assert_eq!(read.facts, [("tenure-ver".to_owned(), "0.1.0".to_owned())]);
@@ -112,6 +117,19 @@ fn stored_bytes_never_change() {
         \x00\x01i\xc1\x7f\xff\
         \xff}\x08\xf8\xf4sp!,";
     assert_eq!(file.escape_ascii().to_string(), expected.escape_ascii().to_string());
+}
+
+/// Servers before Redis 7.0 refuse such a file because of its version.
+#[test]
+fn stored_bytes_of_libraries_never_change() {
+    let mut image = Image::new(options());
+    let code = b"#!lua name=a\n";
+    image.write(Effect::SetLibrary { name: b"a", code });
+    image.write(Effect::set(b"k", b"v"));
+    let expected = b"REDIS0010\xfa\ntenure-ver\x050.1.0\xf5\r#!lua name=a\n\xfe\x00\xfb\x01\x00\x00\x01k\x01v\xff";
+    let file = written(&image);
+    let (found, _checksum) = file.split_at(file.len() - 8);
+    assert_eq!(found.escape_ascii().to_string(), expected.escape_ascii().to_string());
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn what_may_stand_between_keys_is_skipped() {
     let sections: [&[u8]; 14] = [
         b"\xfa\x09redis-ver\x057.2.4",
         b"\xf7\x81\x01\x02\x03\x04\x05\x06\x07\x08\x02\x01\x01\x05\x02\x06\x03abcd\x04abcdefgh\x05\x03abc\x00",
-        b"\xf5\x05#!lua",
+        b"\xf5\x13#!lua name=a\nreturn",
         b"\xfe\x00\xfb\x02\x01",
         b"\xf4\x01\x02\x03",
         b"\xf9\x07",
@@ -46,7 +46,7 @@ fn what_may_stand_between_keys_is_skipped() {
         b"\x0e\x01l\x00",
     ];
     let (image, read) = read("REDIS0011", &sections).unwrap();
-    assert_eq!((read.keys, read.skipped, read.functions), (4, 3, 1));
+    assert_eq!((read.keys, read.skipped, image.libraries().len()), (4, 3, 1));
     assert_eq!(read.facts, [("redis-ver".to_owned(), "7.2.4".to_owned())]);
     let expires = |key: &[u8]| {
         let entry = image.keyspace().get(image.keyspace().position(key), key).unwrap();
@@ -280,8 +280,10 @@ fn whole() -> Vec<u8> {
     image.write(Effect::change(b"l", ListChange::Push { end, elements }));
     let members = vec![&b"m"[..], b"5"];
     image.write(Effect::change(b"u", SetChange::Add { members }));
+    let (name, code) = (b"a", b"#!lua name=a\n");
+    image.write(Effect::SetLibrary { name, code });
     let mut file = Vec::new();
-    rdb::write(image.keyspace(), &[("a", "b")], &mut file).unwrap();
+    rdb::write(&image, &[("a", "b")], &mut file).unwrap();
     file
 }
 

@@ -37,7 +37,7 @@ fn every_key_that_a_server_saved_is_read_as_it_was_written() {
         (golden!("valkey-8.0.1"), "REDIS0011", 1),
         (golden!("valkey-9.1.2"), "VALKEY080", 1),
     ];
-    for ((name, file), begin, functions) in files {
+    for ((name, file), begin, libraries) in files {
         println!("{name}");
         assert!(file.starts_with(begin.as_bytes()));
         // The oldest server has no expiries in milliseconds.
@@ -48,7 +48,7 @@ fn every_key_that_a_server_saved_is_read_as_it_was_written() {
 
         let (image, read) = read(file).unwrap();
         assert_eq!(commands(&image), expected);
-        assert_eq!((read.skipped, read.functions), (0, functions));
+        assert_eq!((read.skipped, image.libraries().len()), (0, libraries));
 
         // Keys that are not wanted are skipped.
         let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();

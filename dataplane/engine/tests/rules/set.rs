@@ -111,7 +111,7 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
         let members = vec![member.as_bytes()];
         shard.primary.write(Effect::change(b"s", SetChange::Add { members }));
     }
-    let before = shard.primary.keyspace().digest();
+    let before = shard.primary.digest();
     shard.primary.begin_undoable();
     let too_large = Err(CommandError::UndoTooLarge { bytes_max: 32 << 20 });
     assert_eq!(shard.run_alone("SPOP s 399"), too_large);
@@ -123,7 +123,7 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
         assert!(shard.primary.undo_bytes() < 2_000_000, "{line}: it is moved");
     }
     shard.primary.roll_back();
-    assert_eq!(shard.primary.keyspace().digest(), before);
+    assert_eq!(shard.primary.digest(), before);
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn read(
         let stored = manifest.crc32c;
         return Err(Damage::Checksum { stored, found: crc32c });
     }
-    let found = image.keyspace().digest();
+    let found = image.digest();
     if (found_keys, found) != (manifest.keys, manifest.digest) {
         return Err(Damage::Data {
             stored_keys: manifest.keys,

@@ -157,13 +157,12 @@ impl Store {
 
 fn write(image: &Image, aux_fields: &[(&'static str, String)], mut to: PieceWriter) -> io::Result<Written> {
     let aux_fields: Vec<_> = aux_fields.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let keyspace = image.keyspace();
-    let keys = rdb::write(keyspace, &aux_fields, &mut to)?.keys;
+    let keys = rdb::write(image, &aux_fields, &mut to)?.keys;
     let sum = to.finish()?;
     Ok(Written {
         sum,
         keys,
-        digest: keyspace.digest(),
-        memory_bytes: keyspace.memory_bytes() as u64,
+        digest: image.digest(),
+        memory_bytes: image.memory_bytes() as u64,
     })
 }

@@ -56,7 +56,7 @@ async fn check_moments(world: &World, writer: &Writer, number: &mut u32) {
         world.settle().await;
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap();
         let begun = begun.unwrap_or_else(|| panic!("{at}: {:?}", world.reported(stream).failure));
-        assert_eq!(begun.image.keyspace().digest(), *digest, "{at}");
+        assert_eq!(begun.image.digest(), *digest, "{at}");
     }
 }
 
@@ -117,7 +117,7 @@ async fn a_restore_can_be_interrupted_at_any_point() {
         world.restart(std::slice::from_ref(&order));
         world.settle().await;
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-        assert_eq!(begun.image.keyspace().digest(), writer.digest(), "after {polls} polls");
+        assert_eq!(begun.image.digest(), writer.digest(), "after {polls} polls");
         if let Some(first) = first {
             assert_eq!(
                 first.manifest, begun.manifest,

@@ -58,7 +58,7 @@ async fn every_moment_of_the_window_is_restored_as_it_was() {
         world.settle().await;
         assert_eq!(world.reported(stream).failure, None);
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-        assert_eq!(begun.image.keyspace().digest(), digest, "after record {}", at + 1);
+        assert_eq!(begun.image.digest(), digest, "after record {}", at + 1);
         assert_eq!(begun.manifest.lsn, None);
     }
 }
@@ -79,7 +79,7 @@ async fn moments_before_the_first_snapshot_can_be_restored() {
     world.settle().await;
     assert_eq!(world.reported(stream).failure, None);
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-    assert_eq!(begun.image.keyspace().digest(), digest);
+    assert_eq!(begun.image.digest(), digest);
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn a_restored_stream_continues_from_its_initial_data() {
     world.order(&[with_window(), order.clone()]);
     world.settle().await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-    assert_eq!(begun.image.keyspace().digest(), source.digest());
+    assert_eq!(begun.image.digest(), source.digest());
 
     let mut writer = Writer::of(&world, stream, true).await;
     writer.begin_with(begun.image);
@@ -143,7 +143,7 @@ async fn a_deleted_stream_can_be_restored_from_its_archive() {
     world.order(&[with_window(), order]);
     world.settle().await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-    assert_eq!(begun.image.keyspace().digest(), digest);
+    assert_eq!(begun.image.digest(), digest);
 
     world.clock.advance(Duration::from_secs(60));
     let (stream, order) = beginning(3, moment(world.clock.wall()));
@@ -173,7 +173,7 @@ async fn a_copy_contains_no_records_that_the_log_has_lost() {
     world.settle().await;
     assert_eq!(world.reported(stream).failure, None);
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-    assert_eq!(begun.image.keyspace().digest(), left);
+    assert_eq!(begun.image.digest(), left);
 
     // The log still had all records when the copy was requested.
     let all = Origin::Moment(wire::Moment {
@@ -193,7 +193,7 @@ async fn a_copy_contains_no_records_that_the_log_has_lost() {
 }
 
 #[tokio::test]
-async fn an_import_takes_only_keys_of_the_slots_that_have_not_expired() {
+async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_expired() {
     let world = World::new(1);
     let now = world.clock.wall().as_unix_millis();
     let mut image = Image::new(OPTIONS);
@@ -209,8 +209,10 @@ async fn an_import_takes_only_keys_of_the_slots_that_have_not_expired() {
             expires_at: expires_at.map(WallTime::from_unix_millis),
         });
     }
+    let (name, code) = (b"l", b"#!lua name=l\n");
+    image.write(Effect::SetLibrary { name, code });
     let mut file = Vec::new();
-    rdb::write(image.keyspace(), &[], &mut file).unwrap();
+    rdb::write(&image, &[], &mut file).unwrap();
     let path = Path::from("imports/dump.rdb");
     world.faulty.inner.put(&path, PutPayload::from(file)).await.unwrap();
 
@@ -230,6 +232,7 @@ async fn an_import_takes_only_keys_of_the_slots_that_have_not_expired() {
     world.settle().await;
     let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.keys, 2);
+    assert_eq!(begun.image.libraries(), image.libraries());
     for (key, is_there) in [("foo", true), ("over", false), ("soon", true), ("bar", false)] {
         assert_eq!(begun.image.peek(key.as_bytes()).unwrap().is_some(), is_there, "{key}");
     }
@@ -242,7 +245,7 @@ async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (Strea
         image.write(Effect::set(key.as_bytes(), &vec![b'v'; *value_bytes]));
     }
     let (mut file, name) = (Vec::new(), format!("imports/{number}.rdb"));
-    rdb::write(image.keyspace(), &[], &mut file).unwrap();
+    rdb::write(&image, &[], &mut file).unwrap();
     let objects = &world.faulty.inner;
     objects
         .put(&Path::from(name.as_str()), PutPayload::from(file))
@@ -278,13 +281,13 @@ async fn an_import_that_needs_too_much_memory_is_refused_with_a_hint() {
             50_000,
             100_000,
             Some(
-                "the keys of shard 0001 need more than its 50000 bytes: create the cluster with more memory or shards",
+                "the data of shard 0001 needs more than its 50000 bytes: create the cluster with more memory or shards",
             ),
         ),
         (
             4 << 20,
             2 << 20,
-            Some("need more than the 1048576 bytes that the snapshotter may use: raise its memory_bytes, or"),
+            Some("needs more than the 1048576 bytes that the snapshotter may use: raise its memory_bytes, or"),
         ),
     ];
     for (number, (memory_bytes, value_bytes, expected)) in (2..).zip(cases) {
@@ -411,7 +414,7 @@ async fn a_position_within_a_turn_restores_the_data_before_the_turn() {
         world.settle().await;
         assert_eq!(world.reported(stream).failure, None);
         let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-        assert_eq!(begun.image.keyspace().digest(), digest, "up to {upto_lsn}");
+        assert_eq!(begun.image.digest(), digest, "up to {upto_lsn}");
     }
 }
 
@@ -442,7 +445,7 @@ async fn a_copy_of_now_has_all_acknowledged_writes_despite_clock_skew() {
             world.settle().await;
             assert_eq!(world.reported(stream).failure, None);
             let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
-            assert_eq!(begun.image.keyspace().digest(), digest, "up to {upto_lsn}");
+            assert_eq!(begun.image.digest(), digest, "up to {upto_lsn}");
         }
     }
 }

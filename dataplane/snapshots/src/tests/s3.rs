@@ -47,7 +47,7 @@ async fn snapshots_are_made_and_loaded_over_s3() {
     world.settle().await;
     assert_eq!(world.reported(STREAM).failure, None);
     let loaded = store.newest(STREAM, OPTIONS).await.unwrap().unwrap();
-    assert_eq!(loaded.image.keyspace().digest(), writer.digest());
+    assert_eq!(loaded.image.digest(), writer.digest());
     let contents = store.contents(STREAM).await.unwrap();
     assert!(!contents.parts.is_empty());
     // Of several concurrent writes of one object, exactly one succeeds.

@@ -173,7 +173,7 @@ impl World {
 
     /// Returns the digest of the data that a data node would load.
     pub(super) async fn restored(&self, stream: StreamId) -> u64 {
-        self.read(stream).await.0.keyspace().digest()
+        self.read(stream).await.0.digest()
     }
 
     /// Loads a stream like a data node: the newest snapshot, then the log.
@@ -294,7 +294,7 @@ impl Writer {
     }
 
     pub(super) fn digest(&self) -> u64 {
-        self.image.keyspace().digest()
+        self.image.digest()
     }
 
     /// Writes one record, a second after the previous one.
@@ -394,7 +394,7 @@ impl Writer {
         }
     }
 
-    /// Writes this many records of about 100 bytes each, with recurring keys in several databases.
+    /// Writes this many records of about 100 bytes each, with recurring keys in several databases, and a library of functions.
     pub(super) async fn write_some(&mut self, records: u64) {
         for _ in 0..records {
             let number = splitmix(Lsn::count(self.position.tail));
@@ -402,7 +402,9 @@ impl Writer {
             let set = Effect::set(key.as_bytes(), value.as_bytes());
             self.image
                 .select(DatabaseNumber::new(number % 50 % 3).unwrap_or_default());
-            self.write(&[set]).await;
+            let code = format!("#!lua name=l\n{}", number % 1000);
+            let (name, code) = (b"l", code.as_bytes());
+            self.write(&[set, Effect::SetLibrary { name, code }]).await;
             self.image.select(DatabaseNumber::FIRST);
         }
     }

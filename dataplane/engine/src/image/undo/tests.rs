@@ -49,6 +49,8 @@ enum Change {
     ClearDatabase,
     Swap(u8, u8),
     Clear,
+    SetLibrary(u8, usize),
+    RemoveLibrary(u8),
 }
 
 const KEYS: u8 = 8;
@@ -103,6 +105,8 @@ fn change() -> impl Strategy<Value = Change> {
         2 => (key(), [key(), key()]).prop_map(|(to, sources)| Change::SetCombine(to, sources)),
         6 => database_change(),
         1 => Just(Change::Clear),
+        2 => (0..3_u8, length()).prop_map(|(name, length)| Change::SetLibrary(name, length)),
+        1 => (0..3_u8).prop_map(Change::RemoveLibrary),
     ]
 }
 
@@ -343,6 +347,11 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
             other: database(*other),
         }),
         Change::Clear => image.write(Effect::Clear),
+        Change::SetLibrary(name, length) => image.write(Effect::SetLibrary {
+            name: &[*name],
+            code: &value(*length, salt),
+        }),
+        Change::RemoveLibrary(name) => image.write(Effect::RemoveLibrary { name: &[*name] }),
     }
 }
 
@@ -410,6 +419,7 @@ fn digest(bytes: &[u8]) -> u64 {
 struct Seen {
     content: Vec<String>,
     volatile: usize,
+    libraries: Libraries,
     effects: u64,
     effects_database: DatabaseNumber,
     written: String,
@@ -419,6 +429,7 @@ fn seen(image: &Image) -> Seen {
     Seen {
         content: content(&image.keyspace),
         volatile: image.keyspace.volatile(),
+        libraries: image.libraries.clone(),
         effects: digest(&image.effects),
         effects_database: image.effects_database,
         written: format!("{:?}", image.written),

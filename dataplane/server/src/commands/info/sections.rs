@@ -189,7 +189,7 @@ fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
 
 fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     // The memory in use reveals no key, so the reply doesn't depend on any.
-    let used = call.turn.image().keyspace().memory_bytes();
+    let used = call.turn.image().memory_bytes();
     let spec = call.replica.cluster().spec;
     line(text, "used_memory", used);
     line(text, "used_memory_human", human(used));

@@ -63,7 +63,7 @@ async fn a_replica_gets_every_database_from_the_snapshot_and_the_log() {
     }
     assert!(store.trim(&owner.log));
     let follower = owner.follower().await;
-    let digest = |world: &World| world.replica.begin_turn().image().keyspace().digest();
+    let digest = |world: &World| world.replica.begin_turn().image().digest();
     assert_eq!(digest(&follower), digest(&owner));
     for line in ["MOVE a 7", "SET a 3", "SWAPDB 15 0"] {
         owner.write(line).await;
@@ -297,7 +297,7 @@ async fn a_snapshot_of_a_newer_engine_version_is_used_only_by_upgraded_nodes() {
     older.until_standing(Standing::Outdated).await;
     assert_eq!(
         older.trouble(),
-        "waiting for an upgrade of the node: the newest snapshot has engine version 6, and this node supports 5"
+        "waiting for an upgrade of the node: the newest snapshot has engine version 7, and this node supports 6"
     );
     let upgraded = owner.third_node_with(Setup {
         engine_version: EngineVersion::new(ENGINE_VERSION.get() + 1),

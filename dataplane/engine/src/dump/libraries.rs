@@ -1,0 +1,38 @@
+//! FUNCTION DUMP payloads: libraries as they are in an RDB file, with the footer of every payload.
+
+use super::{DumpError, Input, Output, Reader, put_string, sealed, verified};
+use crate::rdb::section;
+use crate::{CommandError, Libraries};
+
+/// First version with libraries (Redis 7.0).
+const LIBRARIES_VERSION: u16 = 10;
+
+/// Writes libraries as sections of an RDB file.
+pub(crate) fn put_libraries(out: &mut impl Output, libraries: &Libraries) {
+    for (_, code) in libraries.iter() {
+        out.put(&[section::LIBRARY]);
+        put_string(out, code);
+    }
+}
+
+impl Libraries {
+    /// Returns the payload of FUNCTION DUMP.
+    pub fn dump(&self) -> Vec<u8> {
+        let mut payload = Vec::new();
+        put_libraries(&mut payload, self);
+        sealed(payload, LIBRARIES_VERSION)
+    }
+
+    /// Reads a payload of FUNCTION RESTORE. Its codes are bounded as those of a shard are.
+    pub fn of_dump(payload: &[u8]) -> Result<Self, CommandError> {
+        let mut reader = Reader::new(verified(payload)?, Self::CODE_BYTES_MAX);
+        let mut libraries = Self::default();
+        while !reader.is_at_end() {
+            if reader.byte()? != section::LIBRARY {
+                return Err(DumpError::NotALibrary.into());
+            }
+            libraries.load(&reader.string()?)?;
+        }
+        Ok(libraries)
+    }
+}
