@@ -205,7 +205,10 @@ impl Interpreter {
             is_full: Cell::new(false),
         });
         let server = server_table(&lua, options.version, &control)?;
-        let chunk = lua.load(GLOBALS).set_name(format!("={GLOBALS_NAME}")).set_mode(ChunkMode::Text);
+        let chunk = lua
+            .load(GLOBALS)
+            .set_name(format!("={GLOBALS_NAME}"))
+            .set_mode(ChunkMode::Text);
         let parts: Table = chunk.call(server)?;
         lua.set_globals(parts.get("globals")?)?;
         lua.sandbox(true)?;

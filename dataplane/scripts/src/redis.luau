@@ -24,182 +24,187 @@ local function ask(what, ...)
     return host(what, ...)
 end
 
-local redis = {
-    LOG_DEBUG = 0,
-    LOG_VERBOSE = 1,
-    LOG_NOTICE = 2,
-    LOG_WARNING = 3,
-    REPL_NONE = 0,
-    REPL_AOF = 1,
-    REPL_SLAVE = 2,
-    REPL_REPLICA = 2,
-    REPL_ALL = 3,
-    REDIS_VERSION = server.version,
-    REDIS_VERSION_NUM = server.version_number,
-}
+-- `redis`, and `server` as Valkey also names it. The name appears in messages.
+local function api(prefix)
+    local redis = {
+        LOG_DEBUG = 0,
+        LOG_VERBOSE = 1,
+        LOG_NOTICE = 2,
+        LOG_WARNING = 3,
+        REPL_NONE = 0,
+        REPL_AOF = 1,
+        REPL_SLAVE = 2,
+        REPL_REPLICA = 2,
+        REPL_ALL = 3,
+        REDIS_VERSION = server.version,
+        REDIS_VERSION_NUM = server.version_number,
+    }
 
-function redis.call(...)
-    local failed, reply = ask(CALL, ...)
-    if failed then
-        error(reply, 0)
+    function redis.call(...)
+        local failed, reply = ask(CALL, ...)
+        if failed then
+            error(reply, 0)
+        end
+        return reply
     end
-    return reply
-end
 
-function redis.pcall(...)
-    local _, reply = ask(CALL, ...)
-    return reply
-end
-
-function redis.acl_check_cmd(...)
-    local failed, allowed = ask(CHECK, ...)
-    if failed then
-        fail("Invalid command passed to redis.acl_check_cmd()")
+    function redis.pcall(...)
+        local _, reply = ask(CALL, ...)
+        return reply
     end
-    return allowed
-end
 
-function redis.log(level, ...)
-    if select("#", ...) == 0 then
-        fail("redis.log() requires two arguments or more.")
-    elseif type(level) ~= "number" then
-        fail("First argument must be a number (log level).")
-    elseif level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
-        fail("Invalid log level.")
+    function redis.acl_check_cmd(...)
+        local failed, allowed = ask(CHECK, ...)
+        if failed then
+            fail(`Invalid command passed to {prefix}.acl_check_cmd()`)
+        end
+        return allowed
     end
-    ask(LOG, level, ...)
-end
 
-function redis.sha1hex(...)
-    if select("#", ...) ~= 1 then
-        fail("wrong number of arguments")
+    function redis.log(level, ...)
+        if select("#", ...) == 0 then
+            fail(`{prefix}.log() requires two arguments or more.`)
+        elseif type(level) ~= "number" then
+            fail("First argument must be a number (log level).")
+        elseif level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
+            fail("Invalid log level.")
+        end
+        ask(LOG, level, ...)
     end
-    return server.sha1hex(...)
-end
 
-function redis.setresp(...)
-    local version = ...
-    if select("#", ...) ~= 1 then
-        fail("redis.setresp() requires one argument.")
-    elseif version ~= 2 and version ~= 3 then
-        fail("RESP version must be 2 or 3.")
+    function redis.sha1hex(...)
+        if select("#", ...) ~= 1 then
+            fail("wrong number of arguments")
+        end
+        return server.sha1hex(...)
     end
-    server.setresp(version)
-end
 
-local function single(field, ...)
-    local text = ...
-    if select("#", ...) ~= 1 or type(text) ~= "string" then
-        return { err = "ERR wrong number or type of arguments" }
+    function redis.setresp(...)
+        local version = ...
+        if select("#", ...) ~= 1 then
+            fail(`{prefix}.setresp() requires one argument.`)
+        elseif version ~= 2 and version ~= 3 then
+            fail("RESP version must be 2 or 3.")
+        end
+        server.setresp(version)
     end
-    return { [field] = text }
-end
 
-function redis.status_reply(...)
-    return single("ok", ...)
-end
-
-function redis.error_reply(...)
-    local reply = single("err", ...)
-    reply.err = reply.err:gsub("^%-", "")
-    if reply.err == "" then
-        reply.err = "ERR "
+    local function single(field, ...)
+        local text = ...
+        if select("#", ...) ~= 1 or type(text) ~= "string" then
+            return { err = "ERR wrong number or type of arguments" }
+        end
+        return { [field] = text }
     end
-    return reply
-end
 
--- All effects are logged, whatever a script asks for: a write that replicas lack would be lost with the primary.
-function redis.set_repl(...)
-    local flags = ...
-    if select("#", ...) ~= 1 then
-        fail("redis.set_repl() requires one argument.")
-    elseif type(flags) ~= "number" or flags < redis.REPL_NONE or flags > redis.REPL_ALL then
-        fail("Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
+    function redis.status_reply(...)
+        return single("ok", ...)
     end
-end
 
-function redis.replicate_commands()
-    return true
-end
-
--- There is no debugger.
-function redis.breakpoint()
-    return false
-end
-
-function redis.debug() end
-
-local FLAGS = {
-    ["no-writes"] = true,
-    ["allow-oom"] = true,
-    ["allow-stale"] = true,
-    ["no-cluster"] = true,
-    ["allow-cross-slot-keys"] = true,
-}
-
-function redis.register_function(...)
-    if not registered then
-        fail("redis.register_function can only be called on FUNCTION LOAD command")
+    function redis.error_reply(...)
+        local reply = single("err", ...)
+        reply.err = reply.err:gsub("^%-", "")
+        if reply.err == "" then
+            reply.err = "ERR "
+        end
+        return reply
     end
-    local count, first, second = select("#", ...), ...
-    local new = { flags = {} }
-    if count == 2 then
-        new.name, new.callback = first, second
-    elseif count ~= 1 then
-        fail("wrong number of arguments to redis.register_function")
-    elseif type(first) ~= "table" then
-        fail("calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).")
-    else
-        for key, value in first do
-            if key == "function_name" then
-                new.name = value
-            elseif key == "callback" then
-                new.callback = value
-            elseif key == "description" then
-                if type(value) ~= "string" then
-                    fail("description argument given to redis.register_function must be a string")
-                end
-                new.description = value
-            elseif key == "flags" then
-                if type(value) ~= "table" then
-                    fail("flags argument to redis.register_function must be a table representing function flags")
-                end
-                for _, flag in ipairs(value) do
-                    if not FLAGS[flag] then
-                        fail("unknown flag given")
+
+    -- All effects are logged, whatever a script asks for: a write that replicas lack would be lost with the primary.
+    function redis.set_repl(...)
+        local flags = ...
+        if select("#", ...) ~= 1 then
+            fail(`{prefix}.set_repl() requires one argument.`)
+        elseif type(flags) ~= "number" or flags < redis.REPL_NONE or flags > redis.REPL_ALL then
+            fail("Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
+        end
+    end
+
+    function redis.replicate_commands()
+        return true
+    end
+
+    -- There is no debugger.
+    function redis.breakpoint()
+        return false
+    end
+
+    function redis.debug() end
+
+    local FLAGS = {
+        ["no-writes"] = true,
+        ["allow-oom"] = true,
+        ["allow-stale"] = true,
+        ["no-cluster"] = true,
+        ["allow-cross-slot-keys"] = true,
+    }
+
+    function redis.register_function(...)
+        if not registered then
+            fail(`{prefix}.register_function can only be called on FUNCTION LOAD command`)
+        end
+        local count, first, second = select("#", ...), ...
+        local new = { flags = {} }
+        if count == 2 then
+            new.name, new.callback = first, second
+        elseif count ~= 1 then
+            fail(`wrong number of arguments to {prefix}.register_function`)
+        elseif type(first) ~= "table" then
+            fail(`calling {prefix}.register_function with a single argument is only applicable to Lua table (representing named arguments).`)
+        else
+            for key, value in first do
+                if key == "function_name" then
+                    new.name = value
+                elseif key == "callback" then
+                    new.callback = value
+                elseif key == "description" then
+                    if type(value) ~= "string" then
+                        fail(`description argument given to {prefix}.register_function must be a string`)
                     end
-                    table.insert(new.flags, flag)
+                    new.description = value
+                elseif key == "flags" then
+                    if type(value) ~= "table" then
+                        fail(`flags argument to {prefix}.register_function must be a table representing function flags`)
+                    end
+                    for _, flag in ipairs(value) do
+                        if not FLAGS[flag] then
+                            fail("unknown flag given")
+                        end
+                        table.insert(new.flags, flag)
+                    end
+                else
+                    fail(`unknown argument given to {prefix}.register_function`)
                 end
-            else
-                fail("unknown argument given to redis.register_function")
             end
         end
-    end
-    if new.name == nil then
-        fail("redis.register_function must get a function name argument")
-    elseif type(new.name) ~= "string" then
-        fail(
-            if count == 1
-                then "function_name argument given to redis.register_function must be a string"
-                else "first argument to redis.register_function must be a string"
-        )
-    elseif new.callback == nil then
-        fail("redis.register_function must get a callback argument")
-    elseif type(new.callback) ~= "function" then
-        fail(
-            if count == 1
-                then "callback argument given to redis.register_function must be a function"
-                else "second argument to redis.register_function must be a function"
-        )
-    elseif new.name == "" or new.name:find("[^%w_]") then
-        fail("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
-    end
-    for _, other in registered do
-        if other.name == new.name then
-            fail("Function already exists in the library")
+        if new.name == nil then
+            fail(`{prefix}.register_function must get a function name argument`)
+        elseif type(new.name) ~= "string" then
+            fail(
+                if count == 1
+                    then `function_name argument given to {prefix}.register_function must be a string`
+                    else `first argument to {prefix}.register_function must be a string`
+            )
+        elseif new.callback == nil then
+            fail(`{prefix}.register_function must get a callback argument`)
+        elseif type(new.callback) ~= "function" then
+            fail(
+                if count == 1
+                    then `callback argument given to {prefix}.register_function must be a function`
+                    else `second argument to {prefix}.register_function must be a function`
+            )
+        elseif new.name == "" or new.name:find("[^%w_]") then
+            fail("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
         end
+        for _, other in registered do
+            if other.name == new.name then
+                fail("Function already exists in the library")
+            end
+        end
+        table.insert(registered, new)
     end
-    table.insert(registered, new)
+
+    return redis
 end
 
 -- Returns the text of an error, which the server may have raised.
@@ -277,9 +282,9 @@ local globals = {
     rawequal = rawequal,
     rawget = rawget,
     rawset = rawset,
-    redis = redis,
+    redis = api("redis"),
     select = select,
-    server = redis,
+    server = api("server"),
     setmetatable = setmetatable,
     string = string,
     struct = server.struct,

@@ -13,6 +13,8 @@ mod discard;
 mod echo;
 mod eval;
 mod exec;
+mod fcall;
+mod function;
 #[cfg(test)]
 pub(crate) mod harness;
 mod hello;
@@ -65,6 +67,9 @@ const ALL: &[SessionCommand] = &[
     eval::EVAL_RO,
     eval::EVALSHA,
     eval::EVALSHA_RO,
+    fcall::FCALL,
+    fcall::FCALL_RO,
+    function::FUNCTION,
     hello::HELLO,
     info::INFO,
     lastsave::LASTSAVE,

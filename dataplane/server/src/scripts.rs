@@ -1,16 +1,19 @@
-//! Scripts of a shard: its interpreter, and the scripts that clients have sent.
+//! Scripts and functions of a shard: its interpreter, the scripts that clients have sent, and the compiled libraries.
 //!
 //! Scripts are compiled once. As in Redis they aren't part of the data: another node doesn't have them after a failover,
 //! EVALSHA fails there, and clients send the script again. Scripts of EVAL are forgotten when there are many others,
 //! those of SCRIPT LOAD are not. The memory of all is limited by the interpreter.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
-use tenure_scripts::{Interpreter, Options, Script, ScriptError};
+use tenure_engine::Libraries;
+use tenure_scripts::{Interpreter, LibraryFunction, Options, Script, ScriptError};
+use tracing::warn;
 
 use crate::commands::info::VERSION;
+use crate::session::SessionError;
 
 /// Maximum number of scripts of EVAL that are kept, as in Valkey.
 const EVAL_SCRIPTS_MAX: usize = 500;
@@ -23,6 +26,20 @@ pub(crate) struct Scripts {
     cached: RefCell<HashMap<Box<str>, Cached>>,
     /// Number of uses of all scripts.
     uses: Cell<u64>,
+    functions: RefCell<Functions>,
+    /// Revision of the libraries that the functions are from.
+    functions_revision: Cell<u64>,
+}
+
+/// Compiled functions of all libraries.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Functions(Rc<BTreeMap<Box<[u8]>, Library>>);
+
+#[derive(Debug, Clone)]
+struct Library {
+    /// Hash of the code.
+    sha: Rc<str>,
+    functions: Rc<[LibraryFunction]>,
 }
 
 #[derive(Debug)]
@@ -91,18 +108,109 @@ impl Scripts {
     /// Forgets all scripts. A running one continues.
     pub(crate) fn flush(&self) {
         self.cached.take();
-        self.interpreter.take();
+        if self.functions.borrow().0.is_empty() {
+            self.interpreter.take();
+        }
     }
 
-    /// Returns the number of cached scripts, and the memory of the interpreter in bytes.
-    pub(crate) fn usage(&self) -> (usize, usize) {
+    /// Returns the number of cached scripts.
+    pub(crate) fn len(&self) -> usize {
+        self.cached.borrow().len()
+    }
+
+    /// Returns the memory of the interpreter, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
         let interpreter = self.interpreter.borrow();
-        let bytes = interpreter.as_ref().map_or(0, |interpreter| interpreter.memory_bytes());
-        (self.cached.borrow().len(), bytes)
+        interpreter.as_ref().map_or(0, |interpreter| interpreter.memory_bytes())
+    }
+
+    /// Returns the functions of the libraries. Compiles those that have changed.
+    pub(crate) fn functions(&self, interpreter: &Interpreter, libraries: &Libraries) -> Functions {
+        if self.functions_revision.get() != libraries.revision() {
+            let mut functions = self.functions.take();
+            let gone = functions.0.keys().filter(|name| libraries.get(name).is_none());
+            for name in gone.cloned().collect::<Vec<_>>() {
+                functions.remove(&name);
+            }
+            for (name, code) in libraries.iter() {
+                if functions.has(name, code) {
+                    continue;
+                }
+                functions.remove(name);
+                // A file can contain libraries that were never compiled here.
+                if let Err(error) = functions.add(interpreter, name, code) {
+                    warn!(library = %String::from_utf8_lossy(name), %error, "a stored library can't be loaded");
+                }
+            }
+            self.keep_functions(functions, libraries.revision());
+        }
+        self.functions.borrow().clone()
+    }
+
+    /// Keeps the functions of the libraries with this revision.
+    pub(crate) fn keep_functions(&self, functions: Functions, revision: u64) {
+        self.functions.replace(functions);
+        self.functions_revision.set(revision);
+    }
+
+    /// Returns the number of functions that are compiled.
+    pub(crate) fn function_count(&self) -> usize {
+        let functions = self.functions.borrow();
+        functions.0.values().map(|library| library.functions.len()).sum()
     }
 
     fn next_use(&self) -> u64 {
         self.uses.update(|uses| uses + 1);
         self.uses.get()
+    }
+}
+
+impl Functions {
+    /// Compiles a library. Fails if there is another function of the same name.
+    pub(crate) fn add(&mut self, interpreter: &Interpreter, library: &[u8], code: &[u8]) -> Result<(), SessionError> {
+        let engine = Libraries::parse_header(code).map(|header| header.engine);
+        let engine = engine.map_err(tenure_engine::CommandError::from)?;
+        if !engine.eq_ignore_ascii_case(b"lua") {
+            let engine = String::from_utf8_lossy(engine).into_owned();
+            return Err(SessionError::EngineNotFound { engine });
+        }
+        let functions = interpreter.load_library(code)?;
+        if functions.is_empty() {
+            return Err(SessionError::NoFunctions);
+        }
+        if let Some(known) = functions
+            .iter()
+            .find(|function| self.get(function.name.as_bytes()).is_some())
+        {
+            let name = known.name.to_string();
+            return Err(SessionError::FunctionExists { name });
+        }
+        let library_of_code = Library {
+            sha: Interpreter::name(code).into(),
+            functions: functions.into(),
+        };
+        Rc::make_mut(&mut self.0).insert(library.into(), library_of_code);
+        Ok(())
+    }
+
+    /// Removes a library. Returns whether there was one.
+    pub(crate) fn remove(&mut self, library: &[u8]) -> bool {
+        self.0.contains_key(library) && Rc::make_mut(&mut self.0).remove(library).is_some()
+    }
+
+    /// Returns a function by name.
+    pub(crate) fn get(&self, name: &[u8]) -> Option<LibraryFunction> {
+        let mut functions = self.0.values().flat_map(|library| library.functions.iter());
+        functions.find(|function| function.name.as_bytes() == name).cloned()
+    }
+
+    /// Returns the functions of a library.
+    pub(crate) fn of(&self, library: &[u8]) -> &[LibraryFunction] {
+        self.0.get(library).map_or(&[], |library| &library.functions)
+    }
+
+    fn has(&self, library: &[u8], code: &[u8]) -> bool {
+        let known = self.0.get(library);
+        known.is_some_and(|library| *library.sha == *Interpreter::name(code))
     }
 }

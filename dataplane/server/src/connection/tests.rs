@@ -9,5 +9,6 @@ mod held_replies;
 mod limits;
 mod requests;
 mod routing;
+mod scripts;
 mod statistics;
 mod transactions;

@@ -307,6 +307,30 @@ impl<'r> Turn<'r> {
         outcome
     }
 
+    /// Changes data on behalf of a session command with arguments of this size.
+    pub(crate) fn change(
+        &mut self,
+        args_bytes: usize,
+        change: impl FnOnce(&mut Image) -> Result<(), CommandError>,
+    ) -> Result<(), Refusal> {
+        self.can_run(Flags::WRITE)?;
+        if self.transaction.is_none() {
+            self.check_log_space(args_bytes)?;
+        }
+        self.begin_change(Flags::WRITE);
+        let outcome = change(&mut self.state.image);
+        self.note();
+        Ok(outcome?)
+    }
+
+    /// Notes that the reply depends on the libraries of functions.
+    pub(crate) fn look_at_libraries(&mut self) {
+        self.state.image.forget_lookups();
+        self.state.image.look_at_libraries();
+        let lookups = self.state.image.lookups().clone();
+        self.hold_for(&lookups);
+    }
+
     /// Wakes a client once a ticket is released, as [`Replica::wake_when_released`] does outside of a turn.
     pub(crate) fn wake_when_released(&mut self, ticket: Ticket, client: &Rc<Client>) {
         self.state.wake_when_released(ticket, client);

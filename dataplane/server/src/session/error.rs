@@ -15,6 +15,28 @@ pub(crate) enum SessionError {
     Script(#[from] tenure_scripts::ScriptError),
     #[error(transparent)]
     ScriptEnded(#[from] crate::replica::ScriptEnd),
+    #[error("ERR Function not found")]
+    FunctionNotFound,
+    #[error("ERR Bad number of keys provided")]
+    BadNumberOfKeys,
+    #[error("ERR Library not found")]
+    LibraryNotFound,
+    #[error("ERR Library '{name}' already exists")]
+    LibraryExists { name: String },
+    #[error("ERR Function {name} already exists")]
+    FunctionExists { name: String },
+    #[error("ERR No functions registered")]
+    NoFunctions,
+    #[error("ERR Engine '{engine}' not found")]
+    EngineNotFound { engine: String },
+    #[error("ERR Unknown option given: {option}")]
+    UnknownOption { option: String },
+    #[error("ERR Unknown argument {option}")]
+    UnknownArgument { option: String },
+    #[error("ERR library name argument was not given")]
+    LibraryNameMissing,
+    #[error("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")]
+    RestorePolicy,
     #[error("NOSCRIPT No matching script. Please use EVAL.")]
     NoScript,
     #[error("ERR Number of keys can't be negative")]

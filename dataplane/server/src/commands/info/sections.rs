@@ -209,6 +209,11 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     for name in ["allocator_frag_ratio", "allocator_rss_ratio", "mem_fragmentation_ratio"] {
         line(text, name, "1.00");
     }
+    let scripts = &call.replica.scripts;
+    line(text, "used_memory_vm_total", scripts.memory_bytes());
+    line(text, "number_of_cached_scripts", scripts.len());
+    line(text, "number_of_functions", scripts.function_count());
+    line(text, "number_of_libraries", call.turn.image().libraries().len());
     line(text, "maxmemory", spec.memory_bytes);
     line(text, "maxmemory_human", human(limit(spec.memory_bytes)));
     line(text, "mem_clients_normal", call.replica.clients.memory_bytes());
