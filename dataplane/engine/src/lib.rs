@@ -42,7 +42,7 @@ pub use error::CommandError;
 pub use image::{Discarded, Image, ImageOptions, Lookups, Mode, Stats};
 pub use keyspace::{Database, DatabaseNumber, Entry, Keyspace, Position};
 pub use libraries::{Libraries, LibraryError, LibraryHeader};
-pub use number::integer;
+pub use number::{integer, significant};
 pub use random::Random;
 pub use reply::{Protocol, Reply};
 pub use slot::{SLOTS, Slot, key_slot};

@@ -42,6 +42,23 @@ pub(crate) fn write_i64(number: i64) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
+/// Formats a number with up to this many significant digits, which must not be zero, as `%g` of C's `printf` does.
+pub fn significant(number: f64, digits: usize) -> String {
+    let scientific = format!("{number:.*e}", digits - 1);
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase(); // inf or nan
+    };
+    let exponent: isize = exponent.parse().unwrap_or(0);
+    let without_zeros = |text: &str| match text.contains('.') {
+        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
+        false => text.to_owned(),
+    };
+    match (digits - 1).checked_add_signed(-exponent) {
+        Some(places) if exponent >= -4 => without_zeros(&format!("{number:.places$}")),
+        _ => format!("{}e{exponent:+03}", without_zeros(mantissa)),
+    }
+}
+
 /// Parses an argument or a value that must be a number, with or without a fraction.
 pub(crate) fn float(text: &[u8]) -> Result<Float, CommandError> {
     Float::parse(text).ok_or(CommandError::NotAFloat)

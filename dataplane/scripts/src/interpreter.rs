@@ -533,10 +533,18 @@ fn ask(
     }
 }
 
-/// Returns the message of an error that the server has raised in Lua, without the place.
+/// Returns the message of an error that the server has raised in Lua, after the place in the script, as in Redis.
 fn message(error: &Error) -> String {
     match error {
-        Error::CallbackError { cause, .. } => message(cause),
+        Error::CallbackError { cause, traceback } => {
+            let mut lines = traceback.lines().map(str::trim_start);
+            let place = lines.find(|line| line.starts_with("user_"));
+            let place = place.and_then(|line| line.split(' ').next()).unwrap_or_default();
+            match message(cause) {
+                text if place.is_empty() || text.starts_with("user_") => text,
+                text => format!("{place} {text}"),
+            }
+        }
         Error::SyntaxError { message, .. } => message.clone(),
         Error::RuntimeError(text) | Error::MemoryError(text) => text.lines().next().unwrap_or_default().to_owned(),
         other => other.to_string(),

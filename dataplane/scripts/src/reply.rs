@@ -1,7 +1,7 @@
 //! Replies of commands as values of Lua.
 
 use mlua::{Lua, Table, Value};
-use tenure_engine::{CommandError, Protocol, Reply, Score};
+use tenure_engine::{CommandError, Protocol, Reply, significant};
 
 /// Receives the reply of a command and builds a value of Lua from it.
 pub(crate) struct LuaReply<'l> {
@@ -224,5 +224,5 @@ impl LuaReply<'_> {
 
 /// Formats a number as Redis does: with 17 significant digits, an integer without a decimal point.
 pub(crate) fn text_of(number: f64) -> String {
-    Score::new(number).map_or_else(|| "nan".to_owned(), Score::to_text)
+    significant(number, 17)
 }

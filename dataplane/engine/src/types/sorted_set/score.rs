@@ -11,9 +11,10 @@ use std::cmp::Ordering;
 
 use crate::EffectError;
 use crate::effect::{Decoder, Encoded};
+use crate::number;
 
 /// Significant digits of a text.
-const DIGITS: i32 = 17;
+const DIGITS: usize = 17;
 /// First of the bytes that stand for an integer. The bytes below it are numbers of bytes.
 const WHOLE: u8 = 9;
 /// Largest integer that Redis stores as an integer in a small sorted set.
@@ -87,28 +88,8 @@ impl Score {
     }
 
     /// Formats the score as `%.17g` of C's `printf` does.
-    pub fn to_text(self) -> String {
-        if self.0.is_infinite() {
-            return if self.0 > 0.0 { "inf" } else { "-inf" }.to_owned();
-        }
-        let scientific = format!("{:.*e}", DIGITS.unsigned_abs() as usize - 1, self.0);
-        let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-        let exponent: i32 = exponent.parse().unwrap_or(0);
-        let sign = if mantissa.starts_with('-') { "-" } else { "" };
-        let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-        let digits = digits.trim_end_matches('0');
-        let places = exponent.unsigned_abs() as usize;
-        match exponent {
-            -4..0 => format!("{sign}0.{}{digits}", "0".repeat(places - 1)),
-            0..DIGITS => {
-                let padded = format!("{digits:0<width$}", width = places + 1);
-                format!("{sign}{}", with_point(&padded, places + 1))
-            }
-            _ => {
-                let exponent_sign = if exponent < 0 { '-' } else { '+' };
-                format!("{sign}{}e{exponent_sign}{places:02}", with_point(digits, 1))
-            }
-        }
+    pub(crate) fn to_text(self) -> String {
+        number::significant(self.0, DIGITS)
     }
 
     /// Formats the score as Redis does in a small sorted set, which ZSCAN shows: an integer has all its digits.
@@ -165,14 +146,6 @@ impl Encoded<'_> for Score {
         let at = input.position();
         let length = input.rest().first().map_or(1, |first| Self::stored_bytes(*first));
         Self::read(input.take(length)?).ok_or(EffectError::InvalidScore { at })
-    }
-}
-
-/// Inserts a decimal point after this many digits, if there are more.
-fn with_point(digits: &str, whole: usize) -> String {
-    match digits.split_at_checked(whole) {
-        Some((whole, fraction)) if !fraction.is_empty() => format!("{whole}.{fraction}"),
-        _ => digits.to_owned(),
     }
 }
 

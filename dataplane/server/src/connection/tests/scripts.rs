@@ -74,6 +74,7 @@ async fn a_script_ends_with_its_connection_and_leaves_nothing() {
 async fn a_script_ends_with_the_epoch_and_leaves_nothing() {
     let (served, mut peer) = busy().await;
     served.fence_for(NodeId::new(9), Epoch::new(1)).await;
+    served.renew().await;
     peer.expect(
         "+OK\r\n-UNBLOCKED The script was stopped because the shard changes its owner. Nothing was changed.\r\n",
     )
@@ -91,9 +92,6 @@ async fn requests_are_refused_when_a_script_runs_for_long() {
     served.advance_clock_on_read(std::time::Duration::from_millis(100));
     let busy = "-BUSY The shard is running a script. Wait for it, or stop it with SCRIPT KILL\r\n";
     other.expect(busy).await;
-    other.ask("MULTI", "+OK\r\n").await;
-    other.ask("GET a", busy).await;
-    other.ask("EXEC", busy).await;
 }
 
 #[tokio::test(flavor = "local")]

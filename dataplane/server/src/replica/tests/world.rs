@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use tenure_engine::slices::SLICE_BYTES_MAX;
-use tenure_engine::{CommandError, Effect, OwnedArgs, Protocol, Reply, SLOTS};
+use tenure_engine::{Effect, OwnedArgs, Protocol, Reply, SLOTS};
 use tenure_log::{
     Append, Draft, EngineVersion, Fence, Granted, Log, ManualClock, MemoryLog, MemoryOptions, StreamStatus,
 };
