@@ -1,6 +1,80 @@
-//! Libraries that Redis adds to Lua.
+//! Libraries that Redis adds to Lua: `bit`, `cjson`, `cmsgpack` and `struct`.
+//! Guarantees that their functions return what they return in Redis 7.0, and that no argument makes one of them panic, recurse without
+//! bound, or allocate much more than it was given and returns. Metamethods are not called.
+//! Differences from Redis: the limits below, the texts of some errors, and the order in which the keys of a table are written.
+//! The interpreter limits the memory and the time that a script may use.
 
 pub(crate) mod bits;
 pub(crate) mod json;
 pub(crate) mod msgpack;
 pub(crate) mod structs;
+
+#[cfg(test)]
+mod tests;
+
+use mlua::{Error, Lua, Result};
+
+/// Length of the longest string that a function returns. Until then it is outside of the interpreter's memory.
+const OUTPUT_BYTES_MAX: usize = 64 << 20;
+/// Number of values that a function returns, at most. Redis has a similar limit.
+const RESULTS_MAX: usize = 7_900;
+/// Depth to which JSON is read and written and MessagePack is read, at most. In Redis it is 1000 by default, for which the stack of a worker
+/// is too small: a level takes up to 6 KiB in a debug build.
+const DEPTH_MAX: i32 = 128;
+
+/// String that a function is about to return.
+#[derive(Default)]
+struct Output(Vec<u8>);
+
+impl Output {
+    fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        if self.0.len() + bytes.len() > OUTPUT_BYTES_MAX {
+            let reason = format!("result is longer than {OUTPUT_BYTES_MAX} bytes");
+            return Err(Error::runtime(reason));
+        }
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+/// Lets the interpreter end a script while a function reads or writes many values. Their number can grow exponentially with the number of
+/// tables, because one table can be in many others.
+struct Interrupts<'a> {
+    lua: &'a Lua,
+    values: usize,
+}
+
+impl<'a> Interrupts<'a> {
+    /// Number of values between interrupts. Even an empty table takes milliseconds if it had millions of elements before.
+    const INTERVAL: usize = 64;
+
+    fn new(lua: &'a Lua) -> Self {
+        Self { lua, values: 0 }
+    }
+
+    /// Is called for each value.
+    fn poll(&mut self) -> Result<()> {
+        self.values += 1;
+        match self.values % Self::INTERVAL {
+            // Luau asks for an interrupt at the end of any script.
+            0 => self.lua.load("").exec(),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the error for an argument, in the words of Lua.
+fn bad_argument(position: usize, function: &str, reason: &str) -> Error {
+    Error::runtime(format!("bad argument #{position} to '{function}' ({reason})"))
+}
+
+/// Reads an integer, highest byte first. Of more than 8 bytes, the last 8 count.
+fn unsigned<'a>(bytes: impl IntoIterator<Item = &'a u8>) -> u64 {
+    bytes.into_iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// Extends the sign of an integer that was read from 1 to 8 bytes.
+fn signed(number: u64, bytes: u64) -> i64 {
+    let unused = 64 - 8 * bytes;
+    (number << unused).cast_signed() >> unused
+}
