@@ -1,4 +1,5 @@
 //! Results of scripts as replies.
+#![expect(clippy::wildcard_enum_match_arm, reason = "the values of Lua are not ours to list")]
 
 use mlua::{Table, Value};
 use tenure_engine::{Protocol, Reply};

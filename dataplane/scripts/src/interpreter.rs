@@ -2,6 +2,10 @@
 //!
 //! It is Luau, which runs code for Lua 5.1. In Lua 5.1 itself, one line can overflow the stack of the process or search a
 //! text for ever. Bytecode is never loaded, since it could do anything.
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the values and errors of Lua are not ours to list"
+)]
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -22,12 +26,19 @@ use crate::reply::{LuaReply, text_of};
 const GLOBALS: &str = include_str!("redis.luau");
 const GLOBALS_NAME: &str = "redis";
 
+/// Names of scripts and libraries in errors: that of their source, and what the compiler says that it compiles.
+const SCRIPT: (&str, &str) = ("@user_script", "script (new function)");
+const LIBRARY: (&str, &str) = ("@user_function", "function");
+
 /// Maximum time for which a script can go on after it was asked to pause. Only a script that runs inside a coroutine, a
 /// comparison or a replacement function takes longer than moments.
 const UNPAUSED_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum time for which the code of a library runs when it is loaded.
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Memory that the interpreter keeps while no script runs, in bytes, if most of it could be garbage.
+const IDLE_BYTES_MAX: usize = 16 << 20;
 
 /// Number of calls and loops of a script between two looks at the clock.
 const STEPS_PER_LOOK: u32 = 256;
@@ -65,6 +76,8 @@ pub struct Interpreter {
     run_library: Function,
     set_host: Function,
     control: Rc<Control>,
+    /// Coroutine of an ended script, for the next one.
+    idle: Cell<Option<Thread>>,
 }
 
 impl fmt::Debug for Interpreter {
@@ -90,6 +103,8 @@ struct Control {
     protocol: Cell<Protocol>,
     /// Whether the memory was full. The next script collects the garbage first, which Luau does only while it has memory.
     is_full: Cell<bool>,
+    /// Memory after the last collection of all garbage, in bytes.
+    collected_bytes: Cell<usize>,
 }
 
 /// Compiled script or function.
@@ -171,8 +186,10 @@ pub enum ScriptError {
     #[error(transparent)]
     Stopped(#[from] Stopped),
     /// The script can't be compiled.
-    #[error("ERR Error compiling script (new function): {message}")]
+    #[error("ERR Error compiling {what}: {message}")]
     Compile {
+        /// Kind of the script.
+        what: &'static str,
         /// Message of the compiler.
         message: String,
     },
@@ -203,6 +220,7 @@ impl Interpreter {
             stopped: Cell::new(None),
             protocol: Cell::new(Protocol::Resp2),
             is_full: Cell::new(false),
+            collected_bytes: Cell::new(0),
         });
         let server = server_table(&lua, options.version, &control)?;
         let chunk = lua
@@ -224,7 +242,14 @@ impl Interpreter {
             globals,
             lua,
             control,
+            idle: Cell::new(None),
         })
+    }
+
+    /// Changes the limit of its memory, in bytes.
+    pub fn limit_memory(&self, bytes_max: usize) {
+        // It fails only if Lua has another allocator.
+        let _ = self.lua.set_memory_limit(bytes_max);
     }
 
     /// Memory of the interpreter, in bytes.
@@ -235,35 +260,44 @@ impl Interpreter {
     /// Frees the memory of values that no script can reach any more, if the memory was full.
     fn collect_garbage(&self) {
         if self.control.is_full.take() {
-            // It fails only if a finalizer does, and scripts can't have any.
-            let _ = self.lua.gc_collect();
+            self.collect_all_garbage();
         }
     }
 
     /// Returns the name of a script: the SHA-1 of its text.
     pub fn name(script: &[u8]) -> String {
-        Sha1::digest(script).iter().map(|byte| format!("{byte:02x}")).collect()
+        const DIGITS: [char; 16] = [
+            '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f',
+        ];
+        let digits = |byte: u8| [byte >> 4, byte & 15].map(|digit| DIGITS[usize::from(digit)]);
+        Sha1::digest(script).into_iter().flat_map(digits).collect()
     }
 
     /// Compiles a script.
     pub fn compile(&self, name: &str, script: &[u8]) -> Result<Script, ScriptError> {
         let (flags, code) = header::split(script)?;
         Ok(Script {
-            function: self.load("@user_script", code)?,
+            function: self.load(SCRIPT, code)?,
             name: name.into(),
             flags,
             has_parameters: false,
         })
     }
 
-    fn load(&self, source: &str, code: &[u8]) -> Result<Function, ScriptError> {
+    fn collect_all_garbage(&self) {
+        // It fails only if a finalizer does, and scripts can't have any.
+        let _ = self.lua.gc_collect();
+        self.control.collected_bytes.set(self.memory_bytes());
+    }
+
+    fn load(&self, (source, what): (&str, &'static str), code: &[u8]) -> Result<Function, ScriptError> {
         self.collect_garbage();
         let chunk = self.lua.load(code).set_name(source).set_mode(ChunkMode::Text);
         chunk.into_function().map_err(|error| match error {
-            Error::SyntaxError { message, .. } => ScriptError::Compile { message },
+            Error::SyntaxError { message, .. } => ScriptError::Compile { what, message },
             other => match message(&other) {
                 text if text == LACKS_MEMORY => self.out_of_memory().into(),
-                message => ScriptError::Compile { message },
+                message => ScriptError::Compile { what, message },
             },
         })
     }
@@ -271,12 +305,19 @@ impl Interpreter {
     /// Compiles a library and runs its code, without its first line. Returns the functions that it registers.
     pub fn load_library(&self, library: &[u8]) -> Result<Vec<LibraryFunction>, ScriptError> {
         let end = library.iter().position(|byte| *byte == b'\n').unwrap_or(library.len());
-        let code = self.load("@user_function", library.get(end..).unwrap_or_default())?;
+        let code = self.load(LIBRARY, library.get(end..).unwrap_or_default())?;
         self.begin_step(LOAD_TIME_MAX, Duration::ZERO);
         let returned: mlua::Result<(bool, Value)> = self.run_library.call(code);
         let functions = match self.outcome(returned)? {
             (true, Value::Table(functions)) => functions,
-            (_, problem) => return Err(self.raised(&problem, None)),
+            (_, problem) => {
+                return Err(match self.raised(&problem, None) {
+                    ScriptError::Raised { text } => ScriptError::Raised {
+                        text: format!("ERR Error registering functions: {text}"),
+                    },
+                    other => other,
+                });
+            }
         };
         let read = |function: Table| -> mlua::Result<LibraryFunction> {
             let name: Rc<str> = function.get::<String>("name")?.into();
@@ -325,7 +366,12 @@ impl Interpreter {
                 self.globals.set_readonly(true);
                 set?;
             }
-            Ok::<_, Error>((self.lua.create_thread(self.run.clone())?, arguments))
+            let idle = self.idle.take();
+            let reused = idle.filter(|thread| thread.reset(self.run.clone()).is_ok());
+            Ok::<_, Error>((
+                reused.map_or_else(|| self.lua.create_thread(self.run.clone()), Ok)?,
+                arguments,
+            ))
         };
         let (thread, arguments) = begun().map_err(|_| self.out_of_memory())?;
         Ok(Execution {
@@ -360,8 +406,16 @@ impl Interpreter {
             return Progress::Paused;
         }
         let protocol = execution.protocol;
+        let kept_bytes = self.control.collected_bytes.get().saturating_mul(2).max(IDLE_BYTES_MAX);
+        if self.memory_bytes() > kept_bytes {
+            // Luau collects only while scripts run, and the next one may come late.
+            self.collect_all_garbage();
+        }
         Progress::Ended(match self.outcome(returned) {
-            Ok((Some(true), value)) => Ok(Answer { value, protocol }),
+            Ok((Some(true), value)) => {
+                self.idle.set(Some(execution.thread.clone()));
+                Ok(Answer { value, protocol })
+            }
             Ok((_, problem)) => Err(self.raised(&problem, Some(&execution.name))),
             Err(error) => Err(error),
         })

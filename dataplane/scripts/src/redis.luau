@@ -17,10 +17,15 @@ local function fail(text)
     error({ err = "ERR " .. text }, 0)
 end
 
-local function ask(what, ...)
+-- Fails unless a script runs: while a library is loaded, it can only register functions.
+local function needs_script(name)
     if not host then
-        fail("commands can only be called inside a script invocation")
+        fail(`Script attempted to access nonexistent global variable '{name}'`)
     end
+end
+
+local function ask(name, what, ...)
+    needs_script(name)
     return host(what, ...)
 end
 
@@ -41,7 +46,7 @@ local function api(prefix)
     }
 
     function redis.call(...)
-        local failed, reply = ask(CALL, ...)
+        local failed, reply = ask("call", CALL, ...)
         if failed then
             error(reply, 0)
         end
@@ -49,12 +54,12 @@ local function api(prefix)
     end
 
     function redis.pcall(...)
-        local _, reply = ask(CALL, ...)
+        local _, reply = ask("pcall", CALL, ...)
         return reply
     end
 
     function redis.acl_check_cmd(...)
-        local failed, allowed = ask(CHECK, ...)
+        local failed, allowed = ask("acl_check_cmd", CHECK, ...)
         if failed then
             fail(`Invalid command passed to {prefix}.acl_check_cmd()`)
         end
@@ -69,7 +74,7 @@ local function api(prefix)
         elseif level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
             fail("Invalid log level.")
         end
-        ask(LOG, level, ...)
+        ask("log", LOG, level, ...)
     end
 
     function redis.sha1hex(...)
@@ -80,6 +85,7 @@ local function api(prefix)
     end
 
     function redis.setresp(...)
+        needs_script("setresp")
         local version = ...
         if select("#", ...) ~= 1 then
             fail(`{prefix}.setresp() requires one argument.`)
@@ -112,6 +118,7 @@ local function api(prefix)
 
     -- All effects are logged, whatever a script asks for: a write that replicas lack would be lost with the primary.
     function redis.set_repl(...)
+        needs_script("set_repl")
         local flags = ...
         if select("#", ...) ~= 1 then
             fail(`{prefix}.set_repl() requires one argument.`)
@@ -177,7 +184,7 @@ local function api(prefix)
                 end
             end
         end
-        if new.name == nil then
+        if new.name == nil and count == 1 then
             fail(`{prefix}.register_function must get a function name argument`)
         elseif type(new.name) ~= "string" then
             fail(
@@ -185,7 +192,7 @@ local function api(prefix)
                     then `function_name argument given to {prefix}.register_function must be a string`
                     else `first argument to {prefix}.register_function must be a string`
             )
-        elseif new.callback == nil then
+        elseif new.callback == nil and count == 1 then
             fail(`{prefix}.register_function must get a callback argument`)
         elseif type(new.callback) ~= "function" then
             fail(
@@ -197,7 +204,7 @@ local function api(prefix)
             fail("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
         end
         for _, other in registered do
-            if other.name == new.name then
+            if other.name:lower() == new.name:lower() then
                 fail("Function already exists in the library")
             end
         end

@@ -322,7 +322,7 @@ fn a_library_registers_its_functions() {
             "redis.register_function('a', 1)",
             "second argument to redis.register_function must be a function",
         ),
-        ("redis.call('x')", "can only be called inside a script invocation"),
+        ("redis.call('x')", "nonexistent global variable 'call'"),
         ("x = 1", "readonly table"),
     ] {
         let error = interpreter

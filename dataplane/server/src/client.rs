@@ -49,8 +49,8 @@ pub(crate) struct Client {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientInfo {
     pub(crate) name: Vec<u8>,
-    pub(crate) library_name: Vec<u8>,
-    pub(crate) library_version: Vec<u8>,
+    pub(crate) library_name: Box<[u8]>,
+    pub(crate) library_version: Box<[u8]>,
     /// Authenticated user. `None` before authentication.
     pub(crate) user: Option<String>,
     pub(crate) resp3: bool,

@@ -12,17 +12,24 @@ use tenure_engine::Libraries;
 use tenure_scripts::{Interpreter, LibraryFunction, Options, Script, ScriptError};
 use tracing::warn;
 
+use crate::budget::Budget;
 use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
 /// Maximum number of scripts of EVAL that are kept, as in Valkey.
 const EVAL_SCRIPTS_MAX: usize = 500;
 
+/// Change of the interpreter's memory from which on the tenant's budget is updated, in bytes.
+const CHARGED_BYTES_MIN: usize = 64 << 10;
+
 /// Scripts of a shard.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Scripts {
     /// Created for the first script.
     interpreter: RefCell<Option<Rc<Interpreter>>>,
+    /// Its memory comes from that for connections.
+    budget: Rc<Budget>,
+    charged_bytes: Cell<usize>,
     cached: RefCell<HashMap<Box<str>, Cached>>,
     /// Number of uses of all scripts.
     uses: Cell<u64>,
@@ -50,10 +57,26 @@ struct Cached {
 }
 
 impl Scripts {
-    /// Returns the interpreter, which may use this many bytes of memory.
+    pub(crate) fn new(budget: Rc<Budget>) -> Self {
+        Self {
+            interpreter: RefCell::default(),
+            budget,
+            charged_bytes: Cell::new(0),
+            cached: RefCell::default(),
+            uses: Cell::new(0),
+            functions: RefCell::default(),
+            functions_revision: Cell::new(0),
+        }
+    }
+
+    /// Returns the interpreter for the next script. It may use this many bytes of memory, if the tenant can have them.
     pub(crate) fn interpreter(&self, memory_bytes_max: usize) -> Result<Rc<Interpreter>, ScriptError> {
+        self.charge();
+        let available = self.charged_bytes.get() + self.budget.memory_bytes.available();
+        let memory_bytes_max = memory_bytes_max.min(available);
         let mut interpreter = self.interpreter.borrow_mut();
         if let Some(interpreter) = &*interpreter {
+            interpreter.limit_memory(memory_bytes_max);
             return Ok(Rc::clone(interpreter));
         }
         let new = Interpreter::new(Options {
@@ -61,6 +84,15 @@ impl Scripts {
             version: VERSION,
         })?;
         Ok(Rc::clone(interpreter.insert(Rc::new(new))))
+    }
+
+    /// Takes the interpreter's memory from the tenant's budget.
+    pub(crate) fn charge(&self) {
+        let (before, now) = (self.charged_bytes.get(), self.memory_bytes());
+        if before.abs_diff(now) >= CHARGED_BYTES_MIN {
+            self.budget.memory_bytes.replace(before, now);
+            self.charged_bytes.set(now);
+        }
     }
 
     /// Returns a cached script by its SHA-1 in hexadecimal digits.
@@ -165,6 +197,12 @@ impl Scripts {
     }
 }
 
+impl Drop for Scripts {
+    fn drop(&mut self) {
+        self.budget.memory_bytes.replace(self.charged_bytes.get(), 0);
+    }
+}
+
 impl Functions {
     /// Compiles a library. Fails if there is another function of the same name.
     pub(crate) fn add(&mut self, interpreter: &Interpreter, library: &[u8], code: &[u8]) -> Result<(), SessionError> {
@@ -198,10 +236,12 @@ impl Functions {
         self.0.contains_key(library) && Rc::make_mut(&mut self.0).remove(library).is_some()
     }
 
-    /// Returns a function by name.
+    /// Returns a function by name, ignoring case.
     pub(crate) fn get(&self, name: &[u8]) -> Option<LibraryFunction> {
         let mut functions = self.0.values().flat_map(|library| library.functions.iter());
-        functions.find(|function| function.name.as_bytes() == name).cloned()
+        functions
+            .find(|function| function.name.as_bytes().eq_ignore_ascii_case(name))
+            .cloned()
     }
 
     /// Returns the functions of a library.

@@ -45,8 +45,8 @@ pub(crate) struct Session {
     /// Name of the connection, set by CLIENT SETNAME.
     pub(crate) name: Vec<u8>,
     /// Name of the client library, set by CLIENT SETINFO like its version.
-    pub(crate) library_name: Vec<u8>,
-    pub(crate) library_version: Vec<u8>,
+    pub(crate) library_name: Box<[u8]>,
+    pub(crate) library_version: Box<[u8]>,
     /// Whether replicas may serve reads, set by READONLY.
     pub(crate) readonly: bool,
     /// Handling of replies, set by CLIENT REPLY.
@@ -85,8 +85,8 @@ impl Session {
             protocol: Protocol::default(),
             database: DatabaseNumber::FIRST,
             name: Vec::new(),
-            library_name: Vec::new(),
-            library_version: Vec::new(),
+            library_name: Box::default(),
+            library_version: Box::default(),
             readonly: false,
             replies: Replies::default(),
             watch: None,
@@ -132,8 +132,10 @@ impl Session {
 
     /// Updates the information that other connections can see.
     pub(crate) fn update_info(&self, info: &mut ClientInfo) {
+        if info.name != self.name {
+            info.name.clone_from(&self.name);
+        }
         for (copy, own) in [
-            (&mut info.name, &self.name),
             (&mut info.library_name, &self.library_name),
             (&mut info.library_version, &self.library_version),
         ] {

@@ -2,6 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
+use super::argument::integer;
 use super::eval::{begin, interpreter, keys_and_args};
 use super::function::current;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
@@ -21,10 +22,8 @@ pub(super) const FCALL_RO: SessionCommand = SessionCommand::new(
 fn fcall(call: &mut SessionCall<'_, '_>, may_write: bool) -> Result<Then, SessionError> {
     let functions = current(call)?;
     let function = functions.get(&call.args[1]).ok_or(SessionError::FunctionNotFound)?;
-    let keys_and_args = keys_and_args(call.args).map_err(|error| match error {
-        SessionError::Command(_) => SessionError::BadNumberOfKeys,
-        other => other,
-    })?;
+    integer(&call.args[2]).map_err(|_| SessionError::BadNumberOfKeys)?;
+    let keys_and_args = keys_and_args(call.args)?;
     let then = begin(call, interpreter(call)?, &function.script, keys_and_args, may_write)?;
     if let Some(script) = &mut call.session.script {
         script.function = Some(function.name);

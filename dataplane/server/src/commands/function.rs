@@ -48,13 +48,13 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let name = Libraries::parse_header(code)
         .map_err(tenure_engine::CommandError::from)?
         .name;
-    if !replaces && call.turn.image().libraries().get(name).is_some() {
+    let mut functions = current(call)?;
+    let exists = functions.remove(name);
+    functions.add(&*interpreter(call)?, name, code)?;
+    if exists && !replaces {
         let name = to_text(name);
         return Err(SessionError::LibraryExists { name });
     }
-    let mut functions = current(call)?;
-    functions.remove(name);
-    functions.add(&*interpreter(call)?, name, code)?;
     call.turn.change(args.bytes(), |image| {
         image.admit_library(name, code)?;
         image.write(Effect::SetLibrary { name, code });
@@ -91,6 +91,8 @@ const DELETE: SessionCommand = SessionCommand::new(
             image.write(Effect::RemoveLibrary { name });
             Ok(())
         })?;
+        // Frees the memory of its functions.
+        current(call)?;
         call.reply.ok();
         Ok(Then::GoOn)
     },
@@ -99,11 +101,12 @@ const DELETE: SessionCommand = SessionCommand::new(
 const FLUSH: SessionCommand = SessionCommand::new(
     specs::FUNCTION_FLUSH.doc("Removes all libraries.", "O(N) for N functions"),
     |call| {
-        check_flush_mode(call, 2)?;
+        check_flush_mode(call, "FUNCTION")?;
         call.turn.change(0, |image| {
             remove_all(image);
             Ok(())
         })?;
+        keep(call, Functions::default());
         call.reply.ok();
         Ok(Then::GoOn)
     },
@@ -139,8 +142,12 @@ const RESTORE: SessionCommand = SessionCommand::new(
 );
 
 fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+    if call.args.len() > 4 {
+        let (command, subcommand) = ("FUNCTION", "restore".to_owned());
+        return Err(SessionError::SubcommandArguments { command, subcommand });
+    }
     let policy = call.args.get(3).unwrap_or(b"append").to_ascii_lowercase();
-    if !matches!(policy.as_slice(), b"append" | b"replace" | b"flush") || call.args.len() > 4 {
+    if !matches!(policy.as_slice(), b"append" | b"replace" | b"flush") {
         return Err(SessionError::RestorePolicy);
     }
     let restored = Libraries::of_dump(&call.args[2])?;
@@ -150,9 +157,9 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         functions = current(call)?;
     }
     for (name, _) in restored.iter() {
-        if !replaces && functions.remove(name) {
+        if functions.remove(name) && !replaces {
             let name = to_text(name);
-            return Err(SessionError::LibraryExists { name });
+            return Err(SessionError::RestoredExists { name });
         }
     }
     for (name, code) in restored.iter() {

@@ -33,23 +33,21 @@ const FLUSH: SessionCommand = SessionCommand::new(
 );
 
 fn flush(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
-    check_flush_mode(call, 2)?;
+    check_flush_mode(call, "SCRIPT")?;
     call.replica.scripts.flush();
     call.reply.ok();
     Ok(Then::GoOn)
 }
 
-/// Checks the argument ASYNC or SYNC at an index. It makes no difference.
-pub(super) fn check_flush_mode(call: &SessionCall<'_, '_>, at: usize) -> Result<(), SessionError> {
-    let mode = call.args.get(at).map(to_text).unwrap_or_default();
-    let is_mode = ["", "ASYNC", "SYNC"]
-        .iter()
-        .any(|known| mode.eq_ignore_ascii_case(known));
-    match is_mode && call.args.len() <= at + 1 {
-        true => Ok(()),
-        false => Err(SessionError::FlushMode {
-            command: to_text(&call.args[0]).to_ascii_uppercase(),
-        }),
+/// Checks the argument ASYNC or SYNC, which makes no difference here.
+pub(super) fn check_flush_mode(call: &SessionCall<'_, '_>, command: &'static str) -> Result<(), SessionError> {
+    let subcommand = "flush".to_owned();
+    match (call.args.get(2).map(to_text), call.args.len()) {
+        (_, 4..) => Err(SessionError::SubcommandArguments { command, subcommand }),
+        (Some(mode), _) if !["ASYNC", "SYNC"].iter().any(|known| mode.eq_ignore_ascii_case(known)) => {
+            Err(SessionError::FlushMode { command })
+        }
+        _ => Ok(()),
     }
 }
 

@@ -51,8 +51,10 @@ pub(crate) enum SessionError {
     PluginInScript,
     #[error("ERR a transaction can't have both a script and the command of a plugin")]
     ScriptAndPlugin,
-    #[error("ERR {command} FLUSH only support SYNC|ASYNC option")]
-    FlushMode { command: String },
+    #[error("ERR {command} FLUSH only {} SYNC|ASYNC option", if *command == "SCRIPT" { "support" } else { "supports" })]
+    FlushMode { command: &'static str },
+    #[error("ERR Library {name} already exists")]
+    RestoredExists { name: String },
     #[error("ERR MULTI calls can not be nested")]
     NestedMulti,
     #[error("ERR EXEC without MULTI")]

@@ -126,7 +126,9 @@ impl ScriptHost<'_, '_, '_> {
         if !spec.arity.allows(args.len()) {
             return Err(CallError::WrongArity);
         }
-        if spec.flags.has(Flags::NOSCRIPT) {
+        // Those that wait return at once, as in Redis since 7.2.
+        let is_allowed = !spec.flags.has(Flags::NOSCRIPT) || spec.flags.has(Flags::BLOCKING);
+        if !is_allowed || !self.dispatch.table.lists(&command) {
             return Err(CallError::NotAllowed);
         }
         if !self.writes && spec.flags.has(Flags::WRITE) {
@@ -200,6 +202,7 @@ impl Dispatch<'_, '_> {
         let progress = script.interpreter.resume(&mut script.execution, &mut host, time);
         let stopped = host.stopped.take();
         script.slots = host.slots;
+        self.replica.scripts.charge();
         script.database = std::mem::replace(&mut self.session.database, database);
         let outcome = match (stopped, progress) {
             (Some(stopped), _) => Err(stopped),

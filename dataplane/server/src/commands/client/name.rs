@@ -38,10 +38,10 @@ fn set_info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let (attribute, value) = (&call.args[2], &call.args[3]);
     if is(attribute, "lib-name") {
         check_name("lib-name", value)?;
-        call.session.library_name = value.to_vec();
+        call.session.library_name = value.into();
     } else if is(attribute, "lib-ver") {
         check_name("lib-ver", value)?;
-        call.session.library_version = value.to_vec();
+        call.session.library_version = value.into();
     } else {
         let option = to_text(attribute);
         return Err(SessionError::UnknownAttribute { option });
