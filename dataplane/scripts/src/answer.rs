@@ -1,35 +1,42 @@
 //! Results of scripts as replies.
+//! Runs no Lua: metamethods are ignored. A table can contain itself, so depth, length and time are limited.
 #![expect(clippy::wildcard_enum_match_arm, reason = "the values of Lua are not ours to list")]
 
-use mlua::{Table, Value};
+use std::rc::Rc;
+
+use mlua::{Error, Table, Value};
 use tenure_engine::{Protocol, Reply};
 
-/// Depth from which on nested tables are replaced by an error. A table can contain itself.
+use crate::error::Stopped;
+use crate::limits::Limits;
+
+/// Depth from which on nested tables are replaced by an error.
 const DEPTH_MAX: usize = 128;
 
 /// Result of a script.
 #[derive(Debug)]
 pub struct Answer {
     pub(crate) value: Value,
-    /// Version of the protocol that the script has chosen. In the older one, Lua's `true` is 1 and `false` is null.
+    /// Protocol version that the script has chosen. In RESP2, Lua's `true` is 1 and `false` is null.
     pub(crate) protocol: Protocol,
+    pub(crate) limits: Rc<Limits>,
 }
 
 impl Answer {
     /// Returns the text of the error, if the result is one.
     pub fn as_error(&self) -> Option<String> {
-        match &self.value {
-            Value::Table(table) => field(table, "err").as_ref().map(text),
-            _ => None,
+        line(self.value.as_table()?, "err")
+    }
+
+    /// Writes the result as a reply. The reply is incomplete after an error, and if it becomes too long.
+    pub fn write(&self, reply: &mut dyn Reply) -> Result<(), Stopped> {
+        match self.put(&self.value, DEPTH_MAX, reply) {
+            Err(_) if reply.check_length().is_ok() => Err(self.limits.stopped().unwrap_or(self.limits.out_of_memory())),
+            _ => Ok(()),
         }
     }
 
-    /// Writes the result as a reply.
-    pub fn write(&self, reply: &mut dyn Reply) {
-        self.put(&self.value, DEPTH_MAX, reply);
-    }
-
-    fn put(&self, value: &Value, depth_left: usize, reply: &mut dyn Reply) {
+    fn put(&self, value: &Value, depth_left: usize, reply: &mut dyn Reply) -> mlua::Result<()> {
         match value {
             Value::String(text) => reply.bulk(&text.as_bytes()),
             Value::Integer(number) => reply.integer(*number),
@@ -37,72 +44,73 @@ impl Answer {
             Value::Boolean(yes) if self.protocol == Protocol::Resp3 => reply.boolean(*yes),
             Value::Boolean(true) => reply.integer(1),
             Value::Table(_) if depth_left == 0 => reply.error("ERR reached lua stack limit"),
-            Value::Table(table) => self.put_table(table, depth_left - 1, reply),
+            Value::Table(table) => self.put_table(table, depth_left - 1, reply)?,
             _ => reply.null(),
         }
+        reply.check_length().map_err(Error::external)
     }
 
-    fn put_table(&self, table: &Table, depth_left: usize, reply: &mut dyn Reply) {
-        if let Some(error) = field(table, "err") {
-            return reply.error(&text(&error));
-        }
-        if let Some(status) = field(table, "ok") {
-            return reply.simple(&text(&status));
-        }
-        match field(table, "double") {
-            Some(Value::Number(number)) => return reply.double(number),
-            #[expect(clippy::cast_precision_loss, reason = "the script has the number as a float")]
-            Some(Value::Integer(number)) => return reply.double(number as f64),
-            _ => {}
-        }
-        if let Some(Value::Table(map)) = field(table, "map") {
-            let pairs = pairs(&map);
-            reply.map(pairs.len());
-            for (key, value) in pairs {
-                self.put(&key, depth_left, reply);
-                self.put(&value, depth_left, reply);
-            }
-            return;
-        }
-        if let Some(Value::Table(set)) = field(table, "set") {
-            let members = pairs(&set);
-            reply.set(members.len());
-            members
-                .iter()
-                .for_each(|(member, _)| self.put(member, depth_left, reply));
-            return;
-        }
-        if let Some(Value::String(digits)) = field(table, "big_number") {
-            return reply.big_number(&digits.to_string_lossy());
-        }
-        if let Some(Value::Table(parts)) = field(table, "verbatim_string")
-            && let (Some(format), Some(string)) = (field(&parts, "format"), field(&parts, "string"))
+    fn put_table(&self, table: &Table, depth_left: usize, reply: &mut dyn Reply) -> mlua::Result<()> {
+        self.limits.check()?;
+        if let Some(error) = line(table, "err") {
+            reply.error(&error);
+        } else if let Some(status) = line(table, "ok") {
+            reply.simple(&status);
+        } else if let Some(number) = number(table, "double") {
+            reply.double(number);
+        } else if let Some(digits) = line(table, "big_number") {
+            reply.big_number(&digits);
+        } else if let Value::Table(parts) = table.raw_get("verbatim_string")?
+            && let (Some(format), Some(string)) = (text(&parts, "format"), text(&parts, "string"))
         {
-            return reply.verbatim(&text(&format), &text(&string));
-        }
-        // The elements up to the first missing one, which may be fewer than the length that Lua tells.
-        let element = |index: usize| table.raw_get(index).unwrap_or(Value::Nil);
-        let length = (1..).take_while(|index| !element(*index).is_nil()).count();
-        reply.array(length);
-        for index in 1..=length {
-            if reply.check_length().is_err() {
-                return;
+            reply.verbatim(&format!("{format:3.3}"), &string);
+        } else if let Value::Table(map) = table.raw_get("map")? {
+            reply.map(entries(&map)?);
+            map.for_each(|key: Value, value: Value| {
+                self.put(&key, depth_left, reply)?;
+                self.put(&value, depth_left, reply)
+            })?;
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            reply.set(entries(&set)?);
+            set.for_each(|member: Value, _: Value| self.put(&member, depth_left, reply))?;
+        } else {
+            // The elements up to the first missing one, which may be fewer than the length that Lua reports.
+            reply.array(table.sequence_values::<Value>().count());
+            for element in table.sequence_values() {
+                self.put(&element?, depth_left, reply)?;
             }
-            self.put(&element(index), depth_left, reply);
         }
+        Ok(())
     }
 }
 
-fn field(table: &Table, name: &str) -> Option<Value> {
-    table.raw_get(name).ok().filter(|value: &Value| !value.is_nil())
+fn entries(table: &Table) -> mlua::Result<usize> {
+    let mut entries = 0;
+    let counted = table.for_each(|_: Value, _: Value| {
+        entries += 1;
+        Ok(())
+    });
+    counted.map(|()| entries)
 }
 
-fn pairs(table: &Table) -> Vec<(Value, Value)> {
-    table.pairs().flatten().collect()
+/// Returns a field if it is a string.
+fn text(table: &Table, name: &str) -> Option<String> {
+    Some(table.raw_get::<Value>(name).ok()?.as_string()?.to_string_lossy())
 }
 
-fn text(value: &Value) -> String {
-    value.to_string().unwrap_or_default()
+/// Returns a field if it is a string, with blanks for its line ends.
+fn line(table: &Table, name: &str) -> Option<String> {
+    Some(text(table, name)?.replace(['\r', '\n'], " "))
+}
+
+/// Returns a field if it is a number.
+fn number(table: &Table, name: &str) -> Option<f64> {
+    match table.raw_get(name).ok()? {
+        Value::Number(number) => Some(number),
+        #[expect(clippy::cast_precision_loss, reason = "the script has the number as a float")]
+        Value::Integer(number) => Some(number as f64),
+        _ => None,
+    }
 }
 
 /// Returns the integer part of a number. As in Redis, it is the smallest integer if the number is too large.

@@ -12,7 +12,11 @@ pub(crate) mod structs;
 #[cfg(test)]
 mod tests;
 
+use std::rc::Rc;
+
 use mlua::{Error, Lua, Result};
+
+use crate::limits::Limits;
 
 /// Length of the longest string that a function returns. Until then it is outside of the interpreter's memory.
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
@@ -37,28 +41,28 @@ impl Output {
     }
 }
 
-/// Lets the interpreter end a script while a function reads or writes many values. Their number can grow exponentially with the number of
+/// Stops a script that is out of time while a function reads or writes many values. Their number can grow exponentially with the number of
 /// tables, because one table can be in many others.
-struct Interrupts<'a> {
-    lua: &'a Lua,
+struct Interrupts {
+    limits: Option<Rc<Limits>>,
     values: usize,
 }
 
-impl<'a> Interrupts<'a> {
-    /// Number of values between interrupts. Even an empty table takes milliseconds if it had millions of elements before.
+impl Interrupts {
+    /// Number of values between two readings of the clock. Even an empty table takes milliseconds if it had millions of elements before.
     const INTERVAL: usize = 64;
 
-    fn new(lua: &'a Lua) -> Self {
-        Self { lua, values: 0 }
+    fn new(lua: &Lua) -> Self {
+        let limits = lua.app_data_ref::<Rc<Limits>>().map(|limits| Rc::clone(&limits));
+        Self { limits, values: 0 }
     }
 
-    /// Is called for each value.
+    /// Counts a value.
     fn poll(&mut self) -> Result<()> {
         self.values += 1;
-        match self.values % Self::INTERVAL {
-            // Luau asks for an interrupt at the end of any script.
-            0 => self.lua.load("").exec(),
-            _ => Ok(()),
+        match &self.limits {
+            Some(limits) if self.values.is_multiple_of(Self::INTERVAL) => limits.check().map(drop),
+            Some(_) | None => Ok(()),
         }
     }
 }

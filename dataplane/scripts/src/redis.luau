@@ -1,33 +1,84 @@
 -- What scripts see: the global variables, and the functions of `redis`.
--- Runs once for each interpreter. Receives functions and libraries of the server, and returns functions for it.
+-- Runs once for each interpreter. Receives the functions and libraries that are written in Rust, and returns functions for the interpreter.
 
-local server = ...
-local raw_pcall, raw_xpcall, error, type, rawget, select = pcall, xpcall, error, type, rawget, select
-local info, compile, concat = debug.info, loadstring, table.concat
+local natives = ...
+local raw_pcall, raw_xpcall, error, type, rawget, select, tostring = pcall, xpcall, error, type, rawget, select, tostring
+local info, running, yield, collect = debug.info, coroutine.running, coroutine.yield, collectgarbage
 
--- Runs commands. Only set while a script runs.
-local host = nil
--- Functions that the library being loaded has registered. Only set while one is loaded.
+-- Maximum number of arguments of a function in Rust. Redis accepts about 8,000.
+local ARGUMENTS_MAX = 32768
+-- Maximum length of the name of a function, in bytes.
+local NAME_BYTES_MAX = 256
+-- Maximum length of the text of an error, in bytes. The rest is dropped.
+local ERROR_BYTES_MAX = 65536
+local LACKS_MEMORY = "not enough memory"
+
+-- The first element answers the requests of the running script.
+local host = { false }
+local CALL, CHECK, LOG, SET_PROTOCOL = 0, 1, 2, 3
+-- Coroutine of the running script, which scripts never see.
+local main = nil
+-- Functions that the library being loaded has registered, in order and by name. Only set while one is loaded.
 local registered = nil
-
-local CALL, CHECK, LOG = 0, 1, 2
 
 -- Errors are tables with the field `err`, the whole text of the error reply.
 local function fail(text)
     error({ err = "ERR " .. text }, 0)
 end
 
+-- Returns the text of an error that was raised in Rust, and any other error as it is.
+local function text_of(problem)
+    return if type(problem) == "userdata" and problem ~= natives.cjson.null then natives.message(problem) else problem
+end
+
+local function returned(succeeded, ...)
+    if succeeded then
+        return ...
+    end
+    local text = text_of((...))
+    error(text, if text == LACKS_MEMORY then 0 else 3)
+end
+
+-- Wraps a function in Rust, so that its errors are strings. Otherwise a script could collect them, and they use memory outside of the limit.
+local function guarded(native)
+    return function(...)
+        if select("#", ...) > ARGUMENTS_MAX then
+            error("too many arguments", 2)
+        end
+        return returned(raw_pcall(native, ...))
+    end
+end
+
+-- Wraps the functions of a library in Rust.
+local function guarded_library(library)
+    local new = library.new
+    for name, value in library do
+        if type(value) == "function" then
+            library[name] = guarded(value)
+        end
+    end
+    library.new = new and function()
+        return guarded_library(guarded(new)())
+    end
+    return library
+end
+
 -- Fails unless a script runs: while a library is loaded, it can only register functions.
 local function needs_script(name)
-    if not host then
+    if registered then
         fail(`Script attempted to access nonexistent global variable '{name}'`)
     end
 end
 
-local function ask(name, what, ...)
-    needs_script(name)
-    return host(what, ...)
+local function ask(name, kind, ...)
+    if registered or select("#", ...) > ARGUMENTS_MAX then
+        needs_script(name)
+        fail(`a script can pass at most {ARGUMENTS_MAX} arguments to a command`)
+    end
+    return host[1](kind, ...)
 end
+
+local sha1hex = guarded(natives.sha1hex)
 
 -- `redis`, and `server` as Valkey also names it. The name appears in messages.
 local function api(prefix)
@@ -41,8 +92,8 @@ local function api(prefix)
         REPL_SLAVE = 2,
         REPL_REPLICA = 2,
         REPL_ALL = 3,
-        REDIS_VERSION = server.version,
-        REDIS_VERSION_NUM = server.version_number,
+        REDIS_VERSION = natives.version,
+        REDIS_VERSION_NUM = natives.version_number,
     }
 
     function redis.call(...)
@@ -69,7 +120,9 @@ local function api(prefix)
     function redis.log(level, ...)
         if select("#", ...) == 0 then
             fail(`{prefix}.log() requires two arguments or more.`)
-        elseif type(level) ~= "number" then
+        end
+        level = tonumber(level)
+        if not level then
             fail("First argument must be a number (log level).")
         elseif level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
             fail("Invalid log level.")
@@ -81,18 +134,18 @@ local function api(prefix)
         if select("#", ...) ~= 1 then
             fail("wrong number of arguments")
         end
-        return server.sha1hex(...)
+        local text = ...
+        return sha1hex(if type(text) == "string" or type(text) == "number" then text else "")
     end
 
     function redis.setresp(...)
-        needs_script("setresp")
         local version = ...
         if select("#", ...) ~= 1 then
             fail(`{prefix}.setresp() requires one argument.`)
         elseif version ~= 2 and version ~= 3 then
             fail("RESP version must be 2 or 3.")
         end
-        server.setresp(version)
+        ask("setresp", SET_PROTOCOL, version)
     end
 
     local function single(field, ...)
@@ -109,10 +162,9 @@ local function api(prefix)
 
     function redis.error_reply(...)
         local reply = single("err", ...)
-        reply.err = reply.err:gsub("^%-", "")
-        if reply.err == "" then
-            reply.err = "ERR "
-        end
+        local text = reply.err:gsub("^%-", ""):gsub("[\r\n]+$", "")
+        -- A single word is no error code.
+        reply.err = if text:find(" ", 1, true) then text else "ERR " .. text
         return reply
     end
 
@@ -159,7 +211,7 @@ local function api(prefix)
         elseif type(first) ~= "table" then
             fail(`calling {prefix}.register_function with a single argument is only applicable to Lua table (representing named arguments).`)
         else
-            for key, value in first do
+            for key, value in next, first do
                 if key == "function_name" then
                     new.name = value
                 elseif key == "callback" then
@@ -201,30 +253,25 @@ local function api(prefix)
                     else `second argument to {prefix}.register_function must be a function`
             )
         elseif new.name == "" or new.name:find("[^%w_]") then
-            fail("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
+            fail("Function names can only contain letters, numbers, or underscores(_) and must be at least one character long")
+        elseif #new.name > NAME_BYTES_MAX then
+            fail(`the name of a function can have at most {NAME_BYTES_MAX} bytes`)
+        elseif registered[new.name:lower()] then
+            fail("Function already exists in the library")
         end
-        for _, other in registered do
-            if other.name:lower() == new.name:lower() then
-                fail("Function already exists in the library")
-            end
-        end
+        registered[new.name:lower()] = true
         table.insert(registered, new)
     end
 
     return redis
 end
 
--- Returns the text of an error, which the server may have raised.
-local function text_of(problem)
-    return if type(problem) == "userdata" then server.text_of(problem) else problem
-end
-
--- Like the functions of Lua, but an error of a command is its text, as in Redis.
+-- Like `pcall` of Lua, but an error of a command is its text, as in Redis.
 local function caught(succeeded, ...)
     if succeeded then
         return true, ...
     end
-    local problem = text_of((...))
+    local problem = ...
     if type(problem) == "table" and type(rawget(problem, "err")) == "string" then
         problem = problem.err
     end
@@ -235,14 +282,8 @@ local function pcall(...)
     return caught(raw_pcall(...))
 end
 
-local function xpcall(body, handler, ...)
-    return raw_xpcall(body, function(problem)
-        return handler(text_of(problem))
-    end, ...)
-end
-
 local function loadstring(chunk, name)
-    local succeeded, compiled = raw_pcall(compile, chunk, name)
+    local succeeded, compiled = raw_pcall(natives.compile, chunk, name or "=loadstring")
     if succeeded then
         return compiled
     end
@@ -259,20 +300,60 @@ local function load(chunk, name)
             end
             table.insert(parts, part)
         end
-        chunk = concat(parts)
+        chunk = table.concat(parts)
     end
     return loadstring(chunk, name)
 end
 
--- Older names of functions, which Lua 5.1 still has.
+-- Scripts can't control the collector, because the limit of their memory depends on it.
+local function collectgarbage(option)
+    return if option == "count" then collect(option) else 0
+end
+
+-- Removes the functions that Lua 5.1 doesn't have. Some of them can run for minutes without an interrupt.
+local function keep(library, names)
+    for name in library do
+        if not string.find(` {names} `, ` {name} `, 1, true) then
+            library[name] = nil
+        end
+    end
+end
+
+keep(coroutine, "create resume running status wrap yield")
+keep(string, "byte char find format gmatch gsub len lower match rep reverse sub upper")
+keep(table, "concat foreach foreachi getn insert maxn remove sort")
 string.gfind = string.gmatch
 math.mod = math.fmod
 
+local gsub = string.gsub
+
+-- Lua 5.1 ignores a `%` before any other character than a digit, and Luau refuses it.
+function string.gsub(text, pattern, replacement, count)
+    if type(replacement) == "string" and replacement:find("%%[^%d%%]") then
+        replacement = gsub(replacement, "%%(.)", function(escaped)
+            return not escaped:find("[%d%%]") and escaped
+        end)
+    end
+    return gsub(text, pattern, replacement, count)
+end
+
+function coroutine.running()
+    return if running() ~= main then running() else nil
+end
+
+-- The interpreter would take a yield of the script's own coroutine for a pause.
+function coroutine.yield(...)
+    if running() == main then
+        error("attempt to yield across metamethod/C-call boundary", 0)
+    end
+    return yield(...)
+end
+
 local globals = {
     assert = assert,
-    bit = server.bit,
-    cjson = server.cjson,
-    cmsgpack = server.cmsgpack,
+    bit = guarded_library(natives.bit),
+    cjson = guarded_library(natives.cjson),
+    cmsgpack = guarded_library(natives.cmsgpack),
     collectgarbage = collectgarbage,
     coroutine = coroutine,
     error = error,
@@ -294,13 +375,13 @@ local globals = {
     server = api("server"),
     setmetatable = setmetatable,
     string = string,
-    struct = server.struct,
+    struct = guarded_library(natives.struct),
     table = table,
     tonumber = tonumber,
     tostring = tostring,
     type = type,
     unpack = unpack,
-    xpcall = xpcall,
+    xpcall = raw_xpcall,
     _VERSION = "Lua 5.1",
 }
 setmetatable(globals, {
@@ -309,22 +390,20 @@ setmetatable(globals, {
     end,
 })
 
--- Describes an uncaught error: its text, and where in the script it happened.
+-- Describes an uncaught error: its text, and its place in the script.
 local function describe(problem)
-    if problem == "not enough memory" then
+    problem = text_of(problem)
+    if problem == LACKS_MEMORY then
         return problem
     end
-    local found = { err = text_of(problem) }
-    if type(found.err) == "table" then
-        local text = rawget(found.err, "err")
-        found.err = if type(text) == "string" then text else "ERR unknown error"
-    else
-        found.err = "ERR " .. tostring(found.err)
-    end
+    local text = if type(problem) == "table" then rawget(problem, "err") else "ERR " .. tostring(problem)
+    text = if type(text) == "string" then text:sub(1, ERROR_BYTES_MAX) else "ERR unknown error"
+    -- Applications compare this text, which Redis begins with a capital letter.
+    local found = { err = text:gsub("attempt to modify a readonly", "Attempt to modify a readonly"), place = "user_script:0" }
     for level = 2, 20 do
         local source, line = info(level, "sl")
         if source == "user_script" or source == "user_function" then
-            found.source, found.line = source, line
+            found.place = `{source}:{line}`
             break
         end
     end
@@ -333,19 +412,20 @@ end
 
 return {
     globals = globals,
+    host = host,
     -- Runs a function. Returns whether it succeeded, and its result or the description of its error.
     run = function(body, ...)
-        return raw_xpcall(body, describe, ...)
+        main, registered = running(), nil
+        local succeeded, result = raw_xpcall(body, describe, ...)
+        main = nil
+        return succeeded, result
     end,
-    -- Runs the code of a library. Returns the functions that it has registered.
+    -- Runs the code of a library. Returns whether it succeeded, and the registered functions or the description of its error.
     run_library = function(body)
-        registered = {}
+        main, registered = nil, {}
         local succeeded, problem = raw_xpcall(body, describe)
         local functions = registered
         registered = nil
         return succeeded, if succeeded then functions else problem
-    end,
-    set_host = function(new)
-        host = new
     end,
 }

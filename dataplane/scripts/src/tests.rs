@@ -5,7 +5,7 @@ use std::time::Duration;
 use tenure_engine::testing::TextReply;
 use tenure_engine::{Args, OwnedArgs, Protocol, Reply};
 
-use crate::{Host, Interpreter, Options, Progress, ScriptError, Stopped};
+use crate::{Host, Interpreter, Options, Progress, ScriptError, Slice, Stopped};
 
 /// Host that answers every command with its arguments.
 #[derive(Default)]
@@ -14,6 +14,10 @@ struct Echo {
 }
 
 impl Host for Echo {
+    fn request_bytes_max(&self) -> usize {
+        1 << 20
+    }
+
     fn call(&mut self, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), String> {
         self.calls += 1;
         match args.get(0) {
@@ -46,8 +50,18 @@ fn interpreter() -> Interpreter {
     Interpreter::new(options).unwrap()
 }
 
+const PAUSING: Slice = Slice {
+    pause_after: Some(Duration::from_millis(1)),
+    busy_for: Duration::ZERO,
+};
+
 /// Runs a script to its end. Returns its reply and the number of pauses.
 fn run(interpreter: &Interpreter, code: &str) -> (Result<String, ScriptError>, usize) {
+    run_in(PAUSING, interpreter, code)
+}
+
+fn run_in(slice: Slice, interpreter: &Interpreter, code: &str) -> (Result<String, ScriptError>, usize) {
+    interpreter.collect_garbage();
     let script = match interpreter.compile("name", code.as_bytes()) {
         Ok(script) => script,
         Err(error) => return (Err(error), 0),
@@ -56,13 +70,13 @@ fn run(interpreter: &Interpreter, code: &str) -> (Result<String, ScriptError>, u
     let mut execution = interpreter.begin(&script, keys.as_args(), args.as_args()).unwrap();
     let (mut host, mut pauses) = (Echo::default(), 0);
     loop {
-        match interpreter.resume(&mut execution, &mut host, Duration::from_millis(1)) {
+        match interpreter.resume(&mut execution, &mut host, slice) {
             Progress::Paused => pauses += 1,
             Progress::Ended(Err(error)) => return (Err(error), pauses),
             Progress::Ended(Ok(answer)) => {
                 let mut reply = TextReply::new(Protocol::Resp2);
-                answer.write(&mut reply);
-                return (Ok(reply.finish()), pauses);
+                let written = answer.write(&mut reply).map(|()| reply.finish());
+                return (written.map_err(ScriptError::from), pauses);
             }
         }
     }
@@ -285,6 +299,63 @@ fn a_script_that_exceeds_a_limit_ends_with_an_error_and_others_run_on() {
 }
 
 #[test]
+fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
+    let interpreter = interpreter();
+    let many = "local s, t = ('x'):rep(2^19), {} for i = 1, 30000 do t[i] = s end";
+    for call in ["redis.call('x', unpack(t))", "pcall(redis.log, 1, unpack(t))"] {
+        let (result, _) = run(&interpreter, &format!("{many} {call} return 'went on'"));
+        assert_eq!(result, Err(Stopped::Arguments { bytes_max: 1 << 20 }.into()), "{call}");
+    }
+    let (result, _) = run(&interpreter, &" ".repeat(2 << 20));
+    assert_eq!(result, Err(ScriptError::TooLong { bytes: 2 << 20 }));
+    for (code, expected) in [
+        ("return select(2, loadstring((' '):rep(2^21)))", "code is longer"),
+        ("return cmsgpack.pack(unpack({}, 1, 40000))", "too many arguments"),
+        // An error of Rust would contain a traceback of any length.
+        (
+            "return type(select(2, coroutine.resume(coroutine.create(cjson.new().decode), '')))",
+            "string",
+        ),
+        // The compiler would join the strings, and not notice that `vector` is missing.
+        (
+            "--!optimize 2\nreturn vector.create(1, 2, 3)",
+            "nonexistent global variable",
+        ),
+    ] {
+        let reply = reply(&interpreter, code);
+        assert!(reply.contains(expected), "{code}: {reply}");
+    }
+    interpreter.limit_memory(0);
+    let (result, _) = run(&interpreter, &format!("return '{}'", "x".repeat(100_000)));
+    assert_eq!(result, Err(Stopped::Memory { bytes_max: 0 }.into()));
+}
+
+#[test]
+fn a_script_that_can_not_pause_is_stopped_whatever_it_catches() {
+    let interpreter = interpreter();
+    let nearly_over = Slice {
+        busy_for: crate::limits::UNPAUSED_MAX - Duration::from_millis(20),
+        ..PAUSING
+    };
+    let tree = "local tree = {} for _ = 1, 60 do tree = {tree, tree} end";
+    for code in [
+        "table.sort({1, 2}, function() while true do pcall(function() while true do end end) end end)",
+        "coroutine.wrap(function() while true do xpcall(error, function() while true do end end) end end)()",
+        "return string.find(('a'):rep(60), ('a?'):rep(60) .. ('a'):rep(60))",
+        &format!("{tree} return pcall(cjson.encode, tree)"),
+        &format!("{tree} return tree"),
+        "local t = {} t.map = {a = t, b = t} return t",
+    ] {
+        assert_eq!(
+            run_in(nearly_over, &interpreter, code).0,
+            Err(Stopped::Stuck.into()),
+            "{code}"
+        );
+    }
+    assert_eq!(reply(&interpreter, "return 1"), "(integer) 1");
+}
+
+#[test]
 fn a_library_registers_its_functions() {
     let interpreter = interpreter();
     let library = b"#!lua name=mylib
@@ -295,22 +366,27 @@ fn a_library_registers_its_functions() {
     let functions = interpreter.load_library(library).unwrap();
     let names: Vec<_> = functions
         .iter()
-        .map(|function| (&*function.name, function.script.flags.no_writes))
+        .map(|function| (&*function.name, function.flags.no_writes))
         .collect();
     assert_eq!(names, [("one", false), ("two", true)]);
-    assert_eq!(functions[1].description.as_deref(), Some("reads"));
+    assert_eq!(functions[1].text(), Some(b"reads".to_vec()));
     let (keys, args): (OwnedArgs, OwnedArgs) = (["k"].iter().collect(), ["a"].iter().collect());
     for count in 1..=2 {
         let mut execution = interpreter
-            .begin(&functions[0].script, keys.as_args(), args.as_args())
+            .begin(&functions[0], keys.as_args(), args.as_args())
             .unwrap();
-        let Progress::Ended(Ok(answer)) =
-            interpreter.resume(&mut execution, &mut Echo::default(), Duration::from_secs(9))
-        else {
+        let Progress::Ended(Ok(answer)) = interpreter.resume(
+            &mut execution,
+            &mut Echo::default(),
+            Slice {
+                pause_after: None,
+                ..PAUSING
+            },
+        ) else {
             panic!("it failed");
         };
         let mut reply = TextReply::new(Protocol::Resp2);
-        answer.write(&mut reply);
+        answer.write(&mut reply).unwrap();
         assert_eq!(reply.finish(), format!("[\"k\" \"a\" (integer) {count}]"));
     }
     for (code, expected) in [
@@ -324,6 +400,7 @@ fn a_library_registers_its_functions() {
         ),
         ("redis.call('x')", "nonexistent global variable 'call'"),
         ("x = 1", "readonly table"),
+        ("return KEYS", "nonexistent global variable 'KEYS'"),
     ] {
         let error = interpreter
             .load_library(format!("#!lua name=x\n{code}").as_bytes())

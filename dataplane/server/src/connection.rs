@@ -227,12 +227,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn may_read(&self) -> bool {
+        let waits = self.is_parked() || matches!(self.stop, Stop::Scripting | Stop::AwaitsScript);
         self.phase == Phase::Serving
             && self.output.len() < OUTPUT_BYTES_AHEAD
             // Requests that the latest turn left over run first. The input would grow without limit otherwise.
             && !matches!(self.stop, Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull)
             // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
-            && !((self.is_parked() || self.stop == Stop::Scripting) && self.input.len() >= PARKED_BYTES_AHEAD)
+            && !(waits && self.input.len() >= PARKED_BYTES_AHEAD)
     }
 
     /// Whether the next request waits for the shard. It is dropped if the client disconnects.
@@ -292,7 +293,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Stop::AwaitsShard => self.replica.wake_when_ready(&self.client),
             Stop::AwaitsMemory { .. } => self.replica.clients.wake_when_memory_is_freed(&self.client),
             Stop::Closing => self.close(),
-            Stop::Drained | Stop::LimitReached | Stop::OutputFull | Stop::Blocked | Stop::Scripting => {}
+            Stop::Drained
+            | Stop::LimitReached
+            | Stop::OutputFull
+            | Stop::Blocked
+            | Stop::Scripting
+            | Stop::AwaitsScript => {}
         }
         if !matches!(
             done.stop,
@@ -440,7 +446,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match stop {
             Stop::LimitReached | Stop::OutputFull => may_execute,
             Stop::Scripting => true,
-            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsMemory { .. } => {
+            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsScript | Stop::AwaitsMemory { .. } => {
                 read == Read::MayHaveMore && self.may_read()
             }
             Stop::Backlogged { .. } | Stop::Closing => false,

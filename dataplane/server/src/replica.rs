@@ -77,7 +77,7 @@ pub(crate) use self::replicas::Replicas;
 pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
 use self::turn::PausedScript;
-pub(crate) use self::turn::{ReplyTo, ScriptEnd, ScriptInfo, TRANSACTION_BYTES_MAX, Turn};
+pub(crate) use self::turn::{MemoryNeed, ReplyTo, ScriptEnd, ScriptInfo, TRANSACTION_BYTES_MAX, Turn};
 pub(crate) use self::watch::Watch;
 
 /// Reason for refusing a command on data.
@@ -97,7 +97,7 @@ pub(crate) enum Refusal {
     NoCredit,
     #[error("TRYAGAIN The log has no space for a write of this size now, nothing was executed")]
     NoSpace,
-    #[error("ERR The transaction writes more than {max} bytes")]
+    #[error("ERR The transaction or script writes more than {max} bytes")]
     TurnFull { max: usize },
     #[error("ERR A key may have at most {max} bytes, nothing was executed")]
     KeyTooLong { max: usize },
@@ -180,6 +180,8 @@ pub(crate) struct Replica {
     watches: Rc<RefCell<Watches>>,
     pub(crate) blocked: Blocked,
     pub(crate) scripts: Scripts,
+    /// Last reply of TIME, in microseconds since 1970.
+    pub(crate) told_micros: Cell<u64>,
     owner_change: OwnerChange,
     state: RefCell<State>,
     /// Notified when a turn has left effects to commit.
@@ -345,6 +347,7 @@ impl Replica {
             statistics: Statistics::default(),
             watches: Rc::default(),
             blocked: Blocked::default(),
+            told_micros: Cell::new(0),
             owner_change: OwnerChange::default(),
             state: RefCell::new(State {
                 image,

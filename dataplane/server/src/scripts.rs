@@ -2,22 +2,27 @@
 //!
 //! Scripts are compiled once. As in Redis they aren't part of the data: another node doesn't have them after a failover,
 //! EVALSHA fails there, and clients send the script again. Scripts of EVAL are forgotten when there are many others,
-//! those of SCRIPT LOAD are not. The memory of all is limited by the interpreter.
+//! those of SCRIPT LOAD are not. The memory of all is limited by the interpreter, and counts as memory of the tenant's connections.
+
+mod functions;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use tenure_engine::Libraries;
-use tenure_scripts::{Interpreter, LibraryFunction, Options, Script, ScriptError};
-use tracing::warn;
+use tenure_scripts::{Interpreter, Options, Script, ScriptError};
 
+pub(crate) use self::functions::Functions;
 use crate::budget::Budget;
 use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
 /// Maximum number of scripts of EVAL that are kept, as in Valkey.
-const EVAL_SCRIPTS_MAX: usize = 500;
+const RECENT_SCRIPTS_MAX: usize = 500;
+
+/// Maximum total length of the scripts of EVAL that are kept, in bytes.
+const RECENT_BYTES_MAX: usize = 4 << 20;
 
 /// Change of the interpreter's memory from which on the tenant's budget is updated, in bytes.
 const CHARGED_BYTES_MIN: usize = 64 << 10;
@@ -27,33 +32,26 @@ const CHARGED_BYTES_MIN: usize = 64 << 10;
 pub(crate) struct Scripts {
     /// Created for the first script.
     interpreter: RefCell<Option<Rc<Interpreter>>>,
-    /// Its memory comes from that for connections.
     budget: Rc<Budget>,
+    /// Memory that was taken from the budget, in bytes.
     charged_bytes: Cell<usize>,
-    cached: RefCell<HashMap<Box<str>, Cached>>,
-    /// Number of uses of all scripts.
+    /// Scripts of SCRIPT LOAD, by name.
+    loaded: RefCell<HashMap<Rc<str>, Script>>,
+    /// Scripts of EVAL, by name.
+    recent: RefCell<HashMap<Rc<str>, Recent>>,
+    /// Number of uses of recent scripts.
     uses: Cell<u64>,
     functions: RefCell<Functions>,
-    /// Revision of the libraries that the functions are from.
-    functions_revision: Cell<u64>,
-}
-
-/// Compiled functions of all libraries.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Functions(Rc<BTreeMap<Box<[u8]>, Library>>);
-
-#[derive(Debug, Clone)]
-struct Library {
-    /// Hash of the code.
-    sha: Rc<str>,
-    functions: Rc<[LibraryFunction]>,
+    /// Revision of the libraries whose functions are compiled. `None` if some may be missing.
+    functions_revision: Cell<Option<u64>>,
 }
 
 #[derive(Debug)]
-struct Cached {
+struct Recent {
     script: Script,
-    /// Value of `uses` at the last use. `None`: kept until SCRIPT FLUSH.
-    used_at: Option<u64>,
+    text_bytes: usize,
+    /// Value of `uses` at the last use.
+    used_at: u64,
 }
 
 impl Scripts {
@@ -62,18 +60,19 @@ impl Scripts {
             interpreter: RefCell::default(),
             budget,
             charged_bytes: Cell::new(0),
-            cached: RefCell::default(),
+            loaded: RefCell::default(),
+            recent: RefCell::default(),
             uses: Cell::new(0),
             functions: RefCell::default(),
-            functions_revision: Cell::new(0),
+            functions_revision: Cell::new(None),
         }
     }
 
-    /// Returns the interpreter for the next script. It may use this many bytes of memory, if the tenant can have them.
+    /// Returns the interpreter for the next script. It may use this many bytes of memory, if the tenant can have them. Must not be called
+    /// while a script is paused.
     pub(crate) fn interpreter(&self, memory_bytes_max: usize) -> Result<Rc<Interpreter>, ScriptError> {
-        self.charge();
-        let available = self.charged_bytes.get() + self.budget.memory_bytes.available();
-        let memory_bytes_max = memory_bytes_max.min(available);
+        self.clean_up();
+        let memory_bytes_max = memory_bytes_max.min(self.charged_bytes.get() + self.budget.memory_bytes.available());
         let mut interpreter = self.interpreter.borrow_mut();
         if let Some(interpreter) = &*interpreter {
             interpreter.limit_memory(memory_bytes_max);
@@ -86,6 +85,14 @@ impl Scripts {
         Ok(Rc::clone(interpreter.insert(Rc::new(new))))
     }
 
+    /// Frees the memory that ended scripts have left. Must not be called while a script is paused.
+    pub(crate) fn clean_up(&self) {
+        if let Some(interpreter) = &*self.interpreter.borrow() {
+            interpreter.collect_garbage();
+        }
+        self.charge();
+    }
+
     /// Takes the interpreter's memory from the tenant's budget.
     pub(crate) fn charge(&self) {
         let (before, now) = (self.charged_bytes.get(), self.memory_bytes());
@@ -95,59 +102,69 @@ impl Scripts {
         }
     }
 
-    /// Returns a cached script by its SHA-1 in hexadecimal digits.
+    /// Returns a cached script by its SHA-1 in hexadecimal digits, in either case.
     pub(crate) fn find(&self, sha: &[u8]) -> Option<Script> {
-        let sha = std::str::from_utf8(sha).ok()?;
-        let mut cached = self.cached.borrow_mut();
-        let found = match cached.contains_key(sha) {
-            true => cached.get_mut(sha),
-            false => cached.get_mut(sha.to_ascii_lowercase().as_str()),
-        }?;
-        if let Some(used_at) = &mut found.used_at {
-            *used_at = self.next_use();
+        let mut sha = <[u8; 40]>::try_from(sha).ok()?;
+        sha.make_ascii_lowercase();
+        let sha = std::str::from_utf8(&sha).ok()?;
+        if let Some(script) = self.loaded.borrow().get(sha) {
+            return Some(script.clone());
         }
+        let mut recent = self.recent.borrow_mut();
+        let found = recent.get_mut(sha)?;
+        found.used_at = self.next_use();
         Some(found.script.clone())
     }
 
-    /// Compiles a script, unless it is cached. `stays`: whether it is kept until SCRIPT FLUSH.
-    pub(crate) fn load(&self, interpreter: &Interpreter, text: &[u8], stays: bool) -> Result<Script, ScriptError> {
+    /// Compiles a script unless it is cached, and keeps it until SCRIPT FLUSH.
+    pub(crate) fn load(&self, interpreter: &Interpreter, text: &[u8]) -> Result<Script, ScriptError> {
         let sha = Interpreter::name(text);
-        if let Some(script) = self.find(sha.as_bytes()) {
-            if stays && let Some(cached) = self.cached.borrow_mut().get_mut(sha.as_str()) {
-                cached.used_at = None;
-            }
-            return Ok(script);
-        }
-        let script = interpreter.compile(&sha, text)?;
-        let used_at = (!stays).then(|| self.next_use());
-        let mut cached = self.cached.borrow_mut();
-        if !stays {
-            let of_eval = cached.iter().filter(|(_, cached)| cached.used_at.is_some());
-            if of_eval.clone().count() >= EVAL_SCRIPTS_MAX {
-                let oldest = of_eval.min_by_key(|(_, cached)| cached.used_at);
-                let oldest = oldest.map(|(sha, _)| sha.clone()).unwrap_or_default();
-                cached.remove(&oldest);
-            }
-        }
-        let new = Cached {
-            script: script.clone(),
-            used_at,
-        };
-        cached.insert(sha.into(), new);
+        let script = self
+            .find(sha.as_bytes())
+            .map_or_else(|| interpreter.compile(&sha, text), Ok)?;
+        self.recent.borrow_mut().remove(&script.name);
+        self.loaded.borrow_mut().insert(Rc::clone(&script.name), script.clone());
         Ok(script)
     }
 
-    /// Forgets all scripts. A running one continues.
+    /// Compiles a script unless it is cached, and keeps it until many others were used.
+    pub(crate) fn remember(&self, interpreter: &Interpreter, text: &[u8]) -> Result<Script, ScriptError> {
+        let sha = Interpreter::name(text);
+        if let Some(script) = self.find(sha.as_bytes()) {
+            return Ok(script);
+        }
+        let script = interpreter.compile(&sha, text)?;
+        let mut recent = self.recent.borrow_mut();
+        let mut bytes = text.len() + recent.values().map(|recent| recent.text_bytes).sum::<usize>();
+        while (recent.len() >= RECENT_SCRIPTS_MAX || bytes > RECENT_BYTES_MAX)
+            && let Some(oldest) = recent.values().min_by_key(|recent| recent.used_at)
+        {
+            bytes -= oldest.text_bytes;
+            let name = Rc::clone(&oldest.script.name);
+            recent.remove(&name);
+        }
+        let new = Recent {
+            script: script.clone(),
+            text_bytes: text.len(),
+            used_at: self.next_use(),
+        };
+        recent.insert(Rc::clone(&script.name), new);
+        Ok(script)
+    }
+
+    /// Forgets all scripts.
     pub(crate) fn flush(&self) {
-        self.cached.take();
-        if self.functions.borrow().0.is_empty() {
+        self.loaded.take();
+        self.recent.take();
+        if self.function_count() == 0 {
             self.interpreter.take();
+            self.charge();
         }
     }
 
     /// Returns the number of cached scripts.
     pub(crate) fn len(&self) -> usize {
-        self.cached.borrow().len()
+        self.loaded.borrow().len() + self.recent.borrow().len()
     }
 
     /// Returns the memory of the interpreter, in bytes.
@@ -156,101 +173,45 @@ impl Scripts {
         interpreter.as_ref().map_or(0, |interpreter| interpreter.memory_bytes())
     }
 
-    /// Returns the functions of the libraries. Compiles those that have changed.
-    pub(crate) fn functions(&self, interpreter: &Interpreter, libraries: &Libraries) -> Functions {
-        if self.functions_revision.get() != libraries.revision() {
-            let mut functions = self.functions.take();
-            let gone = functions.0.keys().filter(|name| libraries.get(name).is_none());
-            for name in gone.cloned().collect::<Vec<_>>() {
-                functions.remove(&name);
-            }
-            for (name, code) in libraries.iter() {
-                if functions.has(name, code) {
-                    continue;
-                }
-                functions.remove(name);
-                // A file can contain libraries that were never compiled here.
-                if let Err(error) = functions.add(interpreter, name, code) {
-                    warn!(library = %String::from_utf8_lossy(name), %error, "a stored library can't be loaded");
-                }
-            }
-            self.keep_functions(functions, libraries.revision());
+    /// Returns the functions of the libraries. Compiles those that have changed. If one exceeds a limit, the next call tries again.
+    pub(crate) fn functions(
+        &self,
+        interpreter: &Interpreter,
+        libraries: &Libraries,
+    ) -> Result<Functions, SessionError> {
+        let mut functions = self.functions.borrow_mut();
+        if self.functions_revision.get() != Some(libraries.revision()) {
+            self.functions_revision.set(None);
+            functions.update(interpreter, libraries)?;
+            self.functions_revision.set(Some(libraries.revision()));
         }
-        self.functions.borrow().clone()
+        Ok(functions.clone())
     }
 
     /// Keeps the functions of the libraries with this revision.
     pub(crate) fn keep_functions(&self, functions: Functions, revision: u64) {
         self.functions.replace(functions);
-        self.functions_revision.set(revision);
+        self.functions_revision.set(Some(revision));
+    }
+
+    /// Drops the compiled functions of a library.
+    pub(crate) fn forget_library(&self, name: &[u8]) {
+        self.functions.borrow_mut().remove(name);
+        self.functions_revision.set(None);
     }
 
     /// Returns the number of functions that are compiled.
     pub(crate) fn function_count(&self) -> usize {
-        let functions = self.functions.borrow();
-        functions.0.values().map(|library| library.functions.len()).sum()
+        self.functions.borrow().len()
     }
 
     fn next_use(&self) -> u64 {
-        self.uses.update(|uses| uses + 1);
-        self.uses.get()
+        self.uses.replace(self.uses.get() + 1)
     }
 }
 
 impl Drop for Scripts {
     fn drop(&mut self) {
         self.budget.memory_bytes.replace(self.charged_bytes.get(), 0);
-    }
-}
-
-impl Functions {
-    /// Compiles a library. Fails if there is another function of the same name.
-    pub(crate) fn add(&mut self, interpreter: &Interpreter, library: &[u8], code: &[u8]) -> Result<(), SessionError> {
-        let engine = Libraries::parse_header(code).map(|header| header.engine);
-        let engine = engine.map_err(tenure_engine::CommandError::from)?;
-        if !engine.eq_ignore_ascii_case(b"lua") {
-            let engine = String::from_utf8_lossy(engine).into_owned();
-            return Err(SessionError::EngineNotFound { engine });
-        }
-        let functions = interpreter.load_library(code)?;
-        if functions.is_empty() {
-            return Err(SessionError::NoFunctions);
-        }
-        if let Some(known) = functions
-            .iter()
-            .find(|function| self.get(function.name.as_bytes()).is_some())
-        {
-            let name = known.name.to_string();
-            return Err(SessionError::FunctionExists { name });
-        }
-        let library_of_code = Library {
-            sha: Interpreter::name(code).into(),
-            functions: functions.into(),
-        };
-        Rc::make_mut(&mut self.0).insert(library.into(), library_of_code);
-        Ok(())
-    }
-
-    /// Removes a library. Returns whether there was one.
-    pub(crate) fn remove(&mut self, library: &[u8]) -> bool {
-        self.0.contains_key(library) && Rc::make_mut(&mut self.0).remove(library).is_some()
-    }
-
-    /// Returns a function by name, ignoring case.
-    pub(crate) fn get(&self, name: &[u8]) -> Option<LibraryFunction> {
-        let mut functions = self.0.values().flat_map(|library| library.functions.iter());
-        functions
-            .find(|function| function.name.as_bytes().eq_ignore_ascii_case(name))
-            .cloned()
-    }
-
-    /// Returns the functions of a library.
-    pub(crate) fn of(&self, library: &[u8]) -> &[LibraryFunction] {
-        self.0.get(library).map_or(&[], |library| &library.functions)
-    }
-
-    fn has(&self, library: &[u8], code: &[u8]) -> bool {
-        let known = self.0.get(library);
-        known.is_some_and(|library| *library.sha == *Interpreter::name(code))
     }
 }

@@ -404,3 +404,8 @@ pub(crate) fn request(words: &str) -> Vec<u8> {
     }
     bytes.into_bytes()
 }
+
+/// Encodes the request to run a script without keys.
+pub(crate) fn eval(script: &str) -> Vec<u8> {
+    format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len()).into_bytes()
+}

@@ -8,5 +8,6 @@ spec_table! {
     CLUSTER_MYSHARDID "cluster|myshardid" 2 [LOADING STALE] [] [] Cluster "7.2.0" ["nondeterministic_output"],
     DELIFEQ "delifeq" 3 [FAST WRITE] [(Remove "delete"; At(1); range(0, 1, 0))] [String] String "9.0.0" [],
     HGETDEL "hgetdel" -5 [FAST WRITE] [(ReadWrite "access" "delete"; At(1); range(0, 1, 0))] [Hash] Hash "9.1.0" [],
+    SCRIPT_SHOW "script|show" 3 [NOSCRIPT] [] [Scripting] Scripting "8.0.0" [],
     WAITAOF "waitaof" 4 [BLOCKING] [] [Connection] Generic "7.2.0" ["request_policy:all_shards" "response_policy:agg_min"],
 }

@@ -25,6 +25,9 @@ use crate::{CommandError, DatabaseNumber, Libraries, ValueRef};
 /// Bytes that may be copied before elements of a large value are removed. The server ends a call that has copied as much.
 const COPIED_BYTES_MAX: usize = 32 << 20;
 
+/// Memory that notes may take in addition to that of the data at the beginning, in bytes.
+const EXCESS_BYTES_MAX: usize = 128 << 20;
+
 /// Notes since [`Image::begin_undoable`].
 #[derive(Debug)]
 pub(super) struct Undo {
@@ -36,6 +39,10 @@ pub(super) struct Undo {
     all_saved: bool,
     /// Bytes that were copied into notes.
     copied_bytes: usize,
+    /// Memory of the notes besides copies, in bytes: removed values that were moved into them, and the notes of whole keys themselves.
+    moved_bytes: usize,
+    /// Memory of the data at the beginning, in bytes.
+    data_bytes: usize,
     /// Length of the effects at the beginning, and the database that they had selected.
     pub(super) effects: (usize, DatabaseNumber),
     /// Number of keys that were noted as written at the beginning, and whether all were.
@@ -102,6 +109,8 @@ impl Image {
             saved: BTreeMap::new(),
             all_saved: false,
             copied_bytes: 0,
+            moved_bytes: 0,
+            data_bytes: self.memory_bytes(),
             effects: (self.effects.len(), self.effects_database),
             written: (self.written.keys.len(), self.written.all),
         }));
@@ -136,6 +145,17 @@ impl Image {
     /// Bytes that were copied to undo the changes. Small changes can copy much more than they write, so the caller limits this.
     pub fn undo_bytes(&self) -> usize {
         self.undo.as_ref().map_or(0, |undo| undo.copied_bytes)
+    }
+
+    /// Fails if the notes take far more memory than the data had at the beginning. Removed values no longer count as data, so commands that
+    /// copy and remove a value again and again could fill any amount of memory.
+    pub fn check_undo(&self) -> Result<(), CommandError> {
+        let Some(undo) = &self.undo else { return Ok(()) };
+        let bytes_max = undo.data_bytes + EXCESS_BYTES_MAX;
+        if undo.copied_bytes + undo.moved_bytes > bytes_max {
+            return Err(CommandError::UndoTooLarge { bytes_max });
+        }
+        Ok(())
     }
 
     /// Refuses to remove elements of a value if too many bytes would have to be copied to undo that. A command calls it before it removes
@@ -253,6 +273,7 @@ impl Image {
     pub(super) fn save_cleared(&mut self, removed: Keyspace, note: fn(Box<Keyspace>) -> Note) {
         let database = self.selected();
         if let Some(undo) = self.undo.as_mut().filter(|undo| !undo.all_saved) {
+            undo.moved_bytes += size_of::<Keyspace>() + removed.memory_bytes();
             let note = note(Box::new(removed));
             undo.all_saved = matches!(note, Note::Keyspace(_));
             undo.notes.push((database, note));
@@ -264,6 +285,7 @@ impl Image {
     /// Notes that two databases were swapped.
     pub(super) fn note_swapped(&mut self, one: DatabaseNumber, other: DatabaseNumber) {
         if let Some(undo) = &mut self.undo {
+            undo.moved_bytes += size_of::<Note>();
             undo.notes.push((one, Note::Swapped(other)));
             // The saved keys are in the other database now.
             undo.saved.clear();
@@ -288,12 +310,14 @@ impl Undo {
 
     /// Adds a note that restores all of a key.
     fn save(&mut self, database: DatabaseNumber, key: &[u8], note: Note) {
+        self.moved_bytes += 2 * size_of::<Note>() + key.len();
         self.saved.entry(database).or_default().insert(key.into());
         self.notes.push((database, note));
     }
 
     fn note_entry(&mut self, database: DatabaseNumber, entry: Entry) {
         let key: Box<[u8]> = entry.key().into();
+        self.moved_bytes += entry.memory_bytes();
         self.save(database, &key, Note::Entry(entry));
     }
 

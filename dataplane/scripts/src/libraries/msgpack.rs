@@ -38,12 +38,12 @@ fn pack(lua: &Lua, values: MultiValue) -> Result<LuaString> {
     lua.create_string(packer.out.0)
 }
 
-struct Packer<'a> {
-    interrupts: Interrupts<'a>,
+struct Packer {
+    interrupts: Interrupts,
     out: Output,
 }
 
-impl Packer<'_> {
+impl Packer {
     /// Packs a value that is within this many tables.
     #[allow(clippy::wildcard_enum_match_arm, reason = "every other type is packed as nil")]
     fn value(&mut self, value: &Value, depth: i32) -> Result<()> {
@@ -162,7 +162,7 @@ fn too_deep() -> Error {
 /// Packed values that have not been read.
 struct Input<'a> {
     lua: &'a Lua,
-    interrupts: Interrupts<'a>,
+    interrupts: Interrupts,
     rest: &'a [u8],
 }
 

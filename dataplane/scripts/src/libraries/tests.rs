@@ -1,8 +1,6 @@
 //! Results of the libraries, and their limits.
 
-use std::time::{Duration, Instant};
-
-use mlua::{Error, Lua, MultiValue, Value, VmState};
+use mlua::{Error, Lua, MultiValue, Value};
 
 /// Expressions, and their results in redis-server 7.0 (`redis-cli EVAL`), with escape sequences.
 const RESULTS_IN_REDIS: &str = r##"
@@ -224,17 +222,8 @@ fn the_length_of_results_is_limited() {
 }
 
 #[test]
-fn the_interpreter_can_interrupt_a_function_and_limit_its_memory() {
+fn the_interpreter_limits_the_memory_of_a_function() {
     let lua = lua();
-    let start = Instant::now();
-    lua.set_interrupt(move |_| match start.elapsed() > Duration::from_millis(10) {
-        true => Err(Error::runtime("time is over")),
-        false => Ok(VmState::Continue),
-    });
-    let script = "local tree = {} for _ = 1, 40 do tree = {tree, tree} end return cjson.encode(tree)";
-    assert_eq!(run(&lua, script), "time is over");
-
-    lua.remove_interrupt();
     lua.set_memory_limit(lua.used_memory() + (4 << 20)).unwrap();
     let script = "return cjson.decode('[' .. string.rep('[],', 2e5) .. '1]')";
     assert!(run(&lua, script).contains("not enough memory"));

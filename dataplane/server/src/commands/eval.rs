@@ -44,7 +44,7 @@ pub(super) const EVALSHA_RO: SessionCommand = SessionCommand::new(
 type Find = fn(&SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
 
 fn by_text(call: &SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
-    Ok(call.replica.scripts.load(interpreter, &call.args[1], false)?)
+    Ok(call.replica.scripts.remember(interpreter, &call.args[1])?)
 }
 
 fn by_hash(call: &SessionCall<'_, '_>, _: &Interpreter) -> Result<Script, SessionError> {
@@ -99,11 +99,7 @@ pub(super) fn begin(
             call.turn.can_answer(Flags::NONE)?;
         }
     }
-    let execution = interpreter.begin(script, keys, args)?;
-    let mut running = RunningScript::new(interpreter, execution, call.session.database);
-    running.writes = writes;
-    running.needs_memory = writes && flags.is_strict && !flags.allow_oom;
-    running.may_cross_slots = flags.allow_cross_slot_keys;
+    let running = RunningScript::begin(interpreter, script, (keys, args), writes, call.session.database)?;
     call.session.script = Some(Box::new(running));
     Ok(Then::RunScript)
 }

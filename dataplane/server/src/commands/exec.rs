@@ -7,7 +7,7 @@
 use tenure_engine::command::{Flags, specs};
 
 use crate::layout::limit;
-use crate::replica::{Refusal, Turn};
+use crate::replica::{MemoryNeed, Refusal, Turn};
 use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then, Transaction};
 
 /// Maximum number of commands with [`Flags::WRITES_DIGITS`] in a transaction without an undo log.
@@ -40,8 +40,8 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.session.transaction = None;
         return Err(SessionError::ScriptAndPlugin);
     }
-    let (needs_memory, writes) = (needs_memory(transaction), transaction.may_write());
-    if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(needs_memory, writes)) {
+    let (need, writes) = (memory_need(transaction), transaction.may_write());
+    if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(need, writes)) {
         call.session.transaction = None;
         return Err(SessionError::TransactionRefused { because });
     }
@@ -102,9 +102,16 @@ fn can_run_all(transaction: &Transaction, is_watching: bool, turn: &Turn<'_>) ->
     Ok(())
 }
 
-fn needs_memory(transaction: &Transaction) -> bool {
-    let mut queue = transaction.queue().iter();
-    queue.any(|queued| queued.command.spec().flags.has(Flags::DENYOOM))
+fn memory_need(transaction: &Transaction) -> MemoryNeed {
+    let needs = transaction
+        .queue()
+        .iter()
+        .map(|queued| match queued.command.spec().flags {
+            flags if flags.has(Flags::DENYOOM) => MemoryNeed::Certain,
+            flags if flags.has(Flags::RUNS_SCRIPT) => MemoryNeed::Possible,
+            _ => MemoryNeed::None,
+        });
+    needs.max().unwrap_or(MemoryNeed::None)
 }
 
 #[cfg(test)]

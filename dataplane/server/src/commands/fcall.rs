@@ -20,13 +20,12 @@ pub(super) const FCALL_RO: SessionCommand = SessionCommand::new(
 );
 
 fn fcall(call: &mut SessionCall<'_, '_>, may_write: bool) -> Result<Then, SessionError> {
+    // Data that may be old can't show that there is no such function.
+    let may_answer = call.turn.can_answer(Flags::NONE);
     let functions = current(call)?;
-    let function = functions.get(&call.args[1]).ok_or(SessionError::FunctionNotFound)?;
+    let Some(function) = functions.get(&call.args[1]) else {
+        return Err(may_answer.map_or_else(SessionError::from, |()| SessionError::FunctionNotFound));
+    };
     integer(&call.args[2]).map_err(|_| SessionError::BadNumberOfKeys)?;
-    let keys_and_args = keys_and_args(call.args)?;
-    let then = begin(call, interpreter(call)?, &function.script, keys_and_args, may_write)?;
-    if let Some(script) = &mut call.session.script {
-        script.function = Some(function.name);
-    }
-    Ok(then)
+    begin(call, interpreter(call)?, function, keys_and_args(call.args)?, may_write)
 }

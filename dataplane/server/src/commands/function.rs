@@ -27,7 +27,7 @@ pub(super) const FUNCTION: SessionCommand = SessionCommand::container(
 );
 
 const LOAD: SessionCommand = SessionCommand::new(
-    specs::FUNCTION_LOAD.doc(
+    specs::FUNCTION_LOAD.with(Flags::NEEDS_OWNER).doc(
         "Stores a library, whose code registers functions. Returns its name.",
         "O(N) for N bytes of code, plus the time of the code",
     ),
@@ -49,13 +49,13 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         .map_err(tenure_engine::CommandError::from)?
         .name;
     let mut functions = current(call)?;
-    let exists = functions.remove(name);
+    functions.remove(name);
     functions.add(&*interpreter(call)?, name, code)?;
-    if exists && !replaces {
+    if !replaces && call.turn.image().libraries().get(name).is_some() {
         let name = to_text(name);
         return Err(SessionError::LibraryExists { name });
     }
-    call.turn.change(args.bytes(), |image| {
+    call.turn.change_libraries(args.bytes(), |image| {
         image.admit_library(name, code)?;
         image.write(Effect::SetLibrary { name, code });
         Ok(())
@@ -70,7 +70,7 @@ pub(super) fn current(call: &mut SessionCall<'_, '_>) -> Result<Functions, Sessi
     let interpreter = interpreter(call)?;
     call.turn.look_at_libraries();
     let libraries = call.turn.image().libraries();
-    Ok(call.replica.scripts.functions(&interpreter, libraries))
+    call.replica.scripts.functions(&interpreter, libraries)
 }
 
 /// Keeps functions that were compiled for a change of the libraries.
@@ -80,29 +80,33 @@ fn keep(call: &mut SessionCall<'_, '_>, functions: Functions) {
 }
 
 const DELETE: SessionCommand = SessionCommand::new(
-    specs::FUNCTION_DELETE.doc("Removes a library with its functions.", "O(N) for N functions"),
+    specs::FUNCTION_DELETE
+        .with(Flags::NEEDS_OWNER)
+        .doc("Removes a library with its functions.", "O(N) for N functions"),
     |call| {
         let name = &call.args[2];
         call.turn.can_run(Flags::WRITE)?;
+        call.turn.look_at_libraries();
         if call.turn.image().libraries().get(name).is_none() {
             return Err(SessionError::LibraryNotFound);
         }
-        call.turn.change(call.args.bytes(), |image| {
+        call.turn.change_libraries(call.args.bytes(), |image| {
             image.write(Effect::RemoveLibrary { name });
             Ok(())
         })?;
-        // Frees the memory of its functions.
-        current(call)?;
+        call.replica.scripts.forget_library(name);
         call.reply.ok();
         Ok(Then::GoOn)
     },
 );
 
 const FLUSH: SessionCommand = SessionCommand::new(
-    specs::FUNCTION_FLUSH.doc("Removes all libraries.", "O(N) for N functions"),
+    specs::FUNCTION_FLUSH
+        .with(Flags::NEEDS_OWNER)
+        .doc("Removes all libraries.", "O(N) for N functions"),
     |call| {
         check_flush_mode(call, "FUNCTION")?;
-        call.turn.change(0, |image| {
+        call.turn.change_libraries(0, |image| {
             remove_all(image);
             Ok(())
         })?;
@@ -133,7 +137,7 @@ const DUMP: SessionCommand = SessionCommand::new(
 );
 
 const RESTORE: SessionCommand = SessionCommand::new(
-    specs::FUNCTION_RESTORE.doc(
+    specs::FUNCTION_RESTORE.with(Flags::NEEDS_OWNER).doc(
         "Stores the libraries of FUNCTION DUMP. Fails if one exists (APPEND), replaces those (REPLACE), or removes all \
          others (FLUSH).",
         "O(N) for N bytes of code, plus the time of the code",
@@ -157,15 +161,16 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         functions = current(call)?;
     }
     for (name, _) in restored.iter() {
-        if functions.remove(name) && !replaces {
+        if !replaces && !flushes && call.turn.image().libraries().get(name).is_some() {
             let name = to_text(name);
             return Err(SessionError::RestoredExists { name });
         }
+        functions.remove(name);
     }
     for (name, code) in restored.iter() {
         functions.add(&interpreter, name, code)?;
     }
-    call.turn.change(call.args.bytes(), |image| {
+    call.turn.change_libraries(call.args.bytes(), |image| {
         if flushes {
             image.admit_bytes(restored.memory_bytes())?;
             remove_all(image);
@@ -226,13 +231,16 @@ fn put_functions(reply: &mut dyn Reply, functions: &Functions, library: &[u8]) {
     let functions = functions.of(library);
     reply.array(functions.len());
     for function in functions {
+        if reply.check_length().is_err() {
+            return;
+        }
         reply.map(3);
         reply.bulk(b"name");
         reply.bulk(function.name.as_bytes());
         reply.bulk(b"description");
-        reply.bulk_or_null(function.description.as_ref().map(String::as_bytes));
+        reply.bulk_or_null(function.text().as_deref());
         reply.bulk(b"flags");
-        let flags: Vec<_> = function.script.flags.names().collect();
+        let flags: Vec<_> = function.flags.names().collect();
         reply.set(flags.len());
         flags.iter().for_each(|flag| reply.simple(flag));
     }
@@ -255,9 +263,7 @@ const STATS: SessionCommand = SessionCommand::new(
             Some((info, ran_for)) => {
                 reply.map(3);
                 reply.bulk(b"name");
-                let is_command = |arg: &[u8]| arg.to_vec();
-                let script = info.args.as_args().get(1).map(is_command).unwrap_or_default();
-                reply.bulk(info.function.as_deref().map_or(&script, str::as_bytes));
+                reply.bulk(info.name.as_bytes());
                 reply.bulk(b"command");
                 reply.array(info.args.as_args().len());
                 info.args.as_args().iter().for_each(|arg| reply.bulk(arg));

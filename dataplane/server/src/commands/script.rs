@@ -1,6 +1,6 @@
 //! SCRIPT: the cached scripts of this shard, and the end of a long one.
 
-use tenure_engine::command::specs;
+use tenure_engine::command::{newer, specs};
 
 use super::argument::to_text;
 use super::container::help;
@@ -9,7 +9,7 @@ use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const SCRIPT: SessionCommand = SessionCommand::container(
     specs::SCRIPT.doc("Commands about scripts.", "O(1)"),
-    &[EXISTS, FLUSH, KILL, LOAD, help(specs::SCRIPT_HELP)],
+    &[EXISTS, FLUSH, KILL, LOAD, SHOW, help(specs::SCRIPT_HELP)],
 );
 
 const EXISTS: SessionCommand = SessionCommand::new(
@@ -70,8 +70,17 @@ const LOAD: SessionCommand = SessionCommand::new(
     ),
     |call| {
         let interpreter = interpreter(call)?;
-        let script = call.replica.scripts.load(&interpreter, &call.args[2], true)?;
-        call.reply.bulk(script.name().as_bytes());
+        let script = call.replica.scripts.load(&interpreter, &call.args[2])?;
+        call.reply.bulk(script.name.as_bytes());
+        Ok(Then::GoOn)
+    },
+);
+
+const SHOW: SessionCommand = SessionCommand::new(
+    newer::SCRIPT_SHOW.doc("Returns a cached script, by its SHA-1.", "O(N) for a script of N bytes"),
+    |call| {
+        let script = call.replica.scripts.find(&call.args[2]).ok_or(SessionError::NoScript)?;
+        call.reply.bulk_or_null(script.text().as_deref());
         Ok(Then::GoOn)
     },
 );

@@ -11,9 +11,15 @@ pub(super) const TIME: SessionCommand = SessionCommand::new(
 
 fn time(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let millis = call.replica.clock().wall().as_unix_millis();
+    // The clock has milliseconds. Replies within one of them still differ, because rate limiters use them as members of sorted sets.
+    let micros = match call.replica.told_micros.get() {
+        last if last / 1000 == millis => (last + 1).min(millis * 1000 + 999),
+        _ => millis * 1000,
+    };
+    call.replica.told_micros.set(micros);
     call.reply.array(2);
-    call.reply.bulk((millis / 1000).to_string().as_bytes());
-    call.reply.bulk((millis % 1000 * 1000).to_string().as_bytes());
+    call.reply.bulk((micros / 1_000_000).to_string().as_bytes());
+    call.reply.bulk((micros % 1_000_000).to_string().as_bytes());
     Ok(Then::GoOn)
 }
 
@@ -24,9 +30,12 @@ mod tests {
     use crate::commands::harness::Server;
 
     #[test]
-    fn time_is_the_clock_of_the_node() {
+    fn time_is_the_clock_of_the_node_and_never_the_same_twice() {
         let mut server = Server::new();
         server.clock.advance(Duration::from_millis(1_042));
-        server.check(&[("TIME", r#"["1700000001" "42000"]"#)]);
+        server.check(&[
+            ("TIME", r#"["1700000001" "42000"]"#),
+            ("TIME", r#"["1700000001" "42001"]"#),
+        ]);
     }
 }

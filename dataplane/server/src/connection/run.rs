@@ -55,6 +55,8 @@ pub(super) enum Stop {
     Backlogged { behind: Ticket },
     /// The next request waits for an owner of the shard.
     AwaitsShard,
+    /// The next request waits for the end of another client's script.
+    AwaitsScript,
     /// The next request waits for memory for its reply, which has at least this many bytes.
     AwaitsMemory { bytes: usize },
     /// A request waits for keys.
@@ -93,7 +95,8 @@ impl<'c> Run<'c> {
         if self.session.script.is_some() {
             let mut dispatch = self.dispatch(&mut turn);
             let (then, writes) = (dispatch.resume_script(), dispatch.has_run_write);
-            stop = self.finish(then, writes, &mut turn);
+            // Clients that have waited for the script go before the next request of this one.
+            stop = self.finish(then, writes, &mut turn).or(Some(Stop::LimitReached));
         }
         let mut requests = 0;
         let stop = loop {
@@ -124,6 +127,7 @@ impl<'c> Run<'c> {
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
                     match then {
+                        Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsScript,
                         Then::AwaitShard => break Stop::AwaitsShard,
                         Then::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
                         Then::GoOn | Then::Close | Then::Block | Then::Pause | Then::RunQueue | Then::RunScript => {}

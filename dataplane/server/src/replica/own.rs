@@ -142,6 +142,7 @@ async fn load_and_commit(replica: &Replica, granted: &Granted) -> EpochEnd {
 async fn stop_owning(replica: &Replica, epoch: Epoch) -> Ended {
     // 1. Stop executing: connections stop reading when the replica stops. 2. Wait for all verdicts. 3. End the epoch, then release it.
     // After a crash before the release the next owner waits for the lease to expire.
+    replica.abandon_script();
     match drain(replica, DRAIN_TIMEOUT).await {
         Drained::Complete | Drained::TimedOut => {}
         Drained::EpochEnded(end) => debug!(?replica, ?end, "the epoch ended before it was released"),
@@ -360,8 +361,13 @@ impl Replica {
 
     /// Resumes an epoch that was ended but not released.
     fn resume_epoch(&self) {
-        if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {
-            pipeline.resume();
+        {
+            let mut state = self.state.borrow_mut();
+            if let Some(pipeline) = state.role.pipeline_mut() {
+                pipeline.resume();
+                // Releases the hazards of an abandoned script.
+                state.image.write(Effect::Tick);
+            }
         }
         self.news.report_now();
         self.notify_change();

@@ -72,11 +72,8 @@ impl Replica {
         self.notify_change();
     }
 
-    /// Wakes the client once its request doesn't have to wait any more: after a change of the owner, or a long script.
+    /// Wakes the client once its request doesn't have to wait any more.
     pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
-        if self.wake_after_script(client) {
-            return;
-        }
         self.owner_change
             .waiting
             .borrow_mut()

@@ -345,7 +345,7 @@ async fn with_little_credit_reads_fail_only_outside_of_transactions_that_write()
     for (writes, expected) in [(true, "(integer) 0"), (false, "(error) TRYAGAIN")] {
         let (world, names) = with_little_credit().await;
         let mut turn = world.replica.begin_turn();
-        turn.begin_transaction(false, writes).unwrap();
+        turn.begin_transaction(super::MemoryNeed::None, writes).unwrap();
         let (replies, _) = world.commands_in(turn, &[format!("EXISTS {names}")]);
         assert_eq!(replies, [expected], "writes: {writes}");
     }

@@ -13,7 +13,7 @@ use tenure_engine::command::{BorrowedSpec, Call, Command, Flags, Wait};
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{Args, CommandError, Effect, Image, Lookups, Mode, Reply, rdb, slices};
 use tenure_ownership::{FULL_TURN_BYTES, Pipeline, Standing, TURN_BYTES_MAX, Ticket};
-use tenure_types::{BootTime, ClusterSpec};
+use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
 
 pub(crate) use self::plugin_call::ReplyTo;
@@ -41,7 +41,7 @@ const ENCODING_BYTES_MAX: usize = 64 << 20;
 /// evicted. The last command of the transaction writes its arguments and the names of expired keys again, or the raw and the
 /// decompressed parts of a RESTORE payload.
 const WRITTEN_BYTES_MAX: u64 =
-    (2 * TURN_BYTES_MAX + OPEN_BYTES_MAX + ENCODING_BYTES_MAX) as u64 + 2 * ClusterSpec::REQUEST_BYTES_MAX;
+    (2 * TURN_BYTES_MAX + SCRIPT_BYTES_MAX + ENCODING_BYTES_MAX) as u64 + 2 * ClusterSpec::REQUEST_BYTES_MAX;
 
 const _: () = assert!(WRITTEN_BYTES_MAX < FULL_TURN_BYTES as u64);
 const _: () = assert!(FULL_TURN_BYTES as u64 + WRITTEN_BYTES_MAX <= slices::TURN_BYTES_MAX);
@@ -54,12 +54,19 @@ pub(crate) const TRANSACTION_BYTES_MAX: usize = 4 << 20;
 /// expired, stay below it. Only commands that write more than they were sent can reach it.
 const OPEN_BYTES_MAX: usize = 2 * (TURN_BYTES_MAX + TRANSACTION_BYTES_MAX);
 
+/// Size of its own effects at which a script may write no more. It pauses, so it may write more than a transaction.
+const SCRIPT_BYTES_MAX: usize = 48 << 20;
+
+const _: () = assert!(OPEN_BYTES_MAX <= SCRIPT_BYTES_MAX);
+
 /// Turn of a shard. Must be dropped before an await.
 pub(crate) struct Turn<'r> {
     replica: &'r Replica,
     state: RefMut<'r, State>,
     standing: Standing,
     now: BootTime,
+    /// Time of day at the start. A script that continues in this turn keeps that of its own start.
+    wall: WallTime,
     /// Whether the shard is changing its owner.
     awaits_owner: bool,
     /// Whether there was credit at the start. One turn may exceed the credit, so that a transaction is executed completely or not at all.
@@ -83,14 +90,27 @@ pub(crate) struct Turn<'r> {
 struct OpenTransaction {
     /// Whether one of its commands may write.
     writes: bool,
+    /// Whether the memory was full at its start. No command that needs memory may then be the first one to write.
+    is_full: bool,
+    /// Size of its own effects at which it may write no more.
+    written_bytes_max: usize,
     /// Size of the effects at its start.
     effects_before: usize,
     /// Size of the data that RESTORE had unpacked at its start.
     unpacked_before: usize,
     /// Whether its changes can be rolled back.
     is_undoable: bool,
-    /// Whether it has continued after a pause.
-    has_paused: bool,
+}
+
+/// Need of a transaction or script for memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MemoryNeed {
+    /// No command needs memory.
+    None,
+    /// A script may call commands that need memory. It runs even if the memory is full.
+    Possible,
+    /// A command needs memory. Nothing runs if the memory is full.
+    Certain,
 }
 
 impl<'r> Turn<'r> {
@@ -109,6 +129,7 @@ impl<'r> Turn<'r> {
             state,
             standing,
             now,
+            wall,
             awaits_owner,
             may_write,
             mode,
@@ -148,11 +169,12 @@ impl<'r> Turn<'r> {
         self.writing()?.backlog(open_bytes, writes)
     }
 
-    /// Returns the pipeline for writes. `None` if writes are refused at once: without a valid lease, and while the log has no space for the
-    /// rest of a turn.
+    /// Returns the pipeline for writes. `None` if they don't wait for the log: without a valid lease, while the log has no space for the rest
+    /// of a turn, and while a script is paused.
     fn writing(&self) -> Option<&Pipeline> {
         let pipeline = self.state.role.pipeline()?;
-        (self.standing == Standing::Primary && !pipeline.is_starved()).then_some(pipeline)
+        (self.standing == Standing::Primary && !pipeline.is_starved() && self.state.script.is_none())
+            .then_some(pipeline)
     }
 
     /// Returns the ticket of this turn's changes.
@@ -198,12 +220,27 @@ impl<'r> Turn<'r> {
 
     /// Starts a transaction. Evicts keys for all of it now, so that its commands don't fail for lack of memory later, unless they need far
     /// more than announced. `writes`: whether one of its commands writes.
-    pub(crate) fn begin_transaction(&mut self, needs_memory: bool, writes: bool) -> Result<(), Refusal> {
-        if needs_memory {
-            self.make_room()?;
-        }
-        self.open_transaction(writes);
+    pub(crate) fn begin_transaction(&mut self, need: MemoryNeed, writes: bool) -> Result<(), Refusal> {
+        let is_full = match need {
+            MemoryNeed::None => false,
+            MemoryNeed::Possible => self.can_run(Flags::WRITE).is_ok() && self.make_room().is_err(),
+            MemoryNeed::Certain => self.make_room().map(|()| false)?,
+        };
+        self.transaction = Some(OpenTransaction {
+            writes,
+            is_full,
+            written_bytes_max: OPEN_BYTES_MAX,
+            effects_before: self.state.image.effects_bytes(),
+            unpacked_before: self.state.image.unpacked_bytes(),
+            is_undoable: false,
+        });
         Ok(())
+    }
+
+    /// Whether the running transaction or script has changed data.
+    pub(crate) fn has_changes(&self) -> bool {
+        let has_changes = |transaction: OpenTransaction| self.state.image.effects_bytes() > transaction.effects_before;
+        self.transaction.is_some_and(has_changes)
     }
 
     /// Evicts keys until the memory is below its limit. Fails if it isn't after that: far beyond the limit, this takes several attempts.
@@ -212,16 +249,6 @@ impl<'r> Turn<'r> {
         let made = self.evict().and_then(|()| self.state.image.admit_bytes(0));
         self.note();
         Ok(made?)
-    }
-
-    fn open_transaction(&mut self, writes: bool) {
-        self.transaction = Some(OpenTransaction {
-            writes,
-            effects_before: self.state.image.effects_bytes(),
-            unpacked_before: self.state.image.unpacked_bytes(),
-            is_undoable: false,
-            has_paused: false,
-        });
     }
 
     /// Starts to record undo data for [`Turn::roll_back`].
@@ -238,19 +265,20 @@ impl<'r> Turn<'r> {
             return false;
         }
         self.state.image.roll_back();
-        // The hazards of its keys are released only with a record.
-        self.tick();
+        if self.state.role.pipeline().is_some() {
+            // The hazards of its keys are released only with a record.
+            self.tick();
+        }
         true
     }
 
     /// Ends the transaction after its last command.
     pub(crate) fn end_transaction(&mut self) {
-        if let Some(transaction) = self.transaction.take()
-            && transaction.is_undoable
+        if self
+            .transaction
+            .take()
+            .is_some_and(|transaction| transaction.is_undoable)
         {
-            if transaction.has_paused {
-                self.note_all_written();
-            }
             self.state.image.settle();
         }
     }
@@ -270,9 +298,10 @@ impl<'r> Turn<'r> {
         let (mut outcome, mut wait) = (Ok(()), None);
         if command.spec.flags.has(Flags::DENYOOM) {
             // Keys were evicted for the transaction at its start, but its commands must still respect the limit.
-            outcome = match self.transaction.is_some() {
-                true => self.state.image.admit_bytes(0),
-                false => self.evict().and_then(|()| admit_large(&self.state.image, args)),
+            outcome = match self.transaction {
+                Some(transaction) if transaction.is_full && !self.has_changes() => Err(CommandError::OutOfMemory),
+                Some(_) => self.state.image.admit_bytes(0),
+                None => self.evict().and_then(|()| admit_large(&self.state.image, args)),
             };
         }
         let State { image, random, .. } = &mut *self.state;
@@ -301,14 +330,14 @@ impl<'r> Turn<'r> {
         reply: &mut dyn Reply,
     ) -> Result<Option<Wait>, Refusal> {
         self.check_log_space(args.bytes())?;
-        self.open_transaction(false);
+        self.begin_transaction(MemoryNeed::None, false)?;
         let outcome = self.run(command, args, reply);
         self.end_transaction();
         outcome
     }
 
-    /// Changes data on behalf of a session command with arguments of this size.
-    pub(crate) fn change(
+    /// Changes the libraries of functions, for a command with arguments of this size. The reply depends on them even if nothing changes.
+    pub(crate) fn change_libraries(
         &mut self,
         args_bytes: usize,
         change: impl FnOnce(&mut Image) -> Result<(), CommandError>,
@@ -318,6 +347,7 @@ impl<'r> Turn<'r> {
             self.check_log_space(args_bytes)?;
         }
         self.begin_change(Flags::WRITE);
+        self.state.image.look_at_libraries();
         let outcome = change(&mut self.state.image);
         self.note();
         Ok(outcome?)
@@ -368,10 +398,11 @@ impl<'r> Turn<'r> {
         } else {
             0
         };
-        if written_bytes.max(unpacked_bytes) >= OPEN_BYTES_MAX {
-            return Err(Refusal::TurnFull { max: OPEN_BYTES_MAX });
+        let max = transaction.written_bytes_max;
+        if written_bytes.max(unpacked_bytes) >= max {
+            return Err(Refusal::TurnFull { max });
         }
-        Ok(())
+        Ok(image.check_undo()?)
     }
 
     /// Evicts keys while the memory limit is exceeded. The effects take about one record at most.
@@ -546,8 +577,11 @@ impl Drop for Turn<'_> {
             self.replica.clients.end_all(End::ShardBroke);
             return self.replica.notify_change();
         }
-        // A panic outside of the data may have left the transaction open. Its undo data would grow with each later change.
-        self.end_transaction();
+        if self.transaction.is_some() {
+            // A panic outside of the data has left it open. Its undo data would grow with each later change.
+            self.roll_back();
+            self.end_script();
+        }
         if self.has_written
             && let Some(pipeline) = self.state.role.pipeline_mut()
         {

@@ -15,6 +15,14 @@ pub(crate) enum SessionError {
     Script(#[from] tenure_scripts::ScriptError),
     #[error(transparent)]
     ScriptEnded(#[from] crate::replica::ScriptEnd),
+    /// Refusal of a command that stops the script that has called it.
+    #[error(transparent)]
+    ScriptRefused(Refusal),
+    #[error("{because}. The library '{name}' could not be loaded: try again, or delete it")]
+    LibraryNotLoaded {
+        name: String,
+        because: tenure_scripts::Stopped,
+    },
     #[error("ERR Function not found")]
     FunctionNotFound,
     #[error("ERR Bad number of keys provided")]
@@ -47,8 +55,6 @@ pub(crate) enum SessionError {
     ScriptWrites,
     #[error("ERR Can not run script on cluster, 'no-cluster' flag is set.")]
     ScriptNotOnCluster,
-    #[error("ERR a script can't call the command of a plugin")]
-    PluginInScript,
     #[error("ERR a transaction can't have both a script and the command of a plugin")]
     ScriptAndPlugin,
     #[error("ERR {command} FLUSH only {} SYNC|ASYNC option", if *command == "SCRIPT" { "support" } else { "supports" })]

@@ -9,33 +9,27 @@ use std::time::Duration;
 use tenure_engine::command::Flags;
 use tenure_engine::{Args, CommandError, DatabaseNumber, OwnedArgs, Reply};
 use tenure_ownership::Standing;
-use tenure_scripts::{Execution, Host, Interpreter, Progress, ScriptError, Stopped};
+use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, ScriptError, Slice};
 use tracing::debug;
 
 use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
+use crate::layout::limit;
 use crate::output::Writer;
-use crate::replica::{Refusal, ScriptInfo};
+use crate::replica::{MemoryNeed, Refusal, ScriptInfo};
+use crate::statistics::cut;
 
 /// Time after which a script pauses.
 const SLICE: Duration = Duration::from_millis(5);
 
-/// Maximum time of a script that can't pause: in a transaction, or on a replica.
-const UNPAUSED_MAX: Duration = Duration::from_secs(5);
-
 /// Script that a session has begun.
 #[derive(Debug)]
 pub(crate) struct RunningScript {
-    pub(crate) interpreter: Rc<Interpreter>,
-    pub(crate) execution: Execution,
+    interpreter: Rc<Interpreter>,
+    execution: Execution,
+    script: Script,
     /// Whether it may write.
-    pub(crate) writes: bool,
-    /// Whether it is refused if the memory is full. Otherwise only its commands are that need some.
-    pub(crate) needs_memory: bool,
-    /// Whether its keys may be in different slots of a cluster with several shards.
-    pub(crate) may_cross_slots: bool,
-    /// Name of the function. `None` for a script.
-    pub(crate) function: Option<Rc<str>>,
-    /// Slots of the keys that it has accessed.
+    writes: bool,
+    /// Slots of the keys that it has declared or accessed.
     slots: KeySlots,
     /// Database that it has selected. The session keeps its own.
     database: DatabaseNumber,
@@ -45,18 +39,31 @@ pub(crate) struct RunningScript {
 }
 
 impl RunningScript {
-    pub(crate) fn new(interpreter: Rc<Interpreter>, execution: Execution, database: DatabaseNumber) -> Self {
-        Self {
+    /// Prepares a script to run with these keys and arguments. `writes`: whether it may write.
+    pub(crate) fn begin(
+        interpreter: Rc<Interpreter>,
+        script: &Script,
+        (keys, args): (Args<'_>, Args<'_>),
+        writes: bool,
+        database: DatabaseNumber,
+    ) -> Result<Self, ScriptError> {
+        Ok(Self {
+            execution: interpreter.begin(script, keys, args)?,
             interpreter,
-            execution,
-            writes: false,
-            needs_memory: false,
-            may_cross_slots: false,
-            function: None,
+            script: script.clone(),
+            writes,
             slots: KeySlots::None,
             database,
             request: None,
             took: Duration::ZERO,
+        })
+    }
+
+    fn memory_need(&self) -> MemoryNeed {
+        match self.script.flags {
+            _ if !self.writes => MemoryNeed::None,
+            flags if flags.is_strict && !flags.allow_oom => MemoryNeed::Certain,
+            _ => MemoryNeed::Possible,
         }
     }
 }
@@ -91,17 +98,24 @@ struct ScriptHost<'h, 'a, 'r> {
 }
 
 impl Host for ScriptHost<'_, '_, '_> {
+    fn request_bytes_max(&self) -> usize {
+        limit(self.dispatch.routes.cluster().spec.request_bytes_max)
+    }
+
     fn call(&mut self, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), String> {
         if let Some(stopped) = &self.stopped {
             return Err(stopped.to_string());
         }
         self.run(args, reply).map_err(|error| {
             let text = error.to_string();
-            if let CallError::Rejected(rejection) = error
-                && rejection.undoes_all()
-            {
-                self.stopped = Some(rejection);
-            }
+            self.stopped = match error {
+                CallError::Rejected(rejection) if rejection.undoes_all() => Some(rejection),
+                // Redis refuses no command for such a reason once a script has written, and scripts rely on that.
+                CallError::Rejected(Rejection::Refused(
+                    refusal @ Refusal::Command(CommandError::OutOfMemory | CommandError::NoCreditToExpire),
+                )) if self.dispatch.turn.has_changes() => Some(SessionError::ScriptRefused(refusal).into()),
+                _ => None,
+            };
             text
         })
     }
@@ -150,18 +164,17 @@ impl ScriptHost<'_, '_, '_> {
         let took = self.dispatch.turn.lap(true);
         let statistics = &self.dispatch.replica.statistics;
         statistics.record(command.name().as_str(), took, outcome.is_err());
-        Ok(outcome?)
+        outcome
     }
 }
 
 impl Dispatch<'_, '_> {
-    fn run_for_script(&mut self, command: &Registered, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), Rejection> {
+    fn run_for_script(&mut self, command: &Registered, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), CallError> {
         self.turn.image().select(self.session.database);
         match command {
             Registered::Engine(command) => {
                 // A script never waits. The command has written the reply for that.
-                self.turn.run(command, args, reply)?;
-                Ok(reply.check_length().map_err(Refusal::Command)?)
+                self.turn.run(command, args, reply).map_err(Rejection::from)?;
             }
             Registered::Session(command) => {
                 (command.run)(&mut SessionCall {
@@ -172,11 +185,13 @@ impl Dispatch<'_, '_> {
                     client: self.client,
                     table: self.table,
                     reply,
-                })?;
-                Ok(())
+                })
+                .map_err(Rejection::from)?;
             }
-            Registered::Plugin(_) => Err(SessionError::PluginInScript.into()),
+            // Each call of a plugin has an undo log of its own.
+            Registered::Plugin(_) => return Err(CallError::NotAllowed),
         }
+        Ok(())
     }
 
     /// Runs the script that the session has begun, until it ends or pauses.
@@ -185,45 +200,35 @@ impl Dispatch<'_, '_> {
             return Ok(Then::GoOn);
         };
         let in_transaction = self.session.runs_queue;
-        if !in_transaction && script.request.is_none() {
-            self.turn.begin_script(script.writes, script.needs_memory)?;
+        if script.request.is_none() {
+            if !in_transaction {
+                self.turn.begin_script(script.memory_need(), script.writes)?;
+            }
+            if script.script.flags.allow_oom {
+                self.turn.allow_full_memory();
+            }
+            script.slots = KeySlots::of(&command.spec(), args);
         }
         // Replicas apply records between two turns, and other commands of a transaction follow in this one.
         let may_pause = !in_transaction && self.turn.standing() == Standing::Primary;
-        let database = std::mem::replace(&mut self.session.database, script.database);
-        let mut host = ScriptHost {
-            writes: script.writes,
-            may_cross_slots: script.may_cross_slots,
-            slots: script.slots,
-            stopped: None,
-            dispatch: self,
+        let Some(outcome) = self.run_slice(&mut script, may_pause) else {
+            let cut = || (command.clone(), Rc::new(cut(args).into_iter().collect()));
+            let info = ScriptInfo {
+                name: Rc::clone(&script.script.name),
+                is_function: script.script.is_function,
+                args: Rc::clone(&script.request.get_or_insert_with(cut).1),
+            };
+            self.turn.pause_script(self.client, &info);
+            self.session.script = Some(script);
+            self.replica.scripts.charge();
+            return Ok(Then::Pause);
         };
-        let time = if may_pause { SLICE } else { UNPAUSED_MAX };
-        let progress = script.interpreter.resume(&mut script.execution, &mut host, time);
-        let stopped = host.stopped.take();
-        script.slots = host.slots;
-        self.replica.scripts.charge();
-        script.database = std::mem::replace(&mut self.session.database, database);
-        let outcome = match (stopped, progress) {
-            (Some(stopped), _) => Err(stopped),
-            (None, Progress::Ended(Ok(answer))) => self.write_answer(&answer),
-            (None, Progress::Ended(Err(error))) => Err(SessionError::Script(error).into()),
-            (None, Progress::Paused) if may_pause => {
-                let (_, args) = script.request.get_or_insert_with(|| {
-                    (
-                        command.clone(),
-                        Rc::new(crate::statistics::cut(args).into_iter().collect()),
-                    )
-                });
-                let info = ScriptInfo {
-                    function: script.function.clone(),
-                    args: Rc::clone(args),
-                };
-                self.turn.pause_script(self.client, &info);
-                self.session.script = Some(script);
-                return Ok(Then::Pause);
-            }
-            (None, Progress::Paused) => Err(SessionError::Script(Stopped::Stuck.into()).into()),
+        drop(script);
+        self.replica.scripts.clean_up();
+        // Only now the size of its effects is known.
+        let outcome = match self.turn.has_changes().then(|| self.turn.check_log_space(0)) {
+            Some(Err(refusal)) => Err(SessionError::ScriptRefused(refusal).into()),
+            Some(Ok(())) | None => outcome,
         };
         if !in_transaction {
             if outcome.as_ref().is_err_and(Rejection::undoes_all) {
@@ -232,6 +237,37 @@ impl Dispatch<'_, '_> {
             self.turn.end_script();
         }
         outcome.map(|()| Then::GoOn)
+    }
+
+    /// Runs a script for one slice, and writes its reply if it ends. Returns `None` if it has paused.
+    fn run_slice(&mut self, script: &mut RunningScript, may_pause: bool) -> Option<Result<(), Rejection>> {
+        let slice = Slice {
+            pause_after: may_pause.then_some(SLICE),
+            busy_for: self.turn.looked_at().elapsed_since(self.turn.now()),
+        };
+        // SELECT and READONLY in a script don't change the session.
+        let database = std::mem::replace(&mut self.session.database, script.database);
+        let (readonly, flags) = (self.session.readonly, script.script.flags);
+        let mut host = ScriptHost {
+            writes: script.writes,
+            may_cross_slots: flags.allow_cross_slot_keys || !flags.is_strict,
+            slots: script.slots,
+            stopped: None,
+            dispatch: self,
+        };
+        let progress = script.interpreter.resume(&mut script.execution, &mut host, slice);
+        let stopped = host.stopped;
+        script.slots = host.slots;
+        script.database = std::mem::replace(&mut self.session.database, database);
+        self.session.readonly = readonly;
+        Some(match (progress, stopped) {
+            (Progress::Ended(Err(error @ ScriptError::Stopped(_))), _) | (Progress::Ended(Err(error)), None) => {
+                Err(SessionError::Script(error).into())
+            }
+            (_, Some(stopped)) => Err(stopped),
+            (Progress::Ended(Ok(answer)), None) => self.write_answer(&answer),
+            (Progress::Paused, None) => return None,
+        })
     }
 
     /// Continues the paused script of this client.
@@ -265,10 +301,12 @@ impl Dispatch<'_, '_> {
         outcome
     }
 
-    fn write_answer(&mut self, answer: &tenure_scripts::Answer) -> Result<(), Rejection> {
+    fn write_answer(&mut self, answer: &Answer) -> Result<(), Rejection> {
         let output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
         let mut reply = Writer::new(self.output, self.session.protocol, output_bytes_max);
-        answer.write(&mut reply);
+        answer
+            .write(&mut reply)
+            .map_err(|stopped| SessionError::Script(stopped.into()))?;
         reply.check_length().map_err(Refusal::Command)?;
         if let Some(error) = answer.as_error() {
             self.replica.statistics.record_error(error.as_bytes());
@@ -285,7 +323,7 @@ impl Rejection {
             Self::Refused(
                 Refusal::TurnFull { .. }
                     | Refusal::Command(CommandError::UndoTooLarge { .. } | CommandError::ReplyTooLong { .. })
-            ) | Self::Session(SessionError::Script(ScriptError::Stopped(_)))
+            ) | Self::Session(SessionError::Script(ScriptError::Stopped(_)) | SessionError::ScriptRefused(_))
         )
     }
 }

@@ -228,6 +228,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::a_reply_waits_for_the_uncommitted_write_of_its_key_even_if_it_is_nil",
     },
     Mutation {
+        name: "hazards-of-paused-scripts",
+        file: "dataplane/server/src/replica/turn/script.rs",
+        text: "            self.note_all_written();\n",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::scripts::the_reply_of_a_script_that_has_paused_waits_for_all_of_its_writes",
+    },
+    Mutation {
+        name: "hazards-of-libraries",
+        file: "dataplane/server/src/replica/turn.rs",
+        text: "        self.state.image.look_at_libraries();\n        let outcome",
+        without: "        let outcome",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::scripts::replies_about_libraries_wait_for_their_uncommitted_changes",
+    },
+    Mutation {
         name: "hazards-of-absent-keys",
         file: "dataplane/engine/src/image.rs",
         text: "self.lookups.keys.push(position);",

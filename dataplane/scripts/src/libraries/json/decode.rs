@@ -30,7 +30,7 @@ pub(super) fn decode(lua: &Lua, options: Options, array_metatable: &Table, text:
 struct Decoder<'a> {
     lua: &'a Lua,
     options: Options,
-    interrupts: Interrupts<'a>,
+    interrupts: Interrupts,
     /// Metatable of arrays, if they are marked.
     array_metatable: &'a Table,
     text: &'a [u8],

@@ -15,13 +15,13 @@ pub(super) fn encode(lua: &Lua, options: Options, value: &Value) -> Result<Vec<u
     Ok(encoder.out.0)
 }
 
-struct Encoder<'a> {
+struct Encoder {
     options: Options,
-    interrupts: Interrupts<'a>,
+    interrupts: Interrupts,
     out: Output,
 }
 
-impl Encoder<'_> {
+impl Encoder {
     /// Writes a value that is within this many tables.
     #[allow(clippy::wildcard_enum_match_arm, reason = "every other type is refused")]
     fn value(&mut self, value: &Value, depth: i32) -> Result<()> {

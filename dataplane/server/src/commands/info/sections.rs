@@ -20,7 +20,7 @@ pub(super) struct Section {
     pub(super) shown: Shown,
     /// Function that adds the section's lines.
     write: fn(&mut SessionCall<'_, '_>, &mut String),
-    /// Fields of Redis that are always 0 here, since nothing forks, defragments or runs scripts. Exporters expect them.
+    /// Fields of Redis that are always 0 here, since nothing forks or defragments. Exporters expect them.
     zeros: &'static [&'static str],
 }
 
@@ -68,9 +68,7 @@ pub(super) const SECTIONS: &[Section] = &[
         zeros: &[
             "used_memory_overhead",
             "used_memory_startup",
-            "used_memory_lua",
             "used_memory_scripts",
-            "number_of_cached_scripts",
             "allocator_frag_bytes",
             "allocator_rss_bytes",
             "mem_fragmentation_bytes",
@@ -210,6 +208,7 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
         line(text, name, "1.00");
     }
     let scripts = &call.replica.scripts;
+    line(text, "used_memory_lua", scripts.memory_bytes());
     line(text, "used_memory_vm_total", scripts.memory_bytes());
     line(text, "number_of_cached_scripts", scripts.len());
     line(text, "number_of_functions", scripts.function_count());

@@ -14,7 +14,7 @@ const OTHER: NodeId = NodeId::new(9);
 const MOVED: &str = "-MOVED 15495 127.0.0.1:7009\r\n";
 
 /// Returns a cluster with one shard on two nodes. This node is the primary.
-fn on_two_nodes() -> ClusterLayout {
+pub(super) fn on_two_nodes() -> ClusterLayout {
     let mut cluster = cluster();
     cluster.shards[0].replicas.push(ReplicaLayout {
         node: OTHER,
@@ -24,14 +24,14 @@ fn on_two_nodes() -> ClusterLayout {
 }
 
 /// Orders the owner to hand its first epoch over to the other node.
-fn order_handover(served: &Served) {
+pub(super) fn order_handover(served: &Served) {
     let mut layout = on_two_nodes();
     layout.shards[0].primary = OTHER;
     layout.shards[0].give_up = Some(Epoch::new(1));
     served.replica.topology().set_layout(Arc::new(layout));
 }
 
-async fn until_read<S>(served: &Served, peer: &mut Peer<S>, words: &str)
+pub(super) async fn until_read<S>(served: &Served, peer: &mut Peer<S>, words: &str)
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {

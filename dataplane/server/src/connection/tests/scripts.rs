@@ -1,16 +1,33 @@
-//! Scripts that take longer than a turn.
+//! Scripts and functions: their pauses, their limits, and the log.
 
-use tenure_types::{Epoch, NodeId};
+use std::time::Duration;
+
+use tenure_ownership::Standing;
+use tenure_types::{Epoch, EvictionPolicy, NodeId};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, until};
+use super::handover::{on_two_nodes, order_handover, until_read};
+use crate::layout::ClusterLayout;
+use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_on_credit, serve_peer, two_shards, until};
+
+/// Statement that takes until the test advances the clock.
+const SLOW: &str = "local from = redis.call('time')[1] while redis.call('time')[1] == from do end";
 
 /// Script that changes a key and never ends.
 const ENDLESS: &str = "redis.call('set', 'a', 'new') while true do redis.call('get', 'a') end";
 
-/// Returns the request to run a script without keys.
-fn eval(script: &str) -> Vec<u8> {
-    format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len()).into_bytes()
+/// Returns the request to load a library with one function, which has the same name.
+fn load(name: &str) -> Vec<u8> {
+    let code = format!("#!lua name={name}\nredis.register_function('{name}', function() return 1 end)");
+    format!("*3\r\n$8\r\nFUNCTION\r\n$4\r\nLOAD\r\n${}\r\n{code}\r\n", code.len()).into_bytes()
+}
+
+/// Returns a cluster with 1 MiB of memory.
+fn small(policy: EvictionPolicy) -> ClusterLayout {
+    let mut cluster = cluster();
+    (cluster.spec.memory_bytes, cluster.spec.eviction_policy) = (1 << 20, policy);
+    cluster
 }
 
 async fn until_paused(served: &Served) {
@@ -28,12 +45,13 @@ async fn busy() -> (Served, Peer<TcpStream>) {
 #[tokio::test(flavor = "local")]
 async fn others_wait_for_a_long_script_and_see_all_of_its_changes() {
     let (served, mut peer) = serve_peer(cluster()).await;
-    let pause = "local from = os.clock() while os.clock() - from < 0.03 do end";
-    let script = format!("redis.call('set', 'a', 1) {pause} redis.call('set', 'b', 2) return 'done'");
+    let script = format!("redis.call('set', 'a', 1) {SLOW} redis.call('set', 'b', 2) return 'done'");
     peer.send([eval(&script), request("GET b")].concat()).await;
     until_paused(&served).await;
     let mut other = served.connect().await;
-    other.ask("MGET a b", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n").await;
+    until_read(&served, &mut other, "MGET a b").await;
+    served.clock.advance(Duration::from_secs(1));
+    other.expect("*2\r\n$1\r\n1\r\n$1\r\n2\r\n").await;
     peer.expect("$4\r\ndone\r\n$1\r\n2\r\n").await;
 }
 
@@ -88,8 +106,11 @@ async fn a_script_ends_with_the_epoch_and_leaves_nothing() {
 async fn requests_are_refused_when_a_script_runs_for_long() {
     let (served, _peer) = busy().await;
     let mut other = served.connect().await;
-    other.request("GET a").await;
-    served.advance_clock_on_read(std::time::Duration::from_millis(100));
+    until_read(&served, &mut other, "GET a").await;
+    for _ in 0..5 {
+        served.clock.advance(Duration::from_secs(1));
+        served.renew().await;
+    }
     let busy = "-BUSY The shard is running a script. Wait for it, or stop it with SCRIPT KILL\r\n";
     other.expect(busy).await;
 }
@@ -110,4 +131,191 @@ async fn a_transaction_with_a_script_that_exceeds_a_limit_changes_nothing() {
     peer.skip_until("no script").await;
     peer.skip_until("\r\n").await;
     peer.ask("GET a", "$3\r\nnew\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_reply_of_a_script_that_has_paused_waits_for_all_of_its_writes() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let script = format!("redis.call('set', 'a', 1) {SLOW} return 'done'");
+    peer.send([request("SET before 1"), eval(&script)].concat()).await;
+    peer.expect("+OK\r\n").await;
+    until_paused(&served).await;
+    served.hold();
+    served.clock.advance(Duration::from_secs(1));
+    until(|| served.sent_records() == 1).await;
+    let mut other = served.connect().await;
+    until_read(&served, &mut other, "GET a").await;
+    assert_eq!(
+        served.replica.counters.output_bytes.get(),
+        5,
+        "only the first write is answered"
+    );
+    served.release();
+    peer.expect("$4\r\ndone\r\n").await;
+    other.expect("$1\r\n1\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_request_after_a_long_script_has_the_time_of_day_of_its_end() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let requests = [request("SET a 1 PX 500"), eval("while true do end"), request("GET a")];
+    peer.send(requests.concat()).await;
+    until_paused(&served).await;
+    served.clock.advance(Duration::from_secs(1));
+    served.connect().await.ask("SCRIPT KILL", "+OK\r\n").await;
+    peer.skip_until("Nothing was changed.\r\n").await;
+    peer.expect("$-1\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn clients_that_wait_for_long_scripts_are_served_in_the_order_of_their_arrival() {
+    let served = serve(cluster()).await;
+    let (mut first, mut second, mut third) = (served.connect().await, served.connect().await, served.connect().await);
+    first
+        .send([eval("while true do end"), request("INCR n")].concat())
+        .await;
+    until_paused(&served).await;
+    until_read(&served, &mut third, "INCR n").await;
+    until_read(&served, &mut second, "INCR n").await;
+    // A client that has sent its last request and closed its side is still served.
+    second.0.shutdown().await.unwrap();
+    served.connect().await.ask("SCRIPT KILL", "+OK\r\n").await;
+    third.expect(":1\r\n").await;
+    second.expect(":2\r\n").await;
+    first.skip_until(":3\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn keys_of_an_abandoned_script_can_be_read_if_the_handover_fails() {
+    let (served, mut peer) = serve_peer(on_two_nodes()).await;
+    served.hold();
+    peer.request("SET b 1").await;
+    until(|| served.sent_records() == 1).await;
+    let mut scripting = served.connect().await;
+    scripting.send(eval(ENDLESS)).await;
+    until_paused(&served).await;
+    order_handover(&served);
+    scripting.skip_until("Nothing was changed.\r\n").await;
+    served.replica.topology().set_layout(on_two_nodes().into());
+    until(|| served.replica.standing() == Standing::Primary).await;
+    served.release();
+    scripting.ask("GET a", "$-1\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_script_is_never_left_half_done_for_lack_of_memory() {
+    const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
+    let (_served, mut peer) = serve_peer(small(EvictionPolicy::NoEviction)).await;
+    peer.ask("RPUSH jobs job", ":1\r\n").await;
+    let fill = "for i = 1, 100 do redis.pcall('set', i, ('x'):rep(2^16)) end";
+    peer.send(eval(&format!("redis.call('lpop', 'jobs') {fill}"))).await;
+    peer.expect(format!("{OOM}\r\n")).await;
+    peer.ask("DBSIZE", ":1\r\n").await;
+
+    // As in Redis, only the first write is refused if the memory is full.
+    peer.ask("SETRANGE big 1200000 x", ":1200001\r\n").await;
+    peer.send(eval("return redis.pcall('set', 'a', 1)")).await;
+    peer.expect(format!("{OOM}\r\n")).await;
+    peer.send(eval("#!lua\nreturn 1")).await;
+    peer.expect(format!("{OOM}\r\n")).await;
+    peer.send(eval("#!lua flags=allow-oom\nreturn redis.call('set', 'a', 1)"))
+        .await;
+    peer.expect("+OK\r\n").await;
+    peer.send(eval("return redis.call('rpush', 'done', redis.call('lpop', 'jobs'))"))
+        .await;
+    peer.expect(":1\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn keys_are_evicted_for_scripts_in_transactions() {
+    let (_served, mut peer) = serve_peer(small(EvictionPolicy::AllKeysLru)).await;
+    for key in 0..60 {
+        let script = eval(&format!("return redis.call('set', {key}, ('x'):rep(2^16))"));
+        peer.send([request("MULTI"), script, request("EXEC")].concat()).await;
+        peer.expect("+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n").await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_script_that_needs_too_much_memory_for_undo_or_space_in_the_log_changes_nothing() {
+    let (_served, mut peer) = serve_peer(cluster()).await;
+    peer.ask("SETRANGE big 4000000 x", ":4000001\r\n").await;
+    let round = "redis.call('select', 0) redis.call('copy', 'big', 'copy', 'db', 1) redis.call('select', 1) redis.call('flushdb')";
+    peer.send(eval(&format!("redis.call('set', 'a', 1) for _ = 1, 60 do {round} end")))
+        .await;
+    peer.expect("-ERR the command removes too much at once").await;
+    peer.skip_until("\r\n").await;
+    peer.ask("EXISTS a", ":0\r\n").await;
+
+    let served = serve_on_credit(cluster(), 64 << 10).await;
+    served.leave_room(64 << 10).await;
+    let mut peer = served.connect().await;
+    peer.send(eval("redis.call('set', 'a', ('x'):rep(2^22))")).await;
+    peer.expect("-TRYAGAIN The log has no space for a write of this size now, nothing was executed\r\n")
+        .await;
+    peer.ask("EXISTS a", ":0\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn replies_about_libraries_wait_for_their_uncommitted_changes() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    peer.send(load("one")).await;
+    peer.expect("$3\r\none\r\n").await;
+    served.hold();
+    let answered = served.replica.counters.output_bytes.get();
+    until_read(&served, &mut peer, "FUNCTION DELETE one").await;
+    let mut others = Vec::new();
+    for (words, reply) in [
+        ("FUNCTION FLUSH", "+OK\r\n"),
+        ("FUNCTION DELETE one", "-ERR Library not found\r\n"),
+        ("FCALL one 0", "-ERR Function not found\r\n"),
+    ] {
+        let mut other = served.connect().await;
+        until_read(&served, &mut other, words).await;
+        assert_eq!(served.replica.counters.output_bytes.get(), answered, "{words}");
+        others.push((other, reply));
+    }
+    served.release();
+    for (mut other, reply) in others {
+        other.expect(reply).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn with_several_shards_only_a_script_with_flags_must_stay_in_one_slot() {
+    let (_served, mut peer) = serve_peer(two_shards()).await;
+    // The slots of `b` and `c` are on this shard, and that of `a` is not.
+    for (code, reply) in [
+        ("return redis.call('exists', 'b') + redis.call('exists', 'c')", ":0"),
+        (
+            "return redis.pcall('get', 'a')",
+            "-ERR Script attempted to access a non local key in a cluster node",
+        ),
+        (
+            "#!lua\nredis.call('get', 'b') return redis.pcall('get', 'c')",
+            "-ERR Script attempted to access keys that do not hash to the same slot",
+        ),
+        (
+            "#!lua flags=allow-cross-slot-keys\nredis.call('get', 'b') return redis.call('exists', 'c')",
+            ":0",
+        ),
+    ] {
+        peer.send(eval(code)).await;
+        peer.expect(format!("{reply}\r\n")).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn scripts_of_eval_are_forgotten_after_many_others_but_loaded_ones_stay() {
+    let (_served, mut peer) = serve_peer(cluster()).await;
+    let [loaded, used] = ["return(1)", "return(2)"].map(|code| tenure_scripts::Interpreter::name(code.as_bytes()));
+    peer.ask("SCRIPT LOAD return(1)", &format!("$40\r\n{loaded}\r\n")).await;
+    peer.ask("EVAL return(2) 0", ":2\r\n").await;
+    peer.ask(&format!("SCRIPT SHOW {used}"), "$9\r\nreturn(2)\r\n").await;
+    for number in 1000..1500 {
+        peer.ask(&format!("EVAL return({number}) 0"), &format!(":{number}\r\n"))
+            .await;
+    }
+    peer.ask(&format!("SCRIPT EXISTS {loaded} {used}"), "*2\r\n:1\r\n:0\r\n")
+        .await;
 }

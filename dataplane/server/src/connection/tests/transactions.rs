@@ -319,7 +319,7 @@ async fn a_transaction_that_writes_too_much_is_undone() {
     }
     peer.ask(
         "EXEC",
-        "-EXECABORT Transaction discarded because of: The transaction writes more than 10485760 bytes\r\n",
+        "-EXECABORT Transaction discarded because of: The transaction or script writes more than 10485760 bytes\r\n",
     )
     .await;
     // A client that waits for the undone change is answered, too.
@@ -366,7 +366,7 @@ async fn a_transaction_that_restores_very_many_short_fields_is_undone() {
     }
     peer.ask(
         "EXEC",
-        "-EXECABORT Transaction discarded because of: The transaction writes more than 10485760 bytes\r\n",
+        "-EXECABORT Transaction discarded because of: The transaction or script writes more than 10485760 bytes\r\n",
     )
     .await;
     peer.ask("EXISTS {a}1 {a}2 {a}3 {a}4 {a}5", ":0\r\n").await;

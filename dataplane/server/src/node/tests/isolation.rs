@@ -1,7 +1,10 @@
 //! Isolation of tenants on the same node, even if one of them misbehaves. For longer attacks with measurements see ops/docs/isolation.md.
 
+use tokio::io::AsyncWriteExt;
+
 use super::*;
 use crate::plugin::testing::FakePlugin;
+use crate::testing::eval;
 
 /// Returns clusters of two different tenants.
 fn neighbours() -> [ClusterLayout; 2] {
@@ -44,6 +47,62 @@ async fn a_tenant_can_write_while_another_one_runs_a_transaction() {
         written += 1;
     }
     assert!(written >= 10, "{written}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_tenant_can_write_while_another_one_runs_an_endless_script() {
+    let (world, clusters) = (World::new(), neighbours());
+    let node = start(&world, &clusters, |_| {}).await;
+    let (mut red, mut blue) = (
+        connect(address(&clusters[0])).await,
+        connect(address(&clusters[1])).await,
+    );
+    let endless = eval("while true do redis.call('incr', 'n') end");
+    red.send([request("PING"), endless].concat()).await;
+    red.expect("+PONG\r\n").await;
+    for _ in 0..100 {
+        blue.send(eval("return redis.call('set', 'k', 'v')")).await;
+        blue.expect("+OK\r\n").await;
+    }
+    connect(address(&clusters[0])).await.ask("SCRIPT KILL", "+OK\r\n").await;
+    red.skip_until("Nothing was changed.\r\n").await;
+    red.ask("EXISTS n", ":0\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn scripts_of_one_tenant_use_no_more_than_its_share_of_the_memory() {
+    let (world, clusters) = (World::new(), neighbours());
+    let node = start(&world, &clusters, |options| options.clients_memory_bytes_max = 16 << 20).await;
+    let mut red = connect(address(&clusters[0])).await;
+    let fill = "local t = {} for i = 1, 20 do t[i] = ('x'):rep(2^20) .. i end";
+    red.send(eval(fill)).await;
+    red.expect("-ERR the script needs more than").await;
+    let mut blue = connect(address(&clusters[1])).await;
+    blue.send(eval("return #('x'):rep(2^23)")).await;
+    blue.expect(":8388608\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn blocked_clients_of_one_tenant_take_no_connections_or_elements_from_another() {
+    let (world, clusters) = (World::new(), neighbours());
+    let node = start(&world, &clusters, |options| options.connections_max = 100).await;
+    let mut blocked = Vec::new();
+    for _ in 0..200 {
+        let mut red = connect(address(&clusters[0])).await;
+        // Those beyond the tenant's share are closed.
+        drop(red.0.write_all(&request("BLPOP jobs 0")).await);
+        blocked.push(red);
+    }
+    let (mut worker, mut producer) = (
+        connect(address(&clusters[1])).await,
+        connect(address(&clusters[1])).await,
+    );
+    worker.request("BLPOP jobs 0").await;
+    producer.ask("LPUSH jobs x", ":1\r\n").await;
+    worker.expect("*2\r\n$4\r\njobs\r\n$1\r\nx\r\n").await;
     node.stop().await;
 }
 

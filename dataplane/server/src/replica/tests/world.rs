@@ -297,7 +297,8 @@ impl World {
     /// Runs commands as a transaction.
     pub(super) fn transaction(&self, lines: &[String]) -> (Vec<String>, Option<Ticket>) {
         let mut turn = self.replica.begin_turn();
-        turn.begin_transaction(true, true).unwrap();
+        turn.begin_transaction(crate::replica::MemoryNeed::Certain, true)
+            .unwrap();
         self.commands_in(turn, lines)
     }
 

@@ -3,7 +3,7 @@
 //! the script stay out of the log. A script that is stopped, or whose shard changes its owner, leaves no change.
 //!
 //! ```text
-//!   begin_script ──▶ run … ──▶ end_transaction
+//!   begin_script ──▶ run … ──▶ end_script
 //!                     │ ▲         ▲
 //!               pause ▼ │ resume  │ roll_back
 //!               State.script ─────┘  killed, or the epoch has ended
@@ -17,7 +17,7 @@ use tenure_engine::{Lookups, OwnedArgs};
 use tenure_ownership::{Standing, Ticket};
 use tenure_types::BootTime;
 
-use super::{OpenTransaction, Turn};
+use super::{MemoryNeed, OpenTransaction, SCRIPT_BYTES_MAX, Turn};
 use crate::client::Client;
 use crate::replica::{Refusal, Replica, State};
 
@@ -34,15 +34,19 @@ pub(crate) struct PausedScript {
     hold: Option<Ticket>,
     info: ScriptInfo,
     end: Option<ScriptEnd>,
-    /// Clients whose requests wait for its end, by id.
-    waiting: BTreeMap<u64, Rc<Client>>,
+    waiting: Waiting,
 }
 
-/// What others can see of a running script.
+/// Clients whose requests wait for the end of a script, by id, each with its position in the queue.
+#[derive(Default)]
+struct Waiting(BTreeMap<u64, (usize, Rc<Client>)>);
+
+/// Description of a running script for other clients.
 #[derive(Debug, Clone)]
 pub(crate) struct ScriptInfo {
-    /// Name of the function. `None` for a script.
-    pub(crate) function: Option<Rc<str>>,
+    /// SHA-1 of a script, or the name of a function.
+    pub(crate) name: Rc<str>,
+    pub(crate) is_function: bool,
     /// The request, truncated.
     pub(crate) args: Rc<OwnedArgs>,
 }
@@ -57,29 +61,32 @@ pub(crate) enum ScriptEnd {
 }
 
 impl Turn<'_> {
-    /// Prepares for the commands of a script. Its changes can be rolled back until it ends. `writes`: whether it may write. `needs_memory`:
-    /// whether it is refused if the memory is full. Otherwise only its commands are that need some.
-    pub(crate) fn begin_script(&mut self, writes: bool, needs_memory: bool) -> Result<(), Refusal> {
-        if writes && self.standing == Standing::Primary {
-            let made = self.make_room();
-            if needs_memory {
-                made?;
-            }
-        }
-        self.open_transaction(writes);
+    /// Prepares for the commands of a script outside of a transaction. Its changes can be rolled back until it ends. `writes`: whether it may
+    /// write.
+    pub(crate) fn begin_script(&mut self, need: MemoryNeed, writes: bool) -> Result<(), Refusal> {
+        self.begin_transaction(need, writes)?;
         self.begin_undoable();
+        if let Some(transaction) = &mut self.transaction {
+            transaction.written_bytes_max = SCRIPT_BYTES_MAX;
+        }
         Ok(())
+    }
+
+    /// Lets the commands of the running script use memory although it is full.
+    pub(crate) fn allow_full_memory(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.is_full = false;
+        }
     }
 
     /// Leaves the rest of a script to a later turn of its client. This turn can run no more commands.
     pub(crate) fn pause_script(&mut self, client: &Rc<Client>, info: &ScriptInfo) {
-        let Some(mut transaction) = self.transaction.take() else {
+        let Some(transaction) = self.transaction.take() else {
             return;
         };
-        transaction.has_paused = true;
         let (begun_at, waiting) = match self.state.script.take() {
             Some(paused) => (paused.begun_at, paused.waiting),
-            None => (self.now, BTreeMap::new()),
+            None => (self.now, Waiting::default()),
         };
         self.state.script = Some(PausedScript {
             transaction,
@@ -101,7 +108,7 @@ impl Turn<'_> {
         };
         if self.now.elapsed_since(paused.begun_at) >= BUSY_AFTER {
             // They are refused now.
-            wake(&mut paused.waiting);
+            paused.waiting.wake();
         }
         self.transaction = Some(OpenTransaction {
             // Effects from before the script may be in the log by now.
@@ -110,7 +117,7 @@ impl Turn<'_> {
         });
         self.may_write = paused.may_write;
         self.hold = self.hold.max(paused.hold);
-        let is_owner_gone = paused.transaction.writes && self.standing != Standing::Primary;
+        let is_owner_gone = self.standing != Standing::Primary;
         match paused.end.or(is_owner_gone.then_some(ScriptEnd::OwnerChanged)) {
             None => Ok(()),
             Some(end) => {
@@ -123,10 +130,14 @@ impl Turn<'_> {
 
     /// Ends a script. Its changes become visible, unless they were rolled back.
     pub(crate) fn end_script(&mut self) {
-        self.end_transaction();
         if let Some(mut paused) = self.state.script.take() {
-            wake(&mut paused.waiting);
+            self.note_all_written();
+            paused.waiting.wake();
+            // Later commands of this turn don't inherit its time and its credit.
+            self.state.image.begin_turn(self.wall, self.mode);
+            self.may_write = self.state.may_write();
         }
+        self.end_transaction();
     }
 
     /// Whether a paused script keeps this turn from running commands. After some time they are refused.
@@ -138,8 +149,18 @@ impl Turn<'_> {
             return Ok(true);
         }
         Err(Refusal::Busy {
-            kill: kind(paused.info.function.is_some()),
+            kill: kind(paused.info.is_function),
         })
+    }
+
+    /// Wakes a client when the paused script ends, after those that have waited longer. Returns false if there is no such script.
+    pub(crate) fn wake_after_script(&mut self, client: &Rc<Client>) -> bool {
+        let Some(Waiting(waiting)) = self.state.script.as_mut().map(|paused| &mut paused.waiting) else {
+            return false;
+        };
+        let position = waiting.len();
+        waiting.entry(client.id).or_insert((position, Rc::clone(client)));
+        true
     }
 
     /// Returns the paused script, and the time for which it has run.
@@ -151,7 +172,7 @@ impl Turn<'_> {
     /// Stops the paused script. `is_function`: whether a function is to be stopped, and no script.
     pub(crate) fn kill_script(&mut self, is_function: bool) -> Result<(), Refusal> {
         let paused = self.state.script.as_mut().ok_or(Refusal::NotBusy)?;
-        let runs_function = paused.info.function.is_some();
+        let runs_function = paused.info.is_function;
         if runs_function != is_function {
             let kill = kind(runs_function);
             return Err(Refusal::Busy { kill });
@@ -162,7 +183,7 @@ impl Turn<'_> {
     }
 
     /// Notes that any key may have changed: those that a script wrote before a pause are noted for an earlier record.
-    pub(super) fn note_all_written(&mut self) {
+    fn note_all_written(&mut self) {
         let State { image, role, .. } = &mut *self.state;
         if image.effects_bytes() == image.settled_bytes() {
             return;
@@ -183,18 +204,23 @@ fn kind(is_function: bool) -> &'static str {
     if is_function { "FUNCTION" } else { "SCRIPT" }
 }
 
-fn wake(waiting: &mut BTreeMap<u64, Rc<Client>>) {
-    std::mem::take(waiting).values().for_each(|client| client.wake());
+impl Waiting {
+    fn wake(&mut self) {
+        let mut waiting: Vec<_> = std::mem::take(&mut self.0).into_values().collect();
+        waiting.sort_unstable_by_key(|(position, _)| *position);
+        waiting.iter().for_each(|(_, client)| client.wake());
+    }
 }
 
 impl Replica {
-    /// Takes back the changes of a paused script, which then ends with an error. Must be called before the epoch ends.
+    /// Takes back the changes of a paused script, which then ends with an error. Must be called before the epoch ends. If the
+    /// epoch goes on after all, a record must follow: the hazards of the script's keys are released only with one.
     pub(in crate::replica) fn abandon_script(&self) {
         let mut state = self.state.borrow_mut();
         if let Some(mut paused) = state.script.take() {
             state.image.roll_back();
             paused.client.wake();
-            wake(&mut paused.waiting);
+            paused.waiting.wake();
         }
     }
 
@@ -205,15 +231,5 @@ impl Replica {
             turn.roll_back();
             turn.end_script();
         }
-    }
-
-    /// Wakes a client when the paused script ends. Returns false if there is none.
-    pub(in crate::replica) fn wake_after_script(&self, client: &Rc<Client>) -> bool {
-        let mut state = self.state.borrow_mut();
-        let Some(paused) = &mut state.script else {
-            return false;
-        };
-        paused.waiting.insert(client.id, Rc::clone(client));
-        true
     }
 }
