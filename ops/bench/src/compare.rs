@@ -191,10 +191,10 @@ impl Run<'_> {
 
     fn all_kinds(&self, load: Load) -> Vec<Kind> {
         let mut kinds = vec![Kind::Tenure, Kind::Redis];
-        if load.verb == Verb::Set {
+        if load.verb.writes() {
             kinds.push(Kind::RedisAlways);
             // RedisRaft may have been built without TLS.
-            if load.channel == Channel::Plain && self.peers.redis_raft.is_some() {
+            if load.verb == Verb::Set && load.channel == Channel::Plain && self.peers.redis_raft.is_some() {
                 kinds.push(Kind::RedisRaft);
             }
         }

@@ -3,7 +3,7 @@
 //! they don't count as fast replies.
 
 use std::fmt;
-use std::process::Command;
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -20,11 +20,39 @@ pub(crate) const VALUE_BYTES: usize = 100;
 /// Minimum number of requests per connection and pipeline slot, so that all of them are used.
 const REQUESTS_EACH_MIN: u64 = 20;
 
+/// Number of connections that wait for the elements of [`Verb::HandOver`].
+const WORKERS: u16 = 100;
+
+/// Request of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Verb {
     Get,
     Set,
+    /// Script of one line that calls GET.
+    EvalGet,
+    /// Script of one line that calls SET.
+    EvalSet,
+    /// LPUSH to a list on which workers wait with BRPOP.
+    HandOver,
+}
+
+impl Verb {
+    pub(crate) fn writes(self) -> bool {
+        !matches!(self, Self::Get | Self::EvalGet)
+    }
+
+    /// Returns the last arguments of redis-benchmark.
+    fn arguments(self, value: &str) -> Vec<&str> {
+        const KEY: &str = "key:__rand_int__";
+        match self {
+            Self::Get => vec!["-t", "get"],
+            Self::Set => vec!["-t", "set"],
+            Self::EvalGet => vec!["EVAL", "return redis.call('get', KEYS[1])", "1", KEY],
+            Self::EvalSet => vec!["EVAL", "return redis.call('set', KEYS[1], ARGV[1])", "1", KEY, value],
+            Self::HandOver => vec!["LPUSH", "jobs", value],
+        }
+    }
 }
 
 /// Type of load.
@@ -52,6 +80,9 @@ impl fmt::Display for Load {
         let verb = match self.verb {
             Verb::Get => "GET",
             Verb::Set => "SET",
+            Verb::EvalGet => "EVAL of GET",
+            Verb::EvalSet => "EVAL of SET",
+            Verb::HandOver => "LPUSH to BRPOP",
         };
         let channel = match self.channel {
             Channel::Plain => "plain",
@@ -64,12 +95,42 @@ impl fmt::Display for Load {
 impl Load {
     /// Runs the load with this number of requests.
     pub(crate) fn run(&self, endpoint: &Endpoint, requests: u64) -> Result<Seen> {
-        let verb = match self.verb {
-            Verb::Get => "get",
-            Verb::Set => "set",
-        };
+        let workers = (self.verb == Verb::HandOver).then(|| {
+            let workers = Self {
+                connections: WORKERS,
+                pipeline: 1,
+                ..*self
+            };
+            workers
+                .command(endpoint, requests)
+                .args(["BRPOP", "jobs", "10"])
+                .spawn()
+        });
+        let begun = Instant::now();
+        let value = "x".repeat(VALUE_BYTES);
+        let output = self
+            .command(endpoint, requests)
+            .args(self.verb.arguments(&value))
+            .output();
+        let took = begun.elapsed();
+        let seen = read(endpoint, output);
+        if let Some(mut workers) = workers.transpose()? {
+            if seen.is_ok() {
+                read(endpoint, workers.wait_with_output())?;
+            } else {
+                workers.kill().and_then(|()| workers.wait())?;
+            }
+        }
+        Ok(Seen {
+            requests,
+            seconds: took.as_secs_f64(),
+            ..seen?
+        })
+    }
+
+    fn command(&self, endpoint: &Endpoint, requests: u64) -> Command {
         let mut command = Command::new("redis-benchmark");
-        command.args(endpoint.flags()).args(["--csv", "-t", verb]);
+        command.args(endpoint.flags()).arg("--csv");
         for (flag, value) in [
             ("-n", requests),
             ("-c", u64::from(self.connections)),
@@ -79,25 +140,8 @@ impl Load {
         ] {
             command.arg(flag).arg(value.to_string());
         }
-        let begun = Instant::now();
-        let output = command
-            .output()
-            .context("could not start redis-benchmark\nhint: apt install redis-tools")?;
-        let took = begun.elapsed();
-        let (stdout, stderr) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
-        // redis-benchmark continues after errors and counts them as replies.
-        ensure!(
-            output.status.success() && !stdout.contains("Error from server") && !stderr.contains("Error from server"),
-            "redis-benchmark against port {} failed: {stdout}{stderr}",
-            endpoint.port
-        );
-        let mut seen = parse(&stdout).with_context(|| format!("redis-benchmark printed: {stdout}{stderr}"))?;
-        seen.requests = requests;
-        seen.seconds = took.as_secs_f64();
-        Ok(seen)
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
     }
 
     /// Returns the number of requests that takes about `wanted`, after two short test runs, which also warm up the
@@ -120,13 +164,30 @@ fn scaled(per_second: f64, over: Duration) -> u64 {
     (per_second * over.as_secs_f64()) as u64
 }
 
+/// Returns the results of redis-benchmark. Fails if the server has answered with an error.
+fn read(endpoint: &Endpoint, output: std::io::Result<Output>) -> Result<Seen> {
+    let output = output.context("could not start redis-benchmark\nhint: apt install redis-tools")?;
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    // redis-benchmark continues after errors and counts them as replies.
+    ensure!(
+        output.status.success() && !printed.contains("Error from server"),
+        "redis-benchmark against port {} failed: {printed}",
+        endpoint.port
+    );
+    parse(&printed).with_context(|| format!("redis-benchmark printed: {printed}"))
+}
+
 /// Parses the output of `redis-benchmark --csv`, which has two lines.
 fn parse(text: &str) -> Result<Seen> {
     let mut lines = text.lines().filter(|line| line.starts_with('"'));
     let (Some(names), Some(values)) = (lines.next(), lines.next()) else {
         bail!("the output does not have the two lines of --csv");
     };
-    let cells = |line: &str| -> Vec<String> { line.split(',').map(|cell| cell.trim_matches('"').to_owned()).collect() };
+    let cells = |line: &str| -> Vec<String> {
+        line.split("\",\"")
+            .map(|cell| cell.trim_matches('"').to_owned())
+            .collect()
+    };
     let (names, values) = (cells(names), cells(values));
     let figure = |name: &str| -> Result<f64> {
         let at = names.iter().position(|found| found == name);

@@ -48,7 +48,7 @@ struct Arguments {
     /// Number of measurements of each load on each server. Results are medians, with the lowest and highest values.
     #[arg(long, value_name = "NUMBER", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Measure only these targets. Default: S1 to S6 and S10, and all loads of SET and GET with 1 and 50 connections,
+    /// Measure only these targets. Default: S1 to S6, S10 and S14, and all loads of SET and GET with 1 and 50 connections,
     /// pipeline 1 and 16, with and without TLS.
     #[arg(long, value_name = "TARGET", value_delimiter = ',', ignore_case = true)]
     only: Vec<Section>,

@@ -25,6 +25,8 @@ pub(crate) enum Section {
     S6,
     /// Memory usage per key.
     S10,
+    /// EVAL of one line, and LPUSH to waiting workers, compared with Redis: with `appendfsync always` for writes.
+    S14,
 }
 
 /// Compared quantity.
@@ -99,6 +101,17 @@ pub(crate) fn targets(valkey: bool, redis_raft: bool) -> Vec<Target> {
         writes(Section::S4, 50, 16, Kind::RedisAlways, Measure::Throughput, 1.2),
         writes(Section::S6, 1, 1, Kind::RedisAlways, Measure::P50, 2.4),
     ];
+    targets.extend(application_loads().map(|load| Target {
+        section: Section::S14,
+        load,
+        against: if load.verb.writes() {
+            Kind::RedisAlways
+        } else {
+            Kind::Redis
+        },
+        measure: Measure::Throughput,
+        ratio: 0.8,
+    }));
     if redis_raft {
         targets.extend([
             writes(Section::S5, 50, 1, Kind::RedisRaft, Measure::Throughput, 2.0),
@@ -119,7 +132,19 @@ pub(crate) fn all_loads() -> Vec<Load> {
         }
     }
     loads.push(load(Plain, Verb::Set, 256, 1));
+    loads.extend(application_loads());
     loads
+}
+
+/// Returns the loads of S14.
+fn application_loads() -> [Load; 4] {
+    [
+        (Verb::EvalGet, 1),
+        (Verb::EvalGet, 16),
+        (Verb::EvalSet, 1),
+        (Verb::HandOver, 1),
+    ]
+    .map(|(verb, pipeline)| load(Plain, verb, 50, pipeline))
 }
 
 /// Target ratios of S5 compared with Valkey, for SET and WAITAOF with pipeline 1 and 16.
