@@ -82,8 +82,8 @@ pub(super) const BLMPOP: Command = Command::new(
         "O(K+N) for K keys and N elements returned",
     ),
     |call| {
-        let timeout = parse_timeout(&call.args[1])?;
         let asked = MultiPop::parse(call.args.from(1), parse_end)?;
+        let timeout = parse_timeout(&call.args[1])?;
         if !pop_first(call, asked.keys, asked.end, Some(asked.count))? {
             call.wait_for::<List>(3..3 + asked.keys.len(), timeout);
         }

@@ -93,8 +93,8 @@ pub(super) const BZMPOP: Command = Command::new(
         "O(K)+O(M*log(N)) for K keys and N members, M of them returned",
     ),
     |call| {
-        let timeout = parse_timeout(&call.args[1])?;
         let asked = MultiPop::parse(call.args.from(1), End::parse)?;
+        let timeout = parse_timeout(&call.args[1])?;
         if !pop_many(call, &asked)? {
             call.wait_for::<SortedSet>(3..3 + asked.keys.len(), timeout);
         }
