@@ -141,7 +141,15 @@ impl Client {
 
     /// Sends a command and waits for its outcome.
     pub(crate) fn call(&mut self, args: &[Vec<u8>]) -> Outcome {
-        match self.send(args).and_then(|()| Frame::read(&mut self.stream)) {
+        match self.send(args) {
+            Ok(()) => self.receive(),
+            Err(error) => Outcome::of(&error),
+        }
+    }
+
+    /// Waits for the outcome of the oldest command without a reply.
+    pub(crate) fn receive(&mut self) -> Outcome {
+        match Frame::read(&mut self.stream) {
             Ok(frame) => Outcome::Reply(frame),
             Err(error) => Outcome::of(&error),
         }
@@ -156,12 +164,22 @@ impl Client {
     }
 
     fn send(&mut self, args: &[Vec<u8>]) -> std::io::Result<()> {
-        let mut request = format!("*{}\r\n", args.len()).into_bytes();
-        for arg in args {
-            request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
-            request.extend_from_slice(arg);
-            request.extend_from_slice(b"\r\n");
-        }
-        self.stream.get_mut().write_all(&request)
+        self.write(&request(args))
     }
+
+    /// Sends encoded commands.
+    pub(crate) fn write(&mut self, requests: &[u8]) -> std::io::Result<()> {
+        self.stream.get_mut().write_all(requests)
+    }
+}
+
+/// Encodes a command.
+pub(crate) fn request(args: &[Vec<u8>]) -> Vec<u8> {
+    let mut request = format!("*{}\r\n", args.len()).into_bytes();
+    for arg in args {
+        request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        request.extend_from_slice(arg);
+        request.extend_from_slice(b"\r\n");
+    }
+    request
 }

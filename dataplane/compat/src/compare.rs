@@ -33,18 +33,29 @@ fn run(script: &Script, protocol: Protocol, ours: &Target, reference: &Target) -
         let outcomes = ours.call(step).and_then(|ours| Ok((ours, reference.call(step)?)));
         let (ours, reference) = outcomes.with_context(|| format!("at {}.txt:{}", script.name, step.line))?;
         report.compared += 1;
-        if !ours.agrees(&reference, step.rule) {
-            report.differences.push(Difference {
-                script: script.name.clone(),
-                line: step.line,
-                command: step.text.clone(),
-                protocol,
-                ours: ours.to_string(),
-                reference: reference.to_string(),
-            });
-        }
+        report
+            .differences
+            .extend(difference(script, step, protocol, &ours, &reference));
     }
     Ok(report)
+}
+
+/// Compares the outcomes of a step by its rule.
+pub(crate) fn difference(
+    script: &Script,
+    step: &Step,
+    protocol: Protocol,
+    ours: &Outcome,
+    reference: &Outcome,
+) -> Option<Difference> {
+    (!ours.agrees(reference, step.rule)).then(|| Difference {
+        script: script.name.clone(),
+        line: step.line,
+        command: step.text.clone(),
+        protocol,
+        ours: ours.to_string(),
+        reference: reference.to_string(),
+    })
 }
 
 /// Server under comparison, with the connections that the script opened.

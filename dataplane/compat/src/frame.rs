@@ -74,6 +74,27 @@ impl Frame {
         self.error_code().is_some()
     }
 
+    /// Returns the nested replies.
+    pub(crate) fn children(&self) -> &[Self] {
+        &self.children
+    }
+
+    /// Returns the value with this name in a map, or in an array of names and values.
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
+        let mut pairs = self.children.chunks_exact(2);
+        pairs.find(|pair| pair[0].bytes() == name.as_bytes())?.last()
+    }
+
+    /// Returns the bytes of a bulk string, or else the first line without its type.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.body.as_deref().unwrap_or(&self.head[1..])
+    }
+
+    /// Returns [`Frame::bytes`] as text.
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(self.bytes()).into_owned()
+    }
+
     fn kind(&self) -> Option<u8> {
         self.head.first().copied()
     }

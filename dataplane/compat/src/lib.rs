@@ -7,17 +7,26 @@
 //!                                           │              │
 //!                                       any server     Reference: a redis-server of our own
 //! ```
+//!
+//! [`Generator`] writes random scripts. [`Fuzzer`] compares them on two servers, and the replay test of `dataplane/server` runs them on a
+//! primary.
 
 mod client;
 mod compare;
 mod frame;
+mod fuzz;
+mod generator;
 mod reference;
 mod report;
 mod script;
+mod seeds;
 mod words;
 
 pub use client::Target;
 pub use compare::compare;
+pub use fuzz::Fuzzer;
+pub use generator::Generator;
 pub use reference::{Mode, Reference};
 pub use report::{Difference, Protocol, Report};
 pub use script::Script;
+pub use seeds::seeds;

@@ -20,6 +20,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::client::request;
 use crate::reference::Mode;
 use crate::words::words;
 
@@ -45,8 +46,8 @@ pub(crate) struct Step {
     pub(crate) resp3: bool,
 }
 
-/// Parts of two replies that must be equal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// Parts of two replies that must be equal. The first three rules are ordered from strict to loose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) enum Rule {
     /// Bytes of the whole reply.
     #[default]
@@ -127,6 +128,11 @@ impl Script {
     /// Number of commands.
     pub fn commands(&self) -> usize {
         self.steps.len()
+    }
+
+    /// Returns all commands as a client sends them.
+    pub fn requests(&self) -> Vec<u8> {
+        self.steps.iter().flat_map(|step| request(&step.args)).collect()
     }
 
     fn take_line(&mut self, number: usize, line: &str, client: &mut usize, pending: &mut Pending) -> Result<()> {

@@ -1,16 +1,23 @@
 //! Conformance with redis-server: the scripts of `dataplane/compat` get the same replies, byte for byte, in both
-//! protocols. Intended differences are marked in the scripts. Exporters read the same metrics.
+//! protocols. Intended differences are marked in the scripts. So do random commands. Exporters read the same metrics.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
-use tenure_compat::{Mode, Reference, Report, Script, Target, compare};
+use tenure_compat::{Fuzzer, Mode, Reference, Report, Script, Target, compare, seeds};
 
-use tenure_devcluster::Process;
+use tenure_devcluster::{LogNodesOptions, Process, Profile};
 
 use crate::support::shard::Shards;
 use crate::support::wait::until_true;
+
+/// Default number of random sequences. They take about half a minute.
+const SEQUENCES: u64 = 70;
+/// Number of sequences after which a long run starts a new shard, because nothing trims its log.
+const SEQUENCES_PER_SHARD: usize = 2000;
+/// Number of different sequences after which the test stops.
+const DIFFERENCES_MAX: usize = 10;
 
 #[tokio::test]
 async fn a_shard_answers_as_redis_does() {
@@ -31,6 +38,41 @@ async fn a_shard_answers_as_redis_does() {
     });
     let report = compared.await.unwrap();
     assert!(report.is_clean(), "{report}");
+}
+
+/// `TENURE_SEED=7 cargo test -p tenure --test all random_commands` repeats a sequence. See [`seeds`] for longer runs.
+#[tokio::test]
+async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_redis() {
+    let mut seeds = seeds(SEQUENCES).unwrap().peekable();
+    while seeds.peek().is_some() {
+        // With long leases, so that none expires because this machine is busy.
+        let adjust_log = |log: &mut LogNodesOptions| log.profile = Profile::Conservative;
+        let shards = Shards::start_on(adjust_log, 1, 1, 0, |options| {
+            options.profile = Profile::Conservative;
+            options.clusters[0].tls = false;
+            options.clusters[0].password = None;
+        })
+        .await;
+        let ours = Target::open(shards.addresses()[0].1);
+        let fuzzed = tokio::task::spawn_blocking(move || {
+            let fuzzer = Fuzzer::start(ours).unwrap();
+            let mut sequences = 0;
+            let batch = seeds.by_ref().take(SEQUENCES_PER_SHARD).inspect(|_| sequences += 1);
+            let errors = batch.filter_map(|seed| fuzzer.run(seed).err()).take(DIFFERENCES_MAX);
+            let differences = errors.inspect(|error| println!("{error:#}")).count();
+            println!("{differences} of {sequences} sequences differ");
+            assert_eq!(differences, 0);
+            if sequences >= SEQUENCES {
+                let failing = fuzzer.never_succeeded().unwrap();
+                assert!(
+                    failing.is_empty(),
+                    "the generator has no valid arguments for {failing:?}\nhint: add a pool to dataplane/compat/src/generator/values.rs"
+                );
+            }
+            seeds
+        });
+        seeds = fuzzed.await.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,110 @@
+//! Differential fuzzing: compares the replies to random commands, and the data that they leave, with redis-server.
+//! A difference is reported as a short script. The caller makes sure that no other client writes to its server meanwhile.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+
+use crate::client::{Client, Outcome, Target};
+use crate::compare::difference;
+use crate::generator::{Generator, Purpose};
+use crate::reference::Reference;
+use crate::report::{Difference, Protocol};
+use crate::script::Script;
+
+/// Time after which a sequence is reported without further shrinking. Each attempt takes seconds if a reply is missing.
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Comparison of a server with a redis-server of its own.
+#[derive(Debug)]
+pub struct Fuzzer {
+    ours: Target,
+    reference: Reference,
+    generator: Generator,
+}
+
+impl Fuzzer {
+    /// Starts a redis-server, and reads the command table of the server under test.
+    pub fn start(ours: Target) -> Result<Self> {
+        let reference = Reference::start()?;
+        let mut theirs = Client::connect(reference.target(), Protocol::Resp2)?;
+        // By default, redis-server ends a blocked command up to 100 ms after its timeout.
+        theirs.must(&["CONFIG", "SET", "hz", "500"])?;
+        let table = Client::connect(&ours, Protocol::Resp2)?.must(&["COMMAND"])?;
+        Ok(Self {
+            generator: Generator::new(Purpose::Comparison, &table, &mut theirs)?,
+            ours,
+            reference,
+        })
+    }
+
+    /// Compares the sequence of this seed, in RESP2 and in RESP3. The error has the seed and a script that shows the difference.
+    pub fn run(&self, seed: u64) -> Result<()> {
+        let mut actions = Vec::new();
+        for action in self.generator.sequence(seed) {
+            // Read at once: a later write could hide a difference.
+            let reads = Generator::read_keys(&action);
+            actions.push(action);
+            actions.extend(reads);
+        }
+        actions.extend(Generator::read_all());
+        for protocol in [Protocol::Resp2, Protocol::Resp3] {
+            if let Some(difference) = self.first_difference(&actions, protocol)? {
+                let (actions, difference) = self.shrink(actions, difference)?;
+                bail!("TENURE_SEED={seed}: {difference}\n\n#flush\n{}", actions.concat());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the generated commands that have always failed in redis-server. Only their errors were compared.
+    pub fn never_succeeded(&self) -> Result<BTreeSet<&str>> {
+        let mut theirs = Client::connect(self.reference.target(), Protocol::Resp2)?;
+        let statistics = theirs.must(&["INFO", "commandstats"])?.text();
+        let has_succeeded = |name: &str| {
+            let (_, counts) = statistics.split_once(&format!("cmdstat_{name}:calls="))?;
+            let counts = counts.lines().next()?;
+            Some(counts.split_once(',')?.0 != counts.rsplit_once("failed_calls=")?.1)
+        };
+        let names = self.generator.names();
+        Ok(names.filter(|name| has_succeeded(name) != Some(true)).collect())
+    }
+
+    /// Removes actions for as long as a difference remains: first in large blocks, then one by one.
+    fn shrink(&self, mut actions: Vec<String>, mut difference: Difference) -> Result<(Vec<String>, Difference)> {
+        let begun = Instant::now();
+        for block in [64, 16, 4, 1, 1] {
+            let starts = (0..actions.len()).step_by(block).rev();
+            for start in starts.take_while(|_| begun.elapsed() < SHRINK_TIMEOUT) {
+                let mut fewer = actions.clone();
+                fewer.drain(start..actions.len().min(start + block));
+                if let Some(remaining) = self.first_difference(&fewer, difference.protocol)? {
+                    (actions, difference) = (fewer, remaining);
+                }
+            }
+        }
+        Ok((actions, difference))
+    }
+
+    /// Runs actions on empty servers. Sends them as one pipeline, so that the writes wait for the log together.
+    fn first_difference(&self, actions: &[String], protocol: Protocol) -> Result<Option<Difference>> {
+        let script = Script::parse("random", &actions.concat())?;
+        let run = |target| -> Result<Vec<Outcome>> {
+            let mut client = Client::connect(target, protocol)?;
+            for command in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"], &["SCRIPT", "FLUSH"]] {
+                client.must(command)?;
+            }
+            client.write(&script.requests())?;
+            let mut outcomes = Vec::new();
+            // After a timeout, each further command would wait as long.
+            while outcomes.len() < script.commands() && matches!(outcomes.last(), None | Some(Outcome::Reply(_))) {
+                outcomes.push(client.receive());
+            }
+            Ok(outcomes)
+        };
+        let outcomes = run(&self.ours)?.into_iter().zip(run(self.reference.target())?);
+        let mut steps = script.steps.iter().zip(outcomes);
+        Ok(steps.find_map(|(step, (ours, reference))| difference(&script, step, protocol, &ours, &reference)))
+    }
+}

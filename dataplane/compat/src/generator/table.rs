@@ -1,0 +1,167 @@
+//! Data commands to generate: names and flags from Tenure's `COMMAND`, arguments from redis-server's `COMMAND DOCS`.
+//! Guarantees that every data command of Tenure is generated: one without a known grammar is an error.
+//! [`EXCEPTIONS`] lists the commands that need more than these two replies say.
+
+use anyhow::{Result, bail, ensure};
+
+use crate::frame::Frame;
+use crate::script::Rule;
+
+/// Commands with a special treatment. A difference on purpose must also be in ops/docs/compatibility.md.
+const EXCEPTIONS: &[(&str, Exception)] = &[
+    // Redis 7.0 doesn't have these commands or options.
+    ("delifeq", Exception::Newer("key value")),
+    ("hgetdel", Exception::Newer("key FIELDS 2 field field")),
+    ("set", Exception::Newer("key value IFEQ value")),
+    ("zrank", Exception::Newer("key member WITHSCORE")),
+    ("zrevrank", Exception::Newer("key member WITHSCORE")),
+    // Each server counts its own memory.
+    ("memory|usage", Exception::Compared(Rule::SameType)),
+    // Redis counts a key that was written with an expiry in the past, until it happens to delete it.
+    ("dbsize", Exception::Compared(Rule::SameType)),
+    // The reply depends on the clock if the expiry was relative. The final comparison of the data includes expiries.
+    ("expiretime", Exception::Compared(Rule::SameType)),
+    ("pexpiretime", Exception::Compared(Rule::SameType)),
+    // Tenure aborts fewer transactions after writes that change nothing, and more after FLUSHALL and SWAPDB.
+    ("watch", Exception::NotCompared),
+];
+
+/// Special treatment of a command.
+#[derive(Debug, Clone, Copy)]
+enum Exception {
+    /// Additional form that is replayed but not compared. Lower-case words are names of arguments, others are sent as they are.
+    Newer(&'static str),
+    /// Compared by this rule, whatever the command's tips say.
+    Compared(Rule),
+    /// Replayed but not compared.
+    NotCompared,
+}
+
+/// Command that reads or writes data.
+#[derive(Debug, Clone)]
+pub(super) struct Command {
+    /// Name in lower case, with `|` before a subcommand.
+    pub(super) name: String,
+    /// ACL categories, such as `@hash`.
+    categories: Vec<String>,
+    pub(super) arguments: Vec<Argument>,
+    /// Rule for the comparison with redis-server. `None`: the command must not be sent to it.
+    pub(super) rule: Option<Rule>,
+    /// Whether it takes more arguments here than in Redis 7.0.
+    pub(super) has_newer_form: bool,
+    /// Whether scripts may call it here and since Redis 7.2, but not in Redis 7.0.
+    pub(super) is_newer_in_scripts: bool,
+}
+
+/// Argument in the grammar of a command, with the fields of `COMMAND DOCS`.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Argument {
+    pub(super) name: String,
+    /// Type, such as `key`, `integer` or `oneof`.
+    pub(super) kind: String,
+    /// Keyword before the value. Empty if there is none.
+    pub(super) token: String,
+    pub(super) flags: Vec<String>,
+    /// Alternatives of a `oneof`, or parts of a `block`.
+    pub(super) arguments: Vec<Argument>,
+}
+
+/// Returns the data commands in Tenure's reply to `COMMAND`, sorted by name. `docs` is redis-server's reply to `COMMAND DOCS`.
+pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<Command>> {
+    let mut commands = Vec::new();
+    for info in table.children() {
+        let [name, _, flags, _, _, _, categories, tips, key_specs, subcommands] = info.children() else {
+            bail!("an entry of COMMAND doesn't have ten parts: {info}");
+        };
+        let (name, flags, tips) = (name.text(), texts(flags), texts(tips));
+        let has = |texts: &[String], wanted: &str| texts.iter().any(|text| text == wanted);
+        let docs = docs.and_then(|docs| docs.field(&name));
+        commands.extend(data_commands(
+            subcommands,
+            docs.and_then(|docs| docs.field("subcommands")),
+        )?);
+        if !has(&flags, "write") && !has(&flags, "readonly") && key_specs.children().is_empty() {
+            continue;
+        }
+        let mut rule = match (has(&tips, "nondeterministic_output"), has(&flags, "write")) {
+            // The two servers would have different data afterwards.
+            (true, true) => None,
+            (true, false) => Some(Rule::SameType),
+            (false, _) if has(&tips, "nondeterministic_output_order") => Some(Rule::Unordered),
+            (false, _) => Some(Rule::Exact),
+        };
+        let mut newer = None;
+        for (_, exception) in EXCEPTIONS.iter().filter(|(command, _)| *command == name) {
+            match *exception {
+                Exception::Newer(form) => newer = Some(form.split(' ').map(Argument::of_word).collect()),
+                Exception::Compared(other) => rule = Some(other),
+                Exception::NotCompared => rule = None,
+            }
+        }
+        ensure!(
+            docs.is_some() || newer.is_some(),
+            "redis-server doesn't know {name}\nhint: add its arguments to EXCEPTIONS in {}",
+            file!()
+        );
+        let has_newer_form = newer.is_some();
+        let command = |arguments, rule| Command {
+            name: name.clone(),
+            categories: texts(categories),
+            arguments,
+            rule,
+            has_newer_form,
+            is_newer_in_scripts: has(&flags, "blocking") && has(&flags, "noscript"),
+        };
+        commands.extend(docs.map(|docs| command(Argument::all_of(docs), rule)));
+        commands.extend(newer.map(|arguments| command(arguments, None)));
+    }
+    commands.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(commands)
+}
+
+impl Command {
+    pub(super) fn has_category(&self, category: &str) -> bool {
+        self.categories.iter().any(|own| own == category)
+    }
+}
+
+impl Argument {
+    pub(super) fn is(&self, flag: &str) -> bool {
+        self.flags.iter().any(|own| own == flag)
+    }
+
+    /// Reads the arguments of a command, a `oneof` or a `block`.
+    fn all_of(docs: &Frame) -> Vec<Self> {
+        let read = |docs: &Frame| {
+            let text = |name| docs.field(name).map(Frame::text).unwrap_or_default();
+            Self {
+                name: text("name"),
+                kind: text("type"),
+                token: text("token"),
+                flags: docs.field("flags").map(texts).unwrap_or_default(),
+                arguments: Self::all_of(docs),
+            }
+        };
+        let arguments = docs.field("arguments").map(Frame::children);
+        arguments.unwrap_or_default().iter().map(read).collect()
+    }
+
+    /// Reads a word of [`Exception::Newer`].
+    fn of_word(word: &str) -> Self {
+        let (kind, token) = match word {
+            "key" => ("key", ""),
+            name if name.starts_with(char::is_lowercase) => ("string", ""),
+            token => ("pure-token", token),
+        };
+        Self {
+            name: word.to_owned(),
+            kind: kind.to_owned(),
+            token: token.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+fn texts(list: &Frame) -> Vec<String> {
+    list.children().iter().map(Frame::text).collect()
+}

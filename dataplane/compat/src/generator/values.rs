@@ -1,0 +1,122 @@
+//! Values of arguments, as words of a script. The pools are small, so that commands meet each other's keys and members.
+//! An argument gets its pool by its name and type in `COMMAND DOCS`. Unknown names get the pool of their type.
+
+use rand::RngExt;
+
+use super::table::Command;
+use super::{Draw, LEX_KEY, Purpose, Slot, TYPES, has_token, key_count};
+
+/// Databases that get keys.
+pub(super) const DATABASES: [&str; 2] = ["0", "1"];
+/// Number of repetitions in a long command: more than the compact encodings of values hold.
+pub(super) const MANY: usize = 150;
+/// Replacements for any argument. None is a short expiry or a long timeout. The last three are huge.
+pub(super) const WRONG: [&str; 9] = [
+    "\"\"",
+    "nosuch",
+    "-1",
+    "\" 1\"",
+    "1x",
+    "nan",
+    "9223372036854775807",
+    "-9223372036854775808",
+    "9223372036854775808",
+];
+
+/// Script that runs its arguments as a command.
+pub(super) const CALL: &str = r#""return redis.call(unpack(ARGV))""#;
+/// SHA-1 of [`CALL`].
+pub(super) const CALL_SHA: &str = "3c44b7a40779a5c68a6e3920550ff76660a813aa";
+/// Library whose functions `write` and `read` run their arguments as a command.
+pub(super) const LIBRARY: &str = "\"#!lua name=calls\\nlocal function call(_, args) return redis.call(unpack(args)) end \
+    redis.register_function('write', call) \
+    redis.register_function{function_name = 'read', callback = call, flags = {'no-writes'}}\"";
+/// Line that reads the expiry of `key`: an absolute one exactly, a relative one in the units of [`Draw::expiry`].
+pub(super) const READ_EXPIRY: &str = "EVAL \"local at = redis.call('pexpiretime', KEYS[1]) \
+    return (at < 0 or at > 5e12) and at % 1e15 or (redis.call('ttl', KEYS[1]) + 500) / 1000\" 1 key";
+
+const STRINGS: &str = r#"a b b c ab 2 -7 0 007 1.5 1e3 "" "a\x00\xff\r\n" 9223372036854775807 -9223372036854775808"#;
+const INTEGERS: &str = "0 0 1 1 1 2 2 3 5 -1 -1 -2 -3 100 -100";
+/// Without -0: whether Redis keeps its sign depends on the moment at which a sorted set became large.
+const FLOATS: &str = "0 1 1 2 3 -1 1.5 -2.25 0.1 1e3 +5 .5 3. 1e-7 1e17 1e308 inf -inf 9007199254740993";
+const SCORE_BOUNDS: &str = "-inf -inf +inf +inf 0 1 2 -1 -1 3 (1 (0 (2 1.5 (inf";
+const LEX_BOUNDS: &str = "- - + + [a (a [b (b [ab [ ( [1 [z";
+const PATTERNS: &str = r"* * ?1 s* *2 [hl]? [^a-h]* a* \a ??? [";
+
+impl Draw<'_> {
+    /// Returns the word for one of the slots of a command.
+    pub(super) fn word(&mut self, command: &Command, slots: &[Slot<'_>], at: usize) -> String {
+        let argument = match slots[at] {
+            Slot::Token(token) if self.one_in(10) => return token.to_lowercase(),
+            Slot::Token(token) => return token.to_owned(),
+            Slot::Value(argument) => argument,
+        };
+        let has = |token| has_token(slots, token);
+        let is_lex = command.name.contains("lex") || has("BYLEX");
+        let is_replay = self.generator.purpose == Purpose::Replay;
+        let pool = match (argument.kind.as_str(), argument.name.as_str()) {
+            ("key", _) if is_lex => LEX_KEY,
+            ("key", _) => return self.key(command),
+            (_, "numkeys") => return key_count(slots).to_string(),
+            (_, "seconds" | "unix-time-seconds") => return self.expiry(argument.kind == "unix-time", 1),
+            (_, "milliseconds" | "unix-time-milliseconds" | "ttl") => {
+                return self.expiry(argument.kind == "unix-time" || has("ABSTTL"), 1000);
+            }
+            (_, "timeout") if is_replay => "0.01 0.1 0.5",
+            (_, "timeout") => "0.001",
+            (_, "db" | "destination-db" | "index1" | "index2") => "0 0 1 1 16",
+            (_, "cursor") => "0",
+            (_, "type") => "string hash list set zset",
+            (_, "script") => return CALL.to_owned(),
+            (_, "sha1") => CALL_SHA,
+            (_, "function") => "write read a",
+            (_, "library-name") => "calls a a b",
+            (_, "function-code") if self.one_in(2) => return LIBRARY.to_owned(),
+            (_, "function-code") => r##""#!lua\x20name=b\nredis.register_function('a',function()end)""##,
+            (_, "serialized-value") if command.name == "function|restore" => &self.generator.libraries,
+            (_, "serialized-value") => self.pick(&self.generator.dumps),
+            (_, "min" | "max" | "start" | "stop") if is_lex => LEX_BOUNDS,
+            (_, "min" | "max" | "start" | "stop") if argument.kind == "double" || has("BYSCORE") => SCORE_BOUNDS,
+            (_, "min" | "max" | "start" | "stop") => INTEGERS,
+            // The documentation calls these integers.
+            (_, "weight" | "increment") if command.name.starts_with('z') => FLOATS,
+            ("integer", _) => INTEGERS,
+            ("double", _) => FLOATS,
+            ("pattern", _) => PATTERNS,
+            _ if slots.len() >= MANY => return self.random.random_range(0..1000).to_string(),
+            // Longer than the compact encodings of hashes and sets allow, and than a node of a list.
+            _ if self.one_in(30) => return "long".repeat(*self.pick(&[20, 20, 20, 2100])),
+            // Many commands need equal elements to show what they do.
+            _ if self.one_in(2) => "a 1",
+            _ => STRINGS,
+        };
+        self.pick(&pool.split(' ').collect::<Vec<_>>()).to_string()
+    }
+
+    /// Returns a key. Most are those of the command's type.
+    fn key(&mut self, command: &Command) -> String {
+        let own = TYPES.iter().find(|kind| command.has_category(kind.category));
+        let kind = own.filter(|_| !self.one_in(12)).unwrap_or_else(|| self.pick(&TYPES));
+        self.pick(&kind.keys).to_string()
+    }
+
+    /// Returns an expiry in seconds or milliseconds.
+    fn expiry(&mut self, is_absolute: bool, units_per_second: u64) -> String {
+        if self.one_in(8) {
+            return "0".to_owned();
+        }
+        self.expiries += 1;
+        let units = match self.generator.purpose {
+            // The clock of the replay test starts at 0 and runs for a few seconds.
+            Purpose::Replay if is_absolute => self.random.random_range(1..=3 * units_per_second),
+            Purpose::Replay => self.random.random_range(1..=units_per_second.div_ceil(4)),
+            // Long ago, or after the year 2200.
+            Purpose::Comparison if is_absolute => {
+                *self.pick(&[1, 8_000_000_000, 8_000_000_001, 9_000_000_000]) * units_per_second
+            }
+            // All differ by multiples of 1000 s, so that GT, LT and the final comparison don't depend on the clocks of the servers.
+            Purpose::Comparison => (self.random.random_range(0..100) * 1000 + self.expiries) * 1000 * units_per_second,
+        };
+        units.to_string()
+    }
+}
