@@ -8,6 +8,7 @@ mod handover;
 mod initial_data;
 mod loss;
 mod observe;
+mod replay;
 mod slices;
 mod store;
 mod versions;

@@ -1,5 +1,5 @@
-//! In-memory snapshot store, which creates snapshots like the real one, by replaying the log. It can fail, lose snapshots, and hold
-//! snapshots of another history.
+//! In-memory snapshot store, which creates snapshots like the real one, by replaying the log and writing an RDB file. It can fail, lose
+//! snapshots, and hold snapshots of another history.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::StreamExt;
-use tenure_engine::{Effect, EffectError, Image, ImageOptions};
+use tenure_engine::{Effect, EffectError, Image, ImageOptions, Mode, rdb};
 use tenure_log::{Chain, EngineVersion, Log, MemoryLog, StreamPoint, TailError, Trim};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_types::{Epoch, Lsn, StreamId, WallTime};
@@ -228,11 +228,16 @@ impl State {
         let Some(newest) = self.snapshots.last() else {
             return Ok(None);
         };
-        let mut image = Image::new(options);
+        let (mut replayed, mut image) = (Image::new(options), Image::new(options));
         let effects = &self.effects[..newest.effects];
         for payload in effects {
-            payload.replay(&mut image)?;
+            payload.replay(&mut replayed)?;
         }
+        let written_at = effects.last().unwrap().written_at;
+        let mut file = Vec::new();
+        rdb::write(&replayed, &[], &mut file)?;
+        image.begin_turn(written_at, Mode::Replica);
+        rdb::read(file.as_slice(), &mut image, |_, _| true)?;
         self.given += 1;
         let own = cluster();
         Ok(Some(Snapshot {
@@ -247,7 +252,7 @@ impl State {
             image,
             lsn: newest.lsn,
             chain: newest.chain,
-            written_at: effects.last().unwrap().written_at,
+            written_at,
         }))
     }
 }

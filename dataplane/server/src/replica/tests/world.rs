@@ -88,6 +88,7 @@ pub(super) struct Setup {
     pub(super) begins_with_snapshot: bool,
     pub(super) restore_window: bool,
     pub(super) engines: Engines,
+    pub(super) spec: ClusterSpec,
 }
 
 impl Default for Setup {
@@ -99,6 +100,7 @@ impl Default for Setup {
             begins_with_snapshot: false,
             restore_window: false,
             engines: Engines::default(),
+            spec: ClusterSpec::default(),
         }
     }
 }
@@ -254,6 +256,7 @@ impl World {
     fn begin(log: MemoryLog, clock: Arc<ManualClock>, node: NodeId, seed: u64, setup: Setup) -> Self {
         let mut cluster = cluster();
         cluster.shards[0].begins_with_snapshot = setup.begins_with_snapshot;
+        cluster.spec = setup.spec;
         cluster.spec.restore_window_seconds = setup.restore_window.into();
         let link = FaultyLog::new(log.clone());
         let replica = Replica::new(ReplicaParts {
@@ -590,7 +593,7 @@ pub(super) fn cluster() -> ClusterLayout {
         tenant: TenantId::new(1),
         tenant_name: "demo".to_owned(),
         seed: 7,
-        users: Vec::new(),
+        users: crate::testing::cluster().users,
         spec: ClusterSpec::default(),
         tls: None,
         shards: vec![ShardLayout {

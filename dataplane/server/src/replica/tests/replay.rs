@@ -1,0 +1,171 @@
+//! Random commands of the whole table, from several clients: a primary, its replica, and a node that loads a snapshot and the log after
+//! it must have the same data. Keys expire and are evicted, clients block and are served by others, and scripts fail after writes.
+//! The log is in memory and the test moves the clocks. Connections, replicas and RDB files are real. Not covered: failovers, plugins.
+//!
+//! `TENURE_SEED=7 cargo test -p tenure-server --lib replay::` repeats a sequence. See [`seeds`] for longer runs.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tenure_compat::{Generator, Script, seeds};
+use tenure_engine::Random;
+use tenure_engine::slices::SLICE_BYTES_MAX;
+use tenure_ownership::Standing;
+use tenure_types::{ClusterSpec, EvictionPolicy};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+
+use super::store::Store;
+use super::world::{Setup, World, run};
+use crate::client::Client;
+use crate::connection::Connection;
+use crate::testing::{ELSEWHERE, request};
+
+/// Default number of sequences. They take about ten seconds.
+const SEQUENCES: u64 = 100;
+/// Number of clients of the primary.
+const CLIENTS: u64 = 3;
+/// Size of the socket buffers: more than all requests or replies of a sequence.
+const SOCKET_BYTES: usize = 1 << 30;
+
+#[test]
+fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
+    let mut table = Vec::new();
+    run(async {
+        let primary = World::serving().await;
+        let mut client = connect(&primary, 1);
+        client
+            .write_all(&[request("COMMAND"), request("QUIT")].concat())
+            .await
+            .unwrap();
+        client.read_to_end(&mut table).await.unwrap();
+    });
+    let generator = Generator::for_replay(&table).unwrap();
+    let mut totals = Totals::default();
+    for seed in seeds(SEQUENCES).unwrap() {
+        let mut sent = Sent {
+            seed,
+            script: String::new(),
+        };
+        run(replay(generator.sequence(seed), &mut sent, &mut totals));
+    }
+    println!("{totals:?}");
+    if totals.sequences >= SEQUENCES {
+        let counts = [totals.expired, totals.evicted, totals.unblocked, totals.snapshots];
+        assert!(
+            counts.iter().all(|count| *count >= SEQUENCES / 10),
+            "too little was tried: {totals:?}"
+        );
+    }
+}
+
+/// Number of events in all sequences.
+#[derive(Debug, Default)]
+struct Totals {
+    sequences: u64,
+    expired: u64,
+    evicted: u64,
+    /// Blocked requests that ended right after a request of another client.
+    unblocked: u64,
+    /// Snapshots that were loaded.
+    snapshots: u64,
+}
+
+/// Commands that were sent so far. Printed when the test fails, also by a panic of the server.
+struct Sent {
+    seed: u64,
+    script: String,
+}
+
+impl Drop for Sent {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("{}TENURE_SEED={}", self.script, self.seed);
+        }
+    }
+}
+
+async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
+    let mut random = Random::new(sent.seed);
+    let store = Store::default();
+    let setup = Setup {
+        snapshots: Some(store.clone()),
+        slice_bytes_max: [SLICE_BYTES_MAX, 500][random.below(2)],
+        spec: ClusterSpec {
+            memory_bytes: [2 << 10, 8 << 10, 1 << 20][random.below(3)],
+            eviction_policy: EvictionPolicy::ALL[random.below(EvictionPolicy::ALL.len())],
+            ..ClusterSpec::default()
+        },
+        ..Setup::default()
+    };
+    let primary = World::serving_with(setup.clone()).await;
+    let replica = primary.follower().await;
+    let mut clients: Vec<_> = (1..=CLIENTS).map(|id| connect(&primary, id)).collect();
+    let snapshot_at = random.below(actions.len());
+    for (index, action) in actions.iter().enumerate() {
+        let client = random.below(clients.len());
+        sent.script += &format!("#client {client}\n{action}");
+        let requests = Script::parse("random", action).unwrap().requests();
+        clients[client].write_all(&requests).await.unwrap();
+        // Actions without a pause between them can share a turn and a record.
+        if random.below(2) == 0 {
+            let blocked = primary.replica.blocked.len();
+            pass(&primary, 0).await;
+            totals.unblocked += blocked.saturating_sub(primary.replica.blocked.len()) as u64;
+            // Compare at once: a later write could hide a difference.
+            assert_same_data(&primary, &replica).await;
+            pass(&primary, [0, 0, 1, 10, 100][random.below(5)]).await;
+        }
+        if index == snapshot_at {
+            store.snapshot(&primary.log);
+        }
+    }
+    // Let the clients finish what they have sent after a blocking command.
+    while primary.replica.blocked.len() > 0 {
+        pass(&primary, 100).await;
+    }
+    assert_same_data(&primary, &replica).await;
+    let loaded = primary.third_node_with(setup);
+    loaded.until_standing(Standing::Replica).await;
+    assert_same_data(&primary, &loaded).await;
+
+    assert_eq!(
+        primary.replica.clients.list().len(),
+        clients.len(),
+        "a connection has ended"
+    );
+    let stats = primary.replica.state.borrow().image.stats();
+    totals.sequences += 1;
+    totals.expired += stats.expired;
+    totals.evicted += stats.evicted;
+    totals.snapshots += store.given() as u64;
+}
+
+/// Advances the clock of the nodes and the paused clock of tokio, and lets all tasks run until they wait.
+async fn pass(primary: &World, millis: u64) {
+    let time = Duration::from_millis(millis);
+    primary.clock.advance(time);
+    primary.renew().await;
+    tokio::time::sleep(time.max(Duration::from_millis(1))).await;
+}
+
+/// Waits until a node has applied everything that the primary has written, and compares their data.
+async fn assert_same_data(primary: &World, other: &World) {
+    let has_all = || {
+        let (ours, theirs) = (primary.replica.state.borrow(), other.replica.state.borrow());
+        let is_drained = ours.image.effects_bytes() == 0 && ours.role.pipeline().unwrap().is_drained();
+        is_drained && ours.committed_position() == theirs.committed_position()
+    };
+    other.until(has_all).await;
+    let digest = |world: &World| world.replica.state.borrow().image.digest();
+    assert_eq!(digest(primary), digest(other), "{:?} has other data", other.replica);
+}
+
+/// Opens a connection in memory.
+fn connect(world: &World, id: u64) -> DuplexStream {
+    let (address, replica) = (ELSEWHERE.parse().unwrap(), Rc::clone(&world.replica));
+    let client = Client::new(id, address, address, replica.clock().boot());
+    let (theirs, ours) = duplex(SOCKET_BYTES);
+    let table = Rc::new(crate::commands::table());
+    tokio::task::spawn_local(Connection::new(ours, client, replica, table, Rc::default()));
+    theirs
+}
