@@ -71,6 +71,8 @@ impl Dispatch<'_, '_> {
         self.replica.blocked.resume(&request);
         self.serve_blocked();
         let Some(outcome) = request.take_outcome() else {
+            // Nobody is served while a script is paused, and its client may never continue it.
+            self.turn.wake_after_script(self.client);
             return Then::Block;
         };
         self.session.blocked = None;
@@ -85,7 +87,7 @@ impl Dispatch<'_, '_> {
             Outcome::TimedOut => {
                 let name = request.command.spec.name;
                 self.replica.statistics.record(name, Duration::ZERO, false);
-                Writer::new(self.output, request.protocol, SHORT_REPLY_BYTES).null_array();
+                Writer::new(self.output, request.protocol, usize::MAX).null_array();
                 Ok(Then::GoOn)
             }
             Outcome::Failed(error) => {

@@ -138,6 +138,23 @@ async fn a_wait_ends_by_its_timeout_or_by_another_client() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn a_timeout_is_answered_after_long_replies_that_are_not_sent_yet() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let value = "x".repeat(10_000);
+    served.hold();
+    peer.send(
+        [&format!("SET a {value}"), "GET a", "BLPOP k 0.001", "PING"]
+            .map(request)
+            .concat(),
+    )
+    .await;
+    until(|| served.replica.counters.commands_processed.get() == 4).await;
+    served.release();
+    peer.expect(format!("+OK\r\n$10000\r\n{value}\r\n*-1\r\n+PONG\r\n"))
+        .await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn no_client_is_blocked_within_a_transaction() {
     let (_served, mut peer) = serve_peer(cluster()).await;
     peer.ask("MULTI", "+OK\r\n").await;
