@@ -1,7 +1,8 @@
 //! Errors of scripts. Their texts are those of error replies.
 
+use crate::compiler::CODE_BYTES_MAX;
 use crate::header::HeaderError;
-use crate::limits::{CODE_BYTES_MAX, UNPAUSED_MAX};
+use crate::limits::UNPAUSED_MAX;
 
 /// Error of a script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

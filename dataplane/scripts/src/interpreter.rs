@@ -1,6 +1,6 @@
 //! The interpreter: compiles scripts and runs them.
 //!
-//! It is Luau, which runs code for Lua 5.1: see `ops/docs/decisions/2026-12-23-lua.md`. Bytecode is never loaded, since it could do
+//! It is Luau, which runs code for Lua 5.1: see `ops/docs/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
 //! anything. Leaves to `redis.luau` what scripts see, and to `limits` when they pause or stop.
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -10,18 +10,20 @@
 use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
+use std::time::Instant;
 
-use mlua::chunk::{ChunkMode, Compiler};
+use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, Lua, LuaOptions, LuaString, MultiValue, StdLib, Table, Thread, Value};
 use sha1::{Digest, Sha1};
 use tenure_engine::{Args, OwnedArgs, Protocol};
 
 use crate::answer::Answer;
+use crate::compiler::{CODE_BYTES_MAX, compile};
 use crate::error::{ScriptError, Stopped};
 use crate::header::{self, Flags};
 use crate::host::{Host, Requests};
 use crate::libraries::{bits, json, msgpack, structs};
-use crate::limits::{CODE_BYTES_MAX, GLOBALS_SOURCE, Limits, Slice};
+use crate::limits::{GLOBALS_SOURCE, Limits, Slice};
 
 /// Source of the global variables and of `redis`.
 const GLOBALS: &str = include_str!("redis.luau");
@@ -117,7 +119,7 @@ impl Interpreter {
         limits.limit_memory(&lua, options.memory_bytes_max);
         lua.set_app_data(Rc::clone(&limits));
         let chunk = lua.load(GLOBALS).set_name(GLOBALS_SOURCE).set_mode(ChunkMode::Text);
-        let parts: Table = chunk.call(natives(&lua, options.version)?)?;
+        let parts: Table = chunk.call(natives(&lua, options.version, &limits)?)?;
         lua.set_globals(parts.get("globals")?)?;
         lua.sandbox(true)?;
         let globals = lua.globals();
@@ -186,8 +188,10 @@ impl Interpreter {
         })
     }
 
-    /// Compiles a library and runs its code, without its first line. Returns the functions that it registers.
-    pub fn load_library(&self, library: &[u8]) -> Result<Vec<Script>, ScriptError> {
+    /// Compiles a library and runs its code, without its first line. Returns the functions that it registers. `begun`: the time at which
+    /// the request began to load libraries.
+    pub fn load_library(&self, library: &[u8], begun: Instant) -> Result<Vec<Script>, ScriptError> {
+        Limits::admit_load(begun)?;
         let end = library.iter().position(|byte| *byte == b'\n').unwrap_or(library.len());
         let code = self.load(LIBRARY, library.get(end..).unwrap_or_default())?;
         self.limits.begin_load();
@@ -323,16 +327,8 @@ impl fmt::Debug for Interpreter {
     }
 }
 
-/// Compiles code without optimization. Folded constants could take a thousand times as much memory as their code.
-fn compile(lua: &Lua, source: &str, code: &[u8]) -> mlua::Result<Function> {
-    // A comment before the first statement could turn optimization on.
-    let chunk = lua.load([b"do end ", code].concat()).set_name(source);
-    let compiler = Compiler::new().set_optimization_level(0);
-    chunk.set_mode(ChunkMode::Text).set_compiler(compiler).into_function()
-}
-
 /// Returns the functions and libraries that `redis.luau` needs and that are not written in Lua.
-fn natives(lua: &Lua, version: &str) -> mlua::Result<Table> {
+fn natives(lua: &Lua, version: &str, limits: &Rc<Limits>) -> mlua::Result<Table> {
     let natives = lua.create_table()?;
     natives.set("bit", bits::table(lua)?)?;
     natives.set("cjson", json::table(lua)?)?;
@@ -343,11 +339,11 @@ fn natives(lua: &Lua, version: &str) -> mlua::Result<Table> {
     natives.set("version_number", numbers.fold(0, |sum, number| sum << 8 | number))?;
     let sha1hex = |_: &Lua, text: LuaString| Ok(Interpreter::name(&text.as_bytes()));
     natives.set("sha1hex", lua.create_function(sha1hex)?)?;
-    let load = |lua: &Lua, (code, source): (LuaString, String)| match code.as_bytes().len() {
-        ..=CODE_BYTES_MAX => compile(lua, &source, &code.as_bytes()),
-        _ => Err(Error::runtime(format!("code is longer than {CODE_BYTES_MAX} bytes"))),
-    };
+    let load = |lua: &Lua, (code, source): (LuaString, String)| compile(lua, &source, &code.as_bytes());
     natives.set("compile", lua.create_function(load)?)?;
+    let limits = Rc::clone(limits);
+    let stop = move |_: &Lua, ()| Err::<(), _>(limits.stop(limits.out_of_memory()));
+    natives.set("stop_for_memory", lua.create_function(stop)?)?;
     natives.set("message", lua.create_function(|_, error: Error| Ok(message(&error)))?)?;
     Ok(natives)
 }

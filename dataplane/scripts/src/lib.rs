@@ -12,6 +12,7 @@
 //! ```
 
 mod answer;
+mod compiler;
 mod error;
 mod header;
 mod host;

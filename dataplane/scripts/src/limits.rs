@@ -15,9 +15,8 @@ pub(crate) const UNPAUSED_MAX: Duration = Duration::from_secs(5);
 /// Maximum time for which the code of a library runs when it is loaded.
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// Maximum length of code that is compiled, in bytes. The compiler needs up to 100 times as much memory, which the limit of the interpreter
-/// doesn't count.
-pub(crate) const CODE_BYTES_MAX: usize = 1 << 20;
+/// Time after which a request loads no further library.
+const LOADS_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Number of calls and loop iterations between two readings of the clock. One call may take milliseconds.
 const STEPS_PER_READING: u32 = 8;
@@ -75,6 +74,13 @@ impl Limits {
         let now = Instant::now();
         let pause = slice.pause_after.map(|time| (now + time, thread.to_pointer()));
         self.begin(pause, now + UNPAUSED_MAX.saturating_sub(slice.busy_for), Stopped::Stuck);
+    }
+
+    /// Fails if a request that began to load libraries at this time may load no more.
+    pub(crate) fn admit_load(begun: Instant) -> Result<(), Stopped> {
+        (begun.elapsed() < LOADS_TIME_MAX)
+            .then_some(())
+            .ok_or(Stopped::LoadTimeout)
     }
 
     /// Begins the code of a library.

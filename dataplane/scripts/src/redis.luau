@@ -4,6 +4,7 @@
 local natives = ...
 local raw_pcall, raw_xpcall, error, type, rawget, select, tostring = pcall, xpcall, error, type, rawget, select, tostring
 local info, running, yield, collect = debug.info, coroutine.running, coroutine.yield, collectgarbage
+local create, wrap, freeze = coroutine.create, coroutine.wrap, table.freeze
 
 -- Maximum number of arguments of a function in Rust. Redis accepts about 8,000.
 local ARGUMENTS_MAX = 32768
@@ -31,12 +32,21 @@ local function text_of(problem)
     return if type(problem) == "userdata" and problem ~= natives.cjson.null then natives.message(problem) else problem
 end
 
-local function returned(succeeded, ...)
+-- Returns an error that was caught. Stops the script if its memory is full: it would go on with half of its work done.
+local function catch(problem)
+    problem = text_of(problem)
+    if problem == LACKS_MEMORY then
+        natives.stop_for_memory()
+    end
+    return problem
+end
+
+-- Returns the results of `pcall`, or raises its error again, with the position of the function at this level.
+local function returned(level, succeeded, ...)
     if succeeded then
         return ...
     end
-    local text = text_of((...))
-    error(text, if text == LACKS_MEMORY then 0 else 3)
+    error(catch((...)), level)
 end
 
 -- Wraps a function in Rust, so that its errors are strings. Otherwise a script could collect them, and they use memory outside of the limit.
@@ -45,7 +55,7 @@ local function guarded(native)
         if select("#", ...) > ARGUMENTS_MAX then
             error("too many arguments", 2)
         end
-        return returned(raw_pcall(native, ...))
+        return returned(3, raw_pcall(native, ...))
     end
 end
 
@@ -271,7 +281,7 @@ local function caught(succeeded, ...)
     if succeeded then
         return true, ...
     end
-    local problem = ...
+    local problem = catch((...))
     if type(problem) == "table" and type(rawget(problem, "err")) == "string" then
         problem = problem.err
     end
@@ -282,12 +292,18 @@ local function pcall(...)
     return caught(raw_pcall(...))
 end
 
+local function xpcall(body, handler, ...)
+    return raw_xpcall(body, function(problem)
+        return handler(catch(problem))
+    end, ...)
+end
+
 local function loadstring(chunk, name)
     local succeeded, compiled = raw_pcall(natives.compile, chunk, name or "=loadstring")
     if succeeded then
         return compiled
     end
-    return nil, text_of(compiled)
+    return nil, catch(compiled)
 end
 
 local function load(chunk, name)
@@ -337,6 +353,15 @@ function string.gsub(text, pattern, replacement, count)
     return gsub(text, pattern, replacement, count)
 end
 
+-- Coroutines catch errors, too.
+for name, begin in { create = create, wrap = wrap } do
+    coroutine[name] = function(body)
+        return begin(function(...)
+            return returned(0, raw_pcall(body, ...))
+        end)
+    end
+end
+
 function coroutine.running()
     return if running() ~= main then running() else nil
 end
@@ -381,14 +406,14 @@ local globals = {
     tostring = tostring,
     type = type,
     unpack = unpack,
-    xpcall = raw_xpcall,
+    xpcall = xpcall,
     _VERSION = "Lua 5.1",
 }
-setmetatable(globals, {
+setmetatable(globals, freeze({
     __index = function(_, name)
         error(`Script attempted to access nonexistent global variable '{tostring(name)}'`, 2)
     end,
-})
+}))
 
 -- Describes an uncaught error: its text, and its place in the script.
 local function describe(problem)

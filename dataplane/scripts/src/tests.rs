@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tenure_engine::testing::TextReply;
 use tenure_engine::{Args, OwnedArgs, Protocol, Reply};
@@ -219,6 +219,7 @@ fn a_script_changes_nothing_that_others_see_and_reaches_only_its_host() {
         "getmetatable('').__index = {}",
         "getmetatable(_G).__index = {}",
         "getmetatable(_G).__index.x = 1",
+        "getmetatable(getmetatable(_G).__index).__index = {}",
     ] {
         let error = reply(&interpreter, code);
         assert!(error.to_lowercase().contains("readonly table"), "{code}: {error}");
@@ -291,7 +292,7 @@ fn a_script_that_exceeds_a_limit_ends_with_an_error_and_others_run_on() {
     }
     assert_eq!(
         interpreter
-            .load_library(b"#!lua name=x\nwhile true do end")
+            .load_library(b"#!lua name=x\nwhile true do end", Instant::now())
             .unwrap_err(),
         ScriptError::Stopped(Stopped::LoadTimeout)
     );
@@ -331,6 +332,45 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
 }
 
 #[test]
+fn a_script_can_not_catch_the_lack_of_memory() {
+    let interpreter = interpreter();
+    for code in [
+        "pcall(fill)",
+        "xpcall(fill, type)",
+        "coroutine.wrap(fill)()",
+        "coroutine.resume(coroutine.create(fill))",
+        "pcall(cjson.encode, ('\\0'):rep(2^23))",
+    ] {
+        let (result, _) = run(
+            &interpreter,
+            &format!("local function fill() return ('x'):rep(2^27) end {code} return 'went on'"),
+        );
+        assert_eq!(result, Err(Stopped::Memory { bytes_max: 32 << 20 }.into()), "{code}");
+    }
+}
+
+#[test]
+fn no_code_overflows_the_stack_of_the_compiler() {
+    let interpreter = interpreter();
+    for link in [".a", "+a", "()", "{}", "''", "[a]", ":a()", "<a", " or a"] {
+        // The longest code on the caller's stack, and far more levels than that stack could take.
+        for (chains, links) in [(1, 1000 / link.len()), (150, 700)] {
+            let chain = format!("{})", link.repeat(links));
+            let code = format!("local a return {}a{}", "(".repeat(chains), chain.repeat(chains));
+            let (result, _) = run(&interpreter, &code);
+            assert!(!matches!(result, Err(ScriptError::TooLong { .. })), "{link}");
+        }
+    }
+}
+
+#[test]
+fn a_request_that_has_loaded_libraries_for_long_loads_no_more() {
+    let begun = Instant::now() - crate::limits::UNPAUSED_MAX;
+    let loaded = interpreter().load_library(b"#!lua name=x\nredis.register_function('f', type)", begun);
+    assert_eq!(loaded.unwrap_err(), Stopped::LoadTimeout.into());
+}
+
+#[test]
 fn a_script_that_can_not_pause_is_stopped_whatever_it_catches() {
     let interpreter = interpreter();
     let nearly_over = Slice {
@@ -363,7 +403,7 @@ fn a_library_registers_its_functions() {
         redis.register_function('one', function(keys, args) count = count + 1 return {keys[1], args[1], count} end)
         redis.register_function{function_name = 'two', callback = function() return redis.call('x') end,
             flags = {'no-writes'}, description = 'reads'}";
-    let functions = interpreter.load_library(library).unwrap();
+    let functions = interpreter.load_library(library, Instant::now()).unwrap();
     let names: Vec<_> = functions
         .iter()
         .map(|function| (&*function.name, function.flags.no_writes))
@@ -403,7 +443,7 @@ fn a_library_registers_its_functions() {
         ("return KEYS", "nonexistent global variable 'KEYS'"),
     ] {
         let error = interpreter
-            .load_library(format!("#!lua name=x\n{code}").as_bytes())
+            .load_library(format!("#!lua name=x\n{code}").as_bytes(), Instant::now())
             .unwrap_err()
             .to_string();
         assert!(error.contains(expected), "{code}: {error}");

@@ -1,6 +1,8 @@
 //! FUNCTION: libraries of functions, which are part of the data of this shard.
 //! A library is compiled before it is stored, so a broken one changes nothing.
 
+use std::time::Instant;
+
 use tenure_engine::command::{Flags, specs};
 use tenure_engine::{Effect, Image, Libraries, Reply, glob};
 
@@ -50,7 +52,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         .name;
     let mut functions = current(call)?;
     functions.remove(name);
-    functions.add(&*interpreter(call)?, name, code)?;
+    functions.add(&*interpreter(call)?, name, code, Instant::now())?;
     if !replaces && call.turn.image().libraries().get(name).is_some() {
         let name = to_text(name);
         return Err(SessionError::LibraryExists { name });
@@ -167,8 +169,9 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         }
         functions.remove(name);
     }
+    let begun = Instant::now();
     for (name, code) in restored.iter() {
-        functions.add(&interpreter, name, code)?;
+        functions.add(&interpreter, name, code, begun)?;
     }
     call.turn.change_libraries(call.args.bytes(), |image| {
         if flushes {

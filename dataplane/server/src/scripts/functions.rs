@@ -3,12 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Instant;
 
 use tenure_engine::{CommandError, Libraries};
 use tenure_scripts::{Interpreter, Script, ScriptError};
 use tracing::warn;
 
 use crate::session::SessionError;
+
+/// Maximum number of functions of a shard. The limit of the interpreter doesn't count all of their memory.
+const FUNCTIONS_MAX: usize = 10_000;
 
 /// Compiled functions of all libraries. A clone is cheap, and is copied when it changes.
 #[derive(Debug, Clone, Default)]
@@ -40,11 +44,12 @@ impl Functions {
                 self.remove(name);
             }
         }
+        let begun = Instant::now();
         for (name, code) in libraries.iter() {
             if self.0.libraries.contains_key(name) {
                 continue;
             }
-            let added = self.add(interpreter, name, code);
+            let added = self.add(interpreter, name, code, begun);
             let name = String::from_utf8_lossy(name).into_owned();
             if let Err(SessionError::Script(ScriptError::Stopped(because))) = added {
                 return Err(SessionError::LibraryNotLoaded { name, because });
@@ -56,16 +61,26 @@ impl Functions {
         Ok(())
     }
 
-    /// Compiles a library. Fails if there is another function of the same name.
-    pub(crate) fn add(&mut self, interpreter: &Interpreter, name: &[u8], code: &[u8]) -> Result<(), SessionError> {
+    /// Compiles a library. Fails if there is another function of the same name. `begun`: the time at which the request began to load
+    /// libraries.
+    pub(crate) fn add(
+        &mut self,
+        interpreter: &Interpreter,
+        name: &[u8],
+        code: &[u8],
+        begun: Instant,
+    ) -> Result<(), SessionError> {
         let engine = Libraries::parse_header(code).map_err(CommandError::from)?.engine;
         if !engine.eq_ignore_ascii_case(b"lua") {
             let engine = String::from_utf8_lossy(engine).into_owned();
             return Err(SessionError::EngineNotFound { engine });
         }
-        let functions = interpreter.load_library(code)?;
+        let functions = interpreter.load_library(code, begun)?;
         if functions.is_empty() {
             return Err(SessionError::NoFunctions);
+        }
+        if self.len() + functions.len() > FUNCTIONS_MAX {
+            return Err(SessionError::TooManyFunctions { max: FUNCTIONS_MAX });
         }
         if let Some(known) = functions
             .iter()
@@ -155,6 +170,17 @@ mod tests {
             functions.update(&interpreter, image(&libraries).libraries()).unwrap();
         }
         assert_eq!((functions.of(b"a").len(), functions.of(b"b").len()), (2, 1));
+    }
+
+    #[test]
+    fn the_number_of_functions_is_limited() {
+        let code = b"#!lua name=x\nfor i = 1, 10 do redis.register_function('f' .. i, type) end";
+        let (interpreter, mut functions) = (interpreter(), Functions::default());
+        let script = interpreter.compile("", b"").unwrap();
+        let others = (5..FUNCTIONS_MAX).map(|number| (number.to_string().into_bytes(), script.clone()));
+        Rc::make_mut(&mut functions.0).by_name.extend(others);
+        let added = functions.add(&interpreter, b"x", code, Instant::now());
+        assert_eq!(added, Err(SessionError::TooManyFunctions { max: FUNCTIONS_MAX }));
     }
 
     #[test]

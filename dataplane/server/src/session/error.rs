@@ -33,6 +33,8 @@ pub(crate) enum SessionError {
     LibraryExists { name: String },
     #[error("ERR Function {name} already exists")]
     FunctionExists { name: String },
+    #[error("ERR a shard can have at most {max} functions")]
+    TooManyFunctions { max: usize },
     #[error("ERR No functions registered")]
     NoFunctions,
     #[error("ERR Engine '{engine}' not found")]

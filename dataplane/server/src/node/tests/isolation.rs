@@ -58,7 +58,7 @@ async fn a_tenant_can_write_while_another_one_runs_an_endless_script() {
         connect(address(&clusters[0])).await,
         connect(address(&clusters[1])).await,
     );
-    let endless = eval("while true do redis.call('incr', 'n') end");
+    let endless = eval("redis.call('incr', 'n') while true do end");
     red.send([request("PING"), endless].concat()).await;
     red.expect("+PONG\r\n").await;
     for _ in 0..100 {
