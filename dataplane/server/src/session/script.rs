@@ -114,7 +114,13 @@ impl Host for ScriptHost<'_, '_, '_> {
                 CallError::Rejected(Rejection::Refused(
                     refusal @ Refusal::Command(CommandError::OutOfMemory | CommandError::NoCreditToExpire),
                 )) if self.dispatch.turn.has_changes() => Some(SessionError::ScriptRefused(refusal).into()),
-                _ => None,
+                CallError::Unknown
+                | CallError::WrongArity
+                | CallError::NotAllowed
+                | CallError::ReadOnly
+                | CallError::NotLocal
+                | CallError::CrossSlot
+                | CallError::Rejected(_) => None,
             };
             text
         })
