@@ -401,15 +401,15 @@ fn a_module_that_needs_too_much_memory_to_compile_is_not_accepted() {
 
 /// Writes more than fits into a shard of 1 MiB. Returns how many large and how many small keys are left.
 async fn fill(client: &redis::cluster_async::ClusterConnection) -> (usize, usize) {
-    let value = |number: usize| "v".repeat(if number.is_multiple_of(10) { 40_000 } else { 200 });
-    for number in 0..400 {
+    let value = |number: usize| "v".repeat(if number.is_multiple_of(2) { 40_000 } else { 200 });
+    for number in 0..200 {
         let key = format!("{{a}}{number}");
         ask::<()>(client, &["SET", &key, &value(number)]).await.unwrap();
     }
     let (mut large, mut small) = (0, 0);
-    for number in 0..400_usize {
+    for number in 0..200_usize {
         let left: usize = ask(client, &["EXISTS", &format!("{{a}}{number}")]).await.unwrap();
-        *if number.is_multiple_of(10) {
+        *if number.is_multiple_of(2) {
             &mut large
         } else {
             &mut small
@@ -451,10 +451,10 @@ async fn an_eviction_plugin_can_be_set_at_creation_and_replaced_later() {
     })
     .await;
     let (large, small) = fill(&client).await;
-    // LRU would keep the same share of both, some 22 and 200. Samples of 16 keys vary the count of small ones by 30.
+    // LRU would keep some 25 of both. Nearly every sample of 16 keys contains a large one.
     assert!(
-        large < 30 && small > 260,
-        "GDSF evicts large keys first: {large} of 40 and {small} of 360 are left"
+        large < 30 && small > 55,
+        "GDSF evicts large keys first: {large} of 100 and {small} of 100 are left"
     );
 
     let fork: serde_json::Value = shell.json(&["cluster", "fork", "cache", "copy", "--dry-run"]);
