@@ -146,7 +146,7 @@ impl ScriptHost<'_, '_, '_> {
         if !spec.arity.allows(args.len()) {
             return Err(CallError::WrongArity);
         }
-        // Those that wait return at once, as in Redis since 7.2.
+        // Blocking commands return at once, as in Redis since 7.2.
         let is_allowed = !spec.flags.has(Flags::NOSCRIPT) || spec.flags.has(Flags::BLOCKING);
         if !is_allowed || !self.dispatch.table.lists(&command) {
             return Err(CallError::NotAllowed);

@@ -198,7 +198,8 @@ async fn a_shard_without_replicas_moves_permanently_if_its_node_is_lost() {
             .all(|replica| replica.node != before.node)
     })
     .await;
-    assert!(is_closed(old_address).await);
+    // The node has started with its last known replicas, and may report before it has closed this one.
+    until_true("its port is closed", async || is_closed(old_address).await).await;
     assert_eq!(plane.primary("shop").await.1.node, after.node);
     check_keys(&shop.client().await, 0..30).await;
 }
@@ -654,7 +655,8 @@ async fn a_replica_on_a_lost_node_is_replaced_and_clients_learn_of_it() {
         replicas.iter().all(|replica| replica.node != lost.node)
     })
     .await;
-    assert!(is_closed(lost.address.parse().unwrap()).await);
+    let old_address = lost.address.parse().unwrap();
+    until_true("its port is closed", async || is_closed(old_address).await).await;
     assert_eq!(plane.shard("shop").epoch, epoch);
     load.check("replaced").await;
 }

@@ -92,7 +92,7 @@ async fn blocked_clients_of_one_tenant_take_no_connections_or_elements_from_anot
     let mut blocked = Vec::new();
     for _ in 0..200 {
         let mut red = connect(address(&clusters[0])).await;
-        // Those beyond the tenant's share are closed.
+        // Connections beyond the tenant's share are closed.
         drop(red.0.write_all(&request("BLPOP jobs 0")).await);
         blocked.push(red);
     }

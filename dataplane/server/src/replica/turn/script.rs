@@ -107,7 +107,7 @@ impl Turn<'_> {
             return Err(ScriptEnd::OwnerChanged);
         };
         if self.now.elapsed_since(paused.begun_at) >= BUSY_AFTER {
-            // They are refused now.
+            // Waiting requests are refused from now on.
             paused.waiting.wake();
         }
         self.transaction = Some(OpenTransaction {
