@@ -82,7 +82,9 @@ impl<'a> Side<'a> {
     /// Runs a step. A failed connection is closed, so that the next step opens a new one.
     fn call(&mut self, step: &Step) -> Result<Outcome> {
         let client = self.client(step.client)?;
-        let outcome = if step.rule == Rule::Silent {
+        let outcome = if step.args.is_empty() {
+            client.receive()
+        } else if step.rule == Rule::Silent {
             client.call_silently(&step.args)
         } else {
             client.call(&step.args)

@@ -1,4 +1,4 @@
-//! Differential fuzzing: compares the replies to random commands, and the data that they leave, with redis-server.
+//! Differential fuzzing: compares the replies to random commands, their messages, and the data that they leave with redis-server.
 //! A difference is reported as a short script. The caller makes sure that no other client writes to its server meanwhile.
 
 use std::collections::BTreeSet;
@@ -8,13 +8,17 @@ use anyhow::{Result, bail};
 
 use crate::client::{Client, Outcome, Target};
 use crate::compare::difference;
+use crate::frame::Frame;
 use crate::generator::{Generator, Purpose};
 use crate::reference::Reference;
 use crate::report::{Difference, Protocol};
-use crate::script::Script;
+use crate::script::{Rule, Script};
 
 /// Time after which a sequence is reported without further shrinking. Each attempt takes seconds if a reply is missing.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Version of the protocol in which keyspace events are on. In the other one they are off, as for most users.
+const WITH_EVENTS: Protocol = Protocol::Resp3;
 
 /// Comparison of a server with a redis-server of its own.
 #[derive(Debug)]
@@ -50,6 +54,10 @@ impl Fuzzer {
         }
         actions.extend(Generator::read_all());
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
+            if protocol == WITH_EVENTS {
+                // Redis stores a string with an expiry in the past, with events, and deletes it at a random moment.
+                actions.retain(|action| !action.to_uppercase().contains("XAT "));
+            }
             if let Some(difference) = self.first_difference(&actions, protocol)? {
                 let (actions, difference) = self.shrink(actions, difference)?;
                 bail!("TENURE_SEED={seed}: {difference}\n\n#flush\n{}", actions.concat());
@@ -90,21 +98,55 @@ impl Fuzzer {
     /// Runs actions on empty servers. Sends them as one pipeline, so that the writes wait for the log together.
     fn first_difference(&self, actions: &[String], protocol: Protocol) -> Result<Option<Difference>> {
         let script = Script::parse("random", &actions.concat())?;
-        let run = |target| -> Result<Vec<Outcome>> {
-            let mut client = Client::connect(target, protocol)?;
-            for command in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"], &["SCRIPT", "FLUSH"]] {
-                client.must(command)?;
-            }
-            client.write(&script.requests())?;
-            let mut outcomes = Vec::new();
-            // After a timeout, each further command would wait as long.
-            while outcomes.len() < script.commands() && matches!(outcomes.last(), None | Some(Outcome::Reply(_))) {
-                outcomes.push(client.receive());
-            }
-            Ok(outcomes)
-        };
-        let outcomes = run(&self.ours)?.into_iter().zip(run(self.reference.target())?);
-        let mut steps = script.steps.iter().zip(outcomes);
-        Ok(steps.find_map(|(step, (ours, reference))| difference(&script, step, protocol, &ours, &reference)))
+        let (ours, our_messages) = run(&script, &self.ours, protocol)?;
+        let (reference, their_messages) = run(&script, self.reference.target(), protocol)?;
+        let mut steps = script.steps.iter().zip(ours.iter().zip(&reference));
+        let of_replies =
+            steps.find_map(|(step, (ours, reference))| difference(&script, step, protocol, ours, reference));
+        // Both lists end with the same confirmation, so a missing message is a difference too.
+        let mut messages = our_messages.iter().zip(&their_messages).enumerate();
+        let of_messages = messages.find(|(_, (ours, reference))| !ours.agrees(reference, Rule::Exact));
+        Ok(of_replies.or(of_messages.map(|(index, (ours, reference))| Difference {
+            script: script.name.clone(),
+            line: 0,
+            command: format!("message {} to a subscriber of all channels", index + 1),
+            protocol,
+            ours: ours.to_string(),
+            reference: reference.to_string(),
+        })))
     }
+}
+
+/// Runs a script on an emptied server. Returns its outcomes, and the messages of all channels.
+fn run(script: &Script, target: &Target, protocol: Protocol) -> Result<(Vec<Outcome>, Vec<Frame>)> {
+    let mut client = Client::connect(target, protocol)?;
+    let events = if protocol == WITH_EVENTS { "KEA" } else { "" };
+    let configure = ["CONFIG", "SET", "notify-keyspace-events", events];
+    for command in [
+        &["FLUSHALL"][..],
+        &["FUNCTION", "FLUSH"],
+        &["SCRIPT", "FLUSH"],
+        &configure,
+    ] {
+        client.must(command)?;
+    }
+    let mut subscriber = Client::connect(target, protocol)?;
+    subscriber.must(&["PSUBSCRIBE", "*"])?;
+    client.write(&script.requests())?;
+    let mut outcomes = Vec::new();
+    // After a timeout, each further command would wait as long.
+    while outcomes.len() < script.commands() && matches!(outcomes.last(), None | Some(Outcome::Reply(_))) {
+        outcomes.push(client.receive());
+    }
+    let mut messages = vec![subscriber.must(&["PUNSUBSCRIBE"])?];
+    // The confirmation has three parts.
+    while messages.last().is_some_and(|message| message.children().len() == 4) {
+        match subscriber.receive() {
+            Outcome::Reply(message) => messages.push(message),
+            failed @ (Outcome::Sent | Outcome::Closed | Outcome::TimedOut | Outcome::Malformed(_)) => {
+                bail!("the subscriber has failed: {failed}")
+            }
+        }
+    }
+    Ok((outcomes, messages))
 }

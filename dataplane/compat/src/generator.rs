@@ -119,6 +119,9 @@ impl Generator {
             format!("FUNCTION LOAD {LIBRARY}\n"),
             format!("ZADD {LEX_KEY} 0 \"\" 0 1 0 a 0 ab 0 b 0 c\n"),
         ];
+        if self.purpose == Purpose::Replay {
+            actions.push("CONFIG SET notify-keyspace-events KEAnm\n".to_owned());
+        }
         actions.extend((0..4 * TYPES.len()).map(|_| draw.addition()));
         actions.extend((0..ACTIONS).map(|_| draw.action()));
         actions
@@ -263,7 +266,8 @@ impl<'a> Draw<'a> {
         // No mistake moves a word to another position: a count could become a short expiry, or a long timeout.
         // Commands of scripts get none: Luau has its own words for errors of syntax, and our errors quote less code.
         // Without its ABSTTL, a time would become relative, and too large for the comparison of expiries.
-        let must_be_right = command.has_category("@scripting") || has_token(&slots, "ABSTTL");
+        let must_be_right =
+            command.has_category("@scripting") || command.name == "publish" || has_token(&slots, "ABSTTL");
         if !words.is_empty() && !must_be_right && self.one_in(8) {
             let at = self.random.random_range(0..words.len());
             match (self.random.random_range(0..4), slots[at]) {

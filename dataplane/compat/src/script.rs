@@ -10,6 +10,7 @@
 //!   #same-error-code       before a command: both replies are errors, and only their first word is compared
 //!   #skip-resp3            before a command: it runs in RESP2 only
 //!   #silent                before a command: no reply is expected, as after CLIENT REPLY OFF
+//!   #receive               in place of a command: compares the next message that the server sends by itself
 //!   #client 2              switches to another connection; a script starts on connection 1
 //! ```
 //!
@@ -39,6 +40,7 @@ pub(crate) struct Step {
     /// Line number, from 1.
     pub(crate) line: usize,
     pub(crate) text: String,
+    /// Words of the command. Empty for `#receive`.
     pub(crate) args: Vec<Vec<u8>>,
     /// Number of the connection.
     pub(crate) client: usize,
@@ -139,12 +141,16 @@ impl Script {
         if line.is_empty() || line == "#" || line.starts_with("# ") {
             return Ok(());
         }
-        let Some(directive) = line.strip_prefix('#') else {
+        let Some(directive) = line.strip_prefix('#').filter(|directive| *directive != "receive") else {
             let pending = std::mem::take(pending);
             self.steps.push(Step {
                 line: number,
                 text: line.to_owned(),
-                args: words(line)?,
+                args: if line.starts_with('#') {
+                    Vec::new()
+                } else {
+                    words(line)?
+                },
                 client: *client,
                 rule: pending.rule.unwrap_or_default(),
                 resp3: !pending.skip_resp3,

@@ -231,9 +231,12 @@ impl Flags {
     pub const WRITES_DIGITS: Self = Self(1 << 22);
     /// Allowed only in clusters with one shard.
     pub const ONE_SHARD: Self = Self(1 << 23);
-
     /// Runs a script, which may write.
     pub const RUNS_SCRIPT: Self = Self(1 << 24);
+    /// Publishes a message. Not allowed in scripts that only read.
+    pub const PUBLISHES: Self = Self(1 << 25);
+    /// Runs while a RESP2 connection has subscriptions.
+    pub const ALLOW_SUBSCRIBED: Self = Self(1 << 26);
 
     /// Combines two sets of flags.
     #[must_use]

@@ -12,7 +12,7 @@ use tenure_types::WallTime;
 pub(crate) use encoding::{Decoder, Encoded, encoded, encoded_choice};
 
 use crate::types::Change;
-use crate::{Combination, DatabaseNumber, DumpError, ListEnd, Operation, Score};
+use crate::{Combination, DatabaseNumber, DumpError, EventClasses, ListEnd, Operation, Score};
 
 encoded! {
     /// Change of the data.
@@ -168,6 +168,11 @@ encoded! {
             /// Name of the library.
             name: &'a [u8],
         } = 85,
+        /// Changes the setting `notify-keyspace-events`.
+        Notify {
+            /// Events that are published from now on.
+            classes: EventClasses,
+        } = 86,
     }
 }
 

@@ -26,6 +26,14 @@ pub struct Pattern<'p> {
     steps_left: Cell<usize>,
 }
 
+impl Default for Pattern<'_> {
+    /// Creates the empty pattern.
+    fn default() -> Self {
+        let steps_left = Cell::new(STEPS_MAX);
+        Self { bytes: b"", steps_left }
+    }
+}
+
 impl<'p> Pattern<'p> {
     /// Creates a pattern. Fails if it is too long.
     pub fn new(bytes: &'p [u8]) -> Result<Self, CommandError> {
@@ -35,8 +43,10 @@ impl<'p> Pattern<'p> {
                 bytes_max: PATTERN_BYTES_MAX,
             });
         }
-        let steps_left = Cell::new(STEPS_MAX);
-        Ok(Self { bytes, steps_left })
+        Ok(Self {
+            bytes,
+            ..Self::default()
+        })
     }
 
     /// Whether the whole text matches the pattern. The result is meaningless if [`Pattern::check`] fails afterwards.
@@ -47,6 +57,11 @@ impl<'p> Pattern<'p> {
         // Steps that a text leaves unused are not available to the next one.
         self.steps_left.set(matched.map_or(0, |_| steps.min(left)));
         matched.unwrap_or(false)
+    }
+
+    /// Replaces the pattern, and keeps the steps that are left. So a text can be matched against many patterns within one limit.
+    pub fn replace(&mut self, bytes: &'p [u8]) {
+        self.bytes = bytes;
     }
 
     /// Fails if the steps were used up since the last call. Resets the steps.

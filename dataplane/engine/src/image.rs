@@ -8,6 +8,7 @@ mod apply;
 mod evict;
 mod expire;
 mod load;
+mod notify;
 mod undo;
 
 use std::time::Duration;
@@ -15,10 +16,14 @@ use std::time::Duration;
 use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
 use self::undo::Undo;
+use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
 use crate::keyspace::{Entry, Keyspace, Position, Usage};
 use crate::slices::{self, OpenTurn};
-use crate::{Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, Libraries, Random, ValueRef};
+use crate::{
+    Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random,
+    ValueRef,
+};
 
 /// Maximum bytes before the key in an encoded [`Effect::Remove`], with an [`Effect::Select`] before it.
 const REMOVE_HEAD_BYTES: usize = 13;
@@ -85,6 +90,9 @@ pub struct Stats {
 pub struct Image {
     keyspace: Keyspace,
     libraries: Libraries,
+    /// Setting `notify-keyspace-events`. Part of the data, so that it survives a failover.
+    event_classes: EventClasses,
+    messages: Messages,
     options: ImageOptions,
     mode: Mode,
     /// Time of this turn, or of the newest record that was replayed since. Moves back only by more than [`SKEW_MAX_MILLIS`].
@@ -139,6 +147,8 @@ impl Image {
         Self {
             keyspace,
             libraries: Libraries::default(),
+            event_classes: EventClasses::default(),
+            messages: Messages::default(),
             options,
             mode: Mode::Replica,
             now,
@@ -223,14 +233,15 @@ impl Image {
         &self.keyspace
     }
 
-    /// Libraries of functions. A command whose reply depends on them must call [`Image::look_at_libraries`] too.
+    /// Libraries of functions. A command whose reply depends on them must call [`Image::look_at_metadata`] too.
     pub fn libraries(&self) -> &Libraries {
         &self.libraries
     }
 
-    /// Digest of all data, without access data: keys with their databases, values and expiries, and libraries.
+    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries and settings.
     pub fn digest(&self) -> u64 {
-        self.keyspace.digest().wrapping_add(self.libraries.revision())
+        let metadata = self.libraries.revision().wrapping_add(self.event_classes.digest());
+        self.keyspace.digest().wrapping_add(metadata)
     }
 
     /// Options of the image.
@@ -318,7 +329,7 @@ impl Image {
         match self.mode {
             Mode::Overdrawn if outgrows_record => return Err(CommandError::NoCreditToExpire),
             Mode::Primary | Mode::Overdrawn => {
-                self.write(Effect::Remove { key });
+                self.write_as(Event::EXPIRED, Effect::Remove { key });
                 self.stats.expired += 1;
             }
             Mode::Starved => return Err(CommandError::NoCreditToExpire),
@@ -342,16 +353,16 @@ impl Image {
         self.lookups.all = true;
     }
 
-    /// Records that the reply depends on the libraries.
-    pub fn look_at_libraries(&mut self) {
-        self.lookups.keys.push(Position::LIBRARIES);
+    /// Records that the reply depends on the libraries or on settings.
+    pub fn look_at_metadata(&mut self) {
+        self.lookups.keys.push(Position::METADATA);
     }
 
-    /// Applies an effect, and adds it to the effects of the turn.
-    pub fn write(&mut self, effect: Effect<'_>) -> Applied {
-        self.encode(&effect);
+    /// Does the same as [`Image::write`], but publishes no events.
+    pub fn write_quietly(&mut self, effect: &Effect<'_>) -> Applied {
+        self.encode(effect);
         // Only a payload can be invalid, and `restore` checks it before.
-        self.apply(&effect).unwrap_or_default()
+        self.apply(effect).unwrap_or_default()
     }
 
     /// Adds an effect to those of the turn.

@@ -39,6 +39,10 @@ pub trait Reply {
     fn map(&mut self, pairs: usize);
     /// Begins a set: this many replies follow, whose order has no meaning.
     fn set(&mut self, replies: usize);
+    /// Begins a message that looks like those of pub/sub: this many replies follow.
+    fn push(&mut self, replies: usize) {
+        self.array(replies);
+    }
     /// Writes a floating-point number.
     fn double(&mut self, number: f64);
     /// Writes a boolean.

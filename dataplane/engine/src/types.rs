@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `value.rs` | the data structure |
-//! | `change.rs` | the changes that the log carries, how they are applied and undone |
+//! | `change.rs` | the changes that the log carries, their keyspace events, how they are applied and undone |
 //! | `commands.rs` | the commands |
 //! | `encode.rs` | the value in DUMP payloads and RDB files |
 //!
@@ -24,6 +24,7 @@ use crate::collections::memory::class_bytes;
 use crate::command::Command;
 use crate::dump::{Input, Layout, Output, put_string};
 use crate::effect::{Decoder, Encoded};
+use crate::event::Event;
 use crate::eviction::Access;
 use crate::keyspace::{Entry, Stored};
 use crate::{Applied, EffectError, Image};
@@ -78,6 +79,9 @@ pub(crate) trait ApplyChange: Value {
     /// Applies a change, and notes in `undo` what it replaces. A value that is created by the change is empty before. `seed` is that of the
     /// keyspace, for hash tables.
     fn apply(&mut self, change: &Self::Change<'_>, seed: u64, undo: Option<&mut Self::Undo>) -> Applied;
+
+    /// Returns the keyspace event of a change. A command that has another one names it.
+    fn event(change: &Self::Change<'_>) -> Event;
 
     /// Restores what a change replaced.
     fn undo(&mut self, undo: Self::Undo, seed: u64);
@@ -171,6 +175,13 @@ macro_rules! define {
                 match self {
                     Self::String(change) => image.change_string(key, change),
                     $(Self::$Type(change) => image.change_value::<$Type>(key, change)),*
+                }
+            }
+
+            pub(crate) fn event(&self) -> Event {
+                match self {
+                    Self::String(change) => change.event(),
+                    $(Self::$Type(change) => $Type::event(change)),*
                 }
             }
         }

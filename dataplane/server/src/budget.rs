@@ -100,6 +100,11 @@ impl Share {
         taken.load(Ordering::Relaxed) > of_free.max(pool.guaranteed)
     }
 
+    /// Takes a further amount for the same party, unless that would exceed its limit.
+    pub(crate) fn take(&self, amount: usize) -> Option<Self> {
+        self.account.take(amount)
+    }
+
     /// Returns the amount that the party can still take.
     pub(crate) fn available(&self) -> usize {
         // The free amount shrinks by what the party takes.

@@ -2,19 +2,21 @@
 //! changes its role.
 //! They leave messages here and wake the connection. Only the connection itself uses its socket.
 
+mod inbox;
+
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tenure_engine::DatabaseNumber;
-use tenure_ownership::Ticket;
 use tenure_types::BootTime;
 
+use self::inbox::Inbox;
+pub(crate) use self::inbox::{LINK_UNREAD_BYTES_MAX, Push, UNREAD_BYTES_MAX};
 use crate::budget::{Budget, Connected, MEMORY_BYTES_GUARANTEED};
 use crate::command_name::CommandName;
 use crate::output::OUTPUT_BYTES_AHEAD;
@@ -61,25 +63,14 @@ pub(crate) struct ClientInfo {
     /// Number of commands queued since MULTI. `None` outside of a transaction.
     pub(crate) queued: Option<usize>,
     pub(crate) watched: usize,
+    /// Numbers of subscribed channels, patterns and shard channels.
+    pub(crate) subscriptions: [u32; 3],
+    /// Whether this is the link of another replica.
+    pub(crate) is_link: bool,
     /// Full name of the latest command.
     pub(crate) command: CommandName,
     pub(crate) input_bytes: usize,
     pub(crate) output_bytes: usize,
-}
-
-/// Message for a client that isn't a reply, such as an invalidation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Push {
-    pub(crate) bytes: Bytes,
-    /// Ticket after which it may be sent. `None`: it may be sent at once.
-    pub(crate) ticket: Option<Ticket>,
-}
-
-/// Pushes that the connection has not taken yet.
-#[derive(Debug, Default)]
-struct Inbox {
-    pushes: VecDeque<Push>,
-    bytes: usize,
 }
 
 /// Reason why the server closes a connection, ordered by ascending priority.
@@ -137,41 +128,6 @@ impl Client {
         if let Some(waker) = self.waker.borrow().as_ref() {
             waker.wake_by_ref();
         }
-    }
-
-    /// Queues a message for the client. Messages are sent in order. If more than `waiting_bytes_max` bytes would wait,
-    /// the connection is closed instead.
-    #[cfg_attr(
-        not(test),
-        expect(
-            dead_code,
-            reason = "connections are ready for pub/sub and tracking, which come later"
-        )
-    )]
-    pub(crate) fn push(&self, push: Push, waiting_bytes_max: usize) {
-        let mut inbox = self.inbox.borrow_mut();
-        let bytes = inbox.bytes.saturating_add(push.bytes.len());
-        if bytes > waiting_bytes_max {
-            *inbox = Inbox::default();
-            return self.end(End::PushesUnread);
-        }
-        inbox.bytes = bytes;
-        inbox.pushes.push_back(push);
-        self.wake();
-    }
-
-    /// Returns the messages that were queued since the last call. `None` if there are none.
-    pub(crate) fn take_pushes(&self) -> Option<VecDeque<Push>> {
-        let mut inbox = self.inbox.borrow_mut();
-        if inbox.pushes.is_empty() {
-            return None;
-        }
-        Some(std::mem::take(&mut *inbox).pushes)
-    }
-
-    /// Size of the messages that the connection hasn't taken yet, in bytes.
-    pub(crate) fn inbox_bytes(&self) -> usize {
-        self.inbox.borrow().bytes
     }
 
     /// Closes the connection. The reason with the highest priority counts: after some reasons, replies must not be sent
@@ -357,7 +313,7 @@ impl Clients {
         of_replica.min(of_node)
     }
 
-    /// Counts a reply that the connection has not taken yet.
+    /// Counts a reply or push that the connection has not taken yet.
     pub(crate) fn account_reply(&self, client: &Client, bytes: usize) {
         self.set_memory(client, client.memory_bytes.get().saturating_add(bytes));
     }
@@ -394,12 +350,16 @@ impl Clients {
         self.relieve(all_bytes_max);
     }
 
-    /// Closes one connection if all of them together exceed their memory.
-    pub(crate) fn relieve(&self, all_bytes_max: usize) {
+    /// Whether all connections together exceed their memory.
+    fn is_over(&self, all_bytes_max: usize) -> bool {
         let all_bytes = self.memory_bytes.get();
         // If little memory is used here, another shard of the tenant has caused the excess.
-        let is_over = all_bytes > MEMORY_BYTES_GUARANTEED && self.budget.memory_bytes.is_over();
-        if all_bytes <= all_bytes_max && !is_over {
+        all_bytes > all_bytes_max || (all_bytes > MEMORY_BYTES_GUARANTEED && self.budget.memory_bytes.is_over())
+    }
+
+    /// Closes one connection if all of them together exceed their memory.
+    pub(crate) fn relieve(&self, all_bytes_max: usize) {
+        if !self.is_over(all_bytes_max) {
             return;
         }
         let (all, unauthenticated) = (self.all.borrow(), self.unauthenticated.borrow());

@@ -24,6 +24,8 @@ mod latency;
 mod module;
 mod multi;
 mod ping;
+mod publish;
+mod pubsub;
 mod quit;
 mod readonly;
 mod refused;
@@ -34,6 +36,7 @@ mod select;
 mod slowlog;
 #[cfg(test)]
 mod specs;
+mod subscribe;
 #[cfg(test)]
 pub(crate) mod testing;
 mod time;
@@ -45,7 +48,12 @@ use crate::session::{SessionCommand, Table};
 
 /// Returns the table of all commands.
 pub(crate) fn table() -> Table {
-    Table::new(ALL.iter(), refused::all())
+    Table::new(ALL.iter(), unlisted())
+}
+
+/// Returns the commands that COMMAND doesn't list.
+fn unlisted() -> impl Iterator<Item = &'static SessionCommand> {
+    refused::all().chain([&pubsub::RELAY])
 }
 
 /// All session commands. Subcommands are part of their first word's command.
@@ -76,6 +84,9 @@ const ALL: &[SessionCommand] = &[
     latency::LATENCY,
     module::MODULE,
     ping::PING,
+    publish::PUBLISH,
+    publish::SPUBLISH,
+    pubsub::PUBSUB,
     quit::QUIT,
     readonly::READONLY,
     readonly::READWRITE,
@@ -84,6 +95,12 @@ const ALL: &[SessionCommand] = &[
     script::SCRIPT,
     select::SELECT,
     slowlog::SLOWLOG,
+    subscribe::PSUBSCRIBE,
+    subscribe::PUNSUBSCRIBE,
+    subscribe::SSUBSCRIBE,
+    subscribe::SUBSCRIBE,
+    subscribe::SUNSUBSCRIBE,
+    subscribe::UNSUBSCRIBE,
     time::TIME,
     wait::WAIT,
     wait::WAITAOF,

@@ -36,7 +36,7 @@ use run::{Run, Stop};
 
 use crate::client::{Client, End};
 use crate::layout::limit;
-use crate::output::{OUTPUT_BYTES_AHEAD, Output};
+use crate::output::Output;
 use crate::replica::Replica;
 use crate::session::{Routes, Session, Table};
 
@@ -134,13 +134,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Does a limited part of the pending work. Returns whether there is more.
     fn step(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         self.handle_end()?;
+        self.take_pushes();
         if self.has_lost_replies() {
             // Replies about committed records are still sent.
             self.release();
             self.send(cx)?;
             return Err(Ended::RepliesLost);
         }
-        self.take_pushes();
         // 1. Read. 2. Begin the turn, which checks the lease. 3. Execute. In another order, a request could run under a
         // lease that was checked before the request arrived.
         let read = self.read(cx)?;
@@ -150,7 +150,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             stop = Stop::Closing;
         }
         self.stop = stop;
-        self.take_pushes();
         self.release();
         self.send(cx)?;
         if self.is_done(stop) {
@@ -177,24 +176,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 Ok(())
             }
-            Some(
-                reason @ (End::Killed
-                | End::PushesUnread
-                | End::KeepsMostMemory
-                | End::NoLogin
-                | End::RepliesOverdue
-                | End::ShardBroke),
-            ) => Err(Ended::ByServer { reason }),
+            Some(reason @ (End::PushesUnread | End::KeepsMostMemory)) => {
+                if self.session.subscriber.is_some() {
+                    self.replica.tallies.slow_subscribers.update(|count| count + 1);
+                }
+                Err(Ended::ByServer { reason })
+            }
+            Some(reason @ (End::Killed | End::NoLogin | End::RepliesOverdue | End::ShardBroke)) => {
+                Err(Ended::ByServer { reason })
+            }
         }
     }
 
     fn take_pushes(&mut self) {
-        let Some(pushes) = self.client.take_pushes() else {
+        let pushes = self.client.take_pushes();
+        if pushes.is_empty() {
             return;
-        };
+        }
+        self.buffers.lend_output(self.output.bytes().buffer());
         let now = self.replica.clock().boot();
         for push in pushes {
-            self.output.push(&push.bytes, push.ticket, now);
+            self.output.push(&push.bytes, self.session.protocol, push.ticket, now);
         }
     }
 
@@ -227,13 +229,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn may_read(&self) -> bool {
-        let waits = self.is_parked() || matches!(self.stop, Stop::Scripting | Stop::AwaitsScript);
-        self.phase == Phase::Serving
-            && self.output.len() < OUTPUT_BYTES_AHEAD
-            // Requests that the latest turn left over run first. The input would grow without limit otherwise.
-            && !matches!(self.stop, Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull)
-            // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
-            && !(waits && self.input.len() >= PARKED_BYTES_AHEAD)
+        let waits = self.is_parked() || matches!(self.stop, Stop::Scripting | Stop::AwaitsWakeUp);
+        // Requests that the latest turn left over run first. The input would grow without limit otherwise.
+        let has_leftovers = matches!(
+            self.stop,
+            Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull
+        );
+        // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
+        let has_read_enough = waits && self.input.len() >= PARKED_BYTES_AHEAD;
+        self.phase == Phase::Serving && !self.output.is_full() && !has_leftovers && !has_read_enough
     }
 
     /// Whether the next request waits for the shard. It is dropped if the client disconnects.
@@ -298,7 +302,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::OutputFull
             | Stop::Blocked
             | Stop::Scripting
-            | Stop::AwaitsScript => {}
+            | Stop::AwaitsWakeUp => {}
         }
         if !matches!(
             done.stop,
@@ -399,6 +403,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.phase = Phase::Closing;
         self.input = BytesMut::new();
         self.session.unblock(&self.replica.blocked);
+        self.session.subscriber = None;
     }
 
     /// Shuts the socket down, which sends `close_notify` over TLS. Tried only once: a client that doesn't read could
@@ -442,11 +447,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Whether there is work left for which nothing would wake the connection.
     fn has_more(&self, read: Read, stop: Stop) -> bool {
-        let may_execute = self.output.len() < OUTPUT_BYTES_AHEAD;
+        let may_execute = !self.output.is_full();
         match stop {
             Stop::LimitReached | Stop::OutputFull => may_execute,
             Stop::Scripting => true,
-            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsScript | Stop::AwaitsMemory { .. } => {
+            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsWakeUp | Stop::AwaitsMemory { .. } => {
                 read == Read::MayHaveMore && self.may_read()
             }
             Stop::Backlogged { .. } | Stop::Closing => false,

@@ -10,8 +10,8 @@
 //!                        └── released ◀── Pipeline ──▶ Log         one record for each turn or more, many in flight
 //! ```
 //!
-//! Imports point one way: `control` → `node` → `metrics` → `gateway` and `worker` → `listener` → `connection` and `commands` → `session` →
-//! `replica` → `plugin` and `client` → all others.
+//! Imports point one way: `control` → `node` → `metrics` → `gateway` and `worker` → `listener` → `connection` and `commands` → `session` and
+//! `relay` → `replica` → `plugin` and `pubsub` → `client` → all others.
 
 mod budget;
 mod client;
@@ -32,6 +32,8 @@ mod metrics;
 mod node;
 mod output;
 mod plugin;
+mod pubsub;
+mod relay;
 mod replica;
 mod scripts;
 mod session;

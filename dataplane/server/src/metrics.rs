@@ -72,6 +72,15 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "Clients that wait for keys, as in BLPOP.",
         |shard, to| to.add(shard.blocked_clients as f64),
     ),
+    gauge("redis_pubsub_clients", "Clients with a subscription.", |shard, to| {
+        to.add(shard.subscribers as f64)
+    }),
+    gauge("redis_pubsub_channels", "Channels with subscribers.", |shard, to| {
+        to.add(shard.channels as f64)
+    }),
+    gauge("redis_pubsub_patterns", "Patterns with subscribers.", |shard, to| {
+        to.add(shard.patterns as f64)
+    }),
     gauge(
         "redis_config_maxclients",
         "Maximum number of client connections.",
@@ -237,6 +246,16 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "tenure_hazard_waits_total",
         "Replies that were held because they depend on an uncommitted write.",
         |shard, to| to.add(shard.tallied.replies_held.get() as f64),
+    ),
+    counter(
+        "tenure_slow_subscribers_total",
+        "Subscribers that were disconnected because they had too many unread messages.",
+        |shard, to| to.add(shard.tallied.slow_subscribers.get() as f64),
+    ),
+    gauge(
+        "tenure_pubsub_broken_links",
+        "Other replicas of the cluster whose messages do not reach the subscribers of this one.",
+        |shard, to| to.add(shard.broken_links as f64),
     ),
     counter(
         "tenure_append_resends_total",

@@ -7,6 +7,7 @@ mod writer;
 
 use std::collections::VecDeque;
 
+use tenure_engine::Protocol;
 use tenure_ownership::Ticket;
 use tenure_types::BootTime;
 
@@ -29,6 +30,8 @@ pub(crate) struct Output {
     completed_bytes: usize,
     /// Number of bytes that were sent before.
     sent_bytes: u64,
+    /// Lower bound for the number of unsent bytes of pushes.
+    pushed_bytes: usize,
     /// Held replies, by ascending ticket.
     held: VecDeque<Held>,
     /// Newest ticket of replies that the client has turned off. If it is lost, the connection must end: any later reply
@@ -106,9 +109,14 @@ impl Output {
         false
     }
 
-    /// Appends a message that isn't a reply.
-    pub(crate) fn push(&mut self, bytes: &[u8], ticket: Option<Ticket>, now: BootTime) {
+    /// Appends a message that isn't a reply: an encoded array without its first byte.
+    pub(crate) fn push(&mut self, bytes: &[u8], protocol: Protocol, ticket: Option<Ticket>, now: BootTime) {
+        self.bytes.put(match protocol {
+            Protocol::Resp2 => b"*",
+            Protocol::Resp3 => b">",
+        });
         self.bytes.put(bytes);
+        self.pushed_bytes += 1 + bytes.len();
         let timed = Timed {
             since: now,
             reads: 0,
@@ -159,6 +167,13 @@ impl Output {
         self.sendable_bytes -= bytes;
         self.completed_bytes -= bytes;
         self.sent_bytes = self.sent_bytes.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
+        self.pushed_bytes = self.pushed_bytes.saturating_sub(bytes);
+    }
+
+    /// Whether replies must be sent before more requests are executed. Pushes don't count: a subscriber that has fallen behind must be
+    /// able to unsubscribe.
+    pub(crate) fn is_full(&self) -> bool {
+        self.len().saturating_sub(self.pushed_bytes) >= OUTPUT_BYTES_AHEAD
     }
 
     /// Size of all replies, held or not, in bytes.
@@ -188,7 +203,8 @@ mod tests {
     const NOW: BootTime = BootTime::from_nanos(0);
 
     fn reply(output: &mut Output, bytes: &[u8], ticket: Option<u64>) {
-        output.push(bytes, ticket.map(Ticket::of), NOW);
+        output.bytes().put(bytes);
+        output.end_reply(ticket.map(Ticket::of), NOW, Timed::one(NOW, false));
     }
 
     fn take(output: &mut Output) -> Vec<u8> {

@@ -41,7 +41,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_engine::{CommandError, Image, ImageOptions, Mode, Random};
+use tenure_engine::{CommandError, Image, ImageOptions, Message, Mode, Random};
 use tenure_log::{EngineVersion, Log, StreamStatus};
 use tenure_ownership::{LogPosition, Pipeline, Standing, Ticket};
 use tenure_types::{BootTime, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
@@ -54,13 +54,14 @@ use self::owner_change::OwnerChange;
 use self::role::Role;
 use self::watch::Watches;
 use crate::budget::Budget;
-use crate::client::{Client, Clients};
+use crate::client::{Client, Clients, Push};
 use crate::clocks::{Clocks, Reading};
 use crate::cluster_name::ClusterName;
 use crate::engines::Engines;
 use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::leases::{Leases, Pulse};
 use crate::plugin::{Evictor, PluginError, Plugins};
+use crate::pubsub::{Channels, Links, Origin, Topic};
 use crate::scripts::Scripts;
 use crate::snapshots::Snapshots;
 use crate::statistics::{CommandStatistics, Statistics};
@@ -179,6 +180,8 @@ pub(crate) struct Replica {
     pub(crate) statistics: Statistics,
     watches: Rc<RefCell<Watches>>,
     pub(crate) blocked: Blocked,
+    pub(crate) channels: Rc<Channels>,
+    pub(crate) links: Links,
     pub(crate) scripts: Scripts,
     /// Last reply of TIME, in microseconds since 1970.
     pub(crate) told_micros: Cell<u64>,
@@ -347,6 +350,8 @@ impl Replica {
             statistics: Statistics::default(),
             watches: Rc::default(),
             blocked: Blocked::default(),
+            channels: Rc::default(),
+            links: Links::default(),
             told_micros: Cell::new(0),
             owner_change: OwnerChange::default(),
             state: RefCell::new(State {
@@ -400,6 +405,18 @@ impl Replica {
     /// Notes that keys of different slots meet in a command or transaction.
     pub(crate) fn note_crossed_slots(&self) {
         self.slots_crossed_at.set(Some(self.clock.wall()));
+    }
+
+    /// Sends a message to its subscribers.
+    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin) {
+        self.channels
+            .deliver(message, origin, |to, push| self.push(to.values(), push));
+    }
+
+    /// Queues a push for clients.
+    pub(crate) fn push<'c>(&self, to: impl Iterator<Item = &'c Rc<Client>>, push: &Push) {
+        self.clients
+            .push(to, push, limit(self.cluster().spec.clients_memory_bytes()));
     }
 
     /// Runs a future of this replica, and measures the time that its thread spends on it.
@@ -578,6 +595,10 @@ impl Replica {
         let open_bytes = state.image.effects_bytes();
         Measured {
             blocked_clients: self.blocked.len(),
+            subscribers: self.channels.subscribers(),
+            channels: self.channels.len(Topic::Channel),
+            patterns: self.channels.len(Topic::Pattern),
+            broken_links: self.links.broken.get(),
             volatile_keys: state.image.keyspace().volatile(),
             stats: state.image.stats(),
             owner: state.role.pipeline().map(|pipeline| pipeline.measure(open_bytes, now)),

@@ -1,4 +1,4 @@
-//! State of a connection between its requests: user, protocol, name, watched keys and queued commands.
+//! State of a connection between its requests: user, protocol, name, watched keys, queued commands and subscriptions.
 //! Holds plain state. `dispatch` decides what a request does with it. Leaves bytes and sockets to the connection.
 
 mod command;
@@ -26,6 +26,7 @@ pub(crate) use transaction::Transaction;
 
 use crate::client::ClientInfo;
 use crate::layout::ClusterLayout;
+use crate::pubsub::{Subscriber, Topic};
 use crate::replica::{Blocked, BlockedRequest, Watch};
 
 /// User that `AUTH password` authenticates. New connections have it if it has no password.
@@ -57,6 +58,8 @@ pub(crate) struct Session {
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Script that has begun. Later requests wait for its end.
     pub(crate) script: Option<Box<RunningScript>>,
+    /// Subscriptions. `None` if there are none.
+    pub(crate) subscriber: Option<Box<Subscriber>>,
     /// Request that waits for keys. Later requests wait for it.
     blocked: Option<Rc<BlockedRequest>>,
     /// Whether EXEC is running the queued commands.
@@ -92,6 +95,7 @@ impl Session {
             watch: None,
             transaction: None,
             script: None,
+            subscriber: None,
             blocked: None,
             runs_queue: false,
         }
@@ -104,6 +108,21 @@ impl Session {
             library_version: std::mem::take(&mut self.library_version),
             ..Self::new(cluster)
         };
+    }
+
+    /// Returns the number of subscriptions of a topic.
+    pub(crate) fn subscriptions(&self, topic: Topic) -> usize {
+        self.subscriber.as_ref().map_or(0, |subscriber| subscriber.len(topic))
+    }
+
+    /// Whether the connection is reserved for messages. In RESP2 a subscriber couldn't tell them from replies.
+    pub(crate) fn is_listening(&self) -> bool {
+        self.subscriber.is_some() && self.protocol == Protocol::Resp2 && !self.runs_queue
+    }
+
+    /// Whether EXEC is running the queued commands.
+    pub(crate) fn runs_queue(&self) -> bool {
+        self.runs_queue
     }
 
     /// The request that waits for keys.
@@ -127,19 +146,24 @@ impl Session {
             .map_or(0, Watch::len)
             .saturating_mul(WATCHED_KEY_BYTES);
         let blocked = self.blocked.as_ref().map_or(0, |request| request.memory_bytes());
-        transaction.saturating_add(watched).saturating_add(blocked)
+        let subscribed = self.subscriber.as_deref().map_or(0, Subscriber::memory_bytes);
+        [watched, blocked, subscribed]
+            .into_iter()
+            .fold(transaction, usize::saturating_add)
     }
 
     /// Updates the information that other connections can see.
     pub(crate) fn update_info(&self, info: &mut ClientInfo) {
-        if info.name != self.name {
+        // Not by `memcmp`: with AVX-512 it is very slow for the dangling pointers of empty names. That took a quarter of a PUBLISH.
+        let differs = |copy: &[u8], own: &[u8]| !copy.iter().eq(own);
+        if differs(&info.name, &self.name) {
             info.name.clone_from(&self.name);
         }
         for (copy, own) in [
             (&mut info.library_name, &self.library_name),
             (&mut info.library_version, &self.library_version),
         ] {
-            if copy != own {
+            if differs(copy, own) {
                 copy.clone_from(own);
             }
         }
@@ -151,6 +175,9 @@ impl Session {
         info.database = self.database;
         info.queued = self.transaction.as_ref().map(|transaction| transaction.len());
         info.watched = self.watch.as_ref().map_or(0, Watch::len);
+        info.subscriptions = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
+            .map(|topic| self.subscriptions(topic).try_into().unwrap_or(u32::MAX));
+        info.is_link = self.subscriptions(Topic::Relay) > 0;
     }
 }
 

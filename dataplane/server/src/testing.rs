@@ -366,12 +366,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
         assert!(read == expected, "read {:?}, not {:?}", show(&read), show(expected));
     }
 
-    /// Reads up to the end of these bytes.
-    pub(crate) async fn skip_until(&mut self, bytes: &str) {
+    /// Reads up to the end of these bytes. Returns all that was read.
+    pub(crate) async fn skip_until(&mut self, bytes: &str) -> String {
         let mut read = Vec::new();
         while !read.ends_with(bytes.as_bytes()) {
             read.push(in_time(self.0.read_u8()).await.unwrap());
         }
+        String::from_utf8_lossy(&read).into_owned()
+    }
+
+    /// Makes the first subscription of its kind in RESP2, with a command in lower case.
+    pub(crate) async fn subscribe(&mut self, command: &str, name: &str) {
+        let confirmation = format!(
+            "*3\r\n${}\r\n{command}\r\n${}\r\n{name}\r\n:1\r\n",
+            command.len(),
+            name.len()
+        );
+        self.ask(&format!("{command} {name}"), &confirmation).await;
     }
 
     /// Sends one request, and expects this reply.

@@ -1,15 +1,16 @@
-//! TLS configuration of a cluster's ports.
+//! TLS configuration of a cluster's ports, and of connections between its replicas.
 //!
 //! Supports TLS 1.2 and 1.3 with resumption of sessions. Leaves to the listener: handshakes. Leaves to the code that
 //! read the certificate from a file: naming the file in errors.
 
 use std::sync::Arc;
 
-use rustls::crypto::ring;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::version::{TLS12, TLS13};
-use rustls::{NamedGroup, ServerConfig};
+use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
 use crate::layout::ServerCertificate;
 
@@ -67,6 +68,69 @@ pub(crate) fn server_config(shown: &ServerCertificate) -> Result<Arc<ServerConfi
         .map_err(unusable)?;
     config.ticketer = ring::Ticketer::new().map_err(|source| TlsError::NoTickets { source })?;
     Ok(Arc::new(config))
+}
+
+/// Creates the TLS configuration for connections to other replicas of a cluster. They must have the same certificate as this one.
+pub(crate) fn peer_config(shown: &ServerCertificate) -> Result<Arc<ClientConfig>, TlsError> {
+    let provider = ring::default_provider();
+    let pinned = Pinned {
+        chain: certificates(&shown.certificate_pem)?,
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[&TLS13]);
+    let builder = builder.map_err(|source| TlsError::Unusable {
+        source: Box::new(source),
+    })?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(pinned));
+    Ok(Arc::new(builder.with_no_client_auth()))
+}
+
+/// Verifier that accepts one certificate only. An authority would not do: it signs the certificates of all clusters on the same hosts.
+#[derive(Debug)]
+struct Pinned {
+    /// The certificate, followed by its intermediate certificates.
+    chain: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match self.chain.first() == Some(shown) {
+            true => Ok(ServerCertVerified::assertion()),
+            false => Err(rustls::Error::General(
+                "the replica has another certificate than this node".to_owned(),
+            )),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, shown, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, shown, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {

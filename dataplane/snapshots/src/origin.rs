@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tenure_engine::rdb::{self, RdbError};
-use tenure_engine::{Effect, Image, ImageOptions, Mode, SLOTS, Slot, key_slot};
+use tenure_engine::{Effect, EventClasses, Image, ImageOptions, Mode, SLOTS, Slot, key_slot};
 use tenure_log::{Description, EngineVersion};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use time::OffsetDateTime;
@@ -357,6 +357,10 @@ impl Importing {
         let within = usize::try_from(self.memory_bytes_max).unwrap_or(usize::MAX);
         rdb::read_within(within, from, &mut image, wanted).map_err(|error| self.refused(error))?;
         self.check_memory(&image)?;
+        // An import has data only. Older engines must be able to read its snapshot.
+        let classes = EventClasses::default();
+        image.write_quietly(&Effect::Notify { classes });
+        drop(image.take_effects());
         Ok(image)
     }
 
@@ -397,7 +401,7 @@ fn only_slots(mut data: Data, slots: &[RangeInclusive<u16>]) -> Data {
         }
         for (database, key) in keys {
             data.image.select(database);
-            data.image.write(Effect::Remove { key: &key });
+            data.image.write_quietly(&Effect::Remove { key: &key });
         }
         drop(data.image.take_effects());
     }

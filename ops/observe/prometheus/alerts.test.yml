@@ -229,6 +229,25 @@ tests:
               description: "Connections over the limit will be rejected. Find the client that opens so many with `CLIENT LIST`."
               runbook: ops/docs/alerts.md#redistoomanyconnections
 
+  - name: RedisPubSubBroken
+    interval: 1m
+    input_series:
+      - {series: 'tenure_pubsub_broken_links{instance="data-1", tenant="demo", cluster="shop", shard="0001"}', values: '1x10'}
+      - {series: 'tenure_cluster_condition{instance="control", tenant="demo", cluster="shop", condition="ReplicasReady"}', values: '1x10'}
+      # The other replica is down.
+      - {series: 'tenure_pubsub_broken_links{instance="data-1", tenant="demo", cluster="chat", shard="0001"}', values: '1x10'}
+      - {series: 'tenure_cluster_condition{instance="control", tenant="demo", cluster="chat", condition="ReplicasReady"}', values: '0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RedisPubSubBroken}
+      - eval_time: 6m
+        alertname: RedisPubSubBroken
+        exp_alerts:
+          - exp_labels: {severity: warning, tenant: demo, cluster: shop}
+            exp_annotations:
+              summary: "Subscribers of cluster demo/shop miss the messages of another node."
+              description: "Two of its data nodes cannot connect to each other. The log of the node with the subscribers has the cause."
+              runbook: ops/docs/alerts.md#redispubsubbroken
+
   - name: RedisMissingReplica
     interval: 1m
     input_series:

@@ -98,6 +98,19 @@ groups:
           description: "Clients notice nothing while the primaries live. `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}` says at `ReplicasReady` which one, and why."
           runbook: ops/docs/alerts.md#redismissingreplica
 
+      - alert: RedisPubSubBroken
+        # Nobody can publish on a replica that is missing.
+        expr: >-
+          max by (tenant, cluster) (tenure_pubsub_broken_links) > 0
+          unless on (tenant, cluster) tenure_cluster_condition{condition="ReplicasReady"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Subscribers of cluster {{ $labels.tenant }}/{{ $labels.cluster }} miss the messages of another node."
+          description: "Two of its data nodes cannot connect to each other. The log of the node with the subscribers has the cause."
+          runbook: ops/docs/alerts.md#redispubsubbroken
+
       # An upgrade changes the primary at most once per node of the shard. `increase` extrapolates: it may return a little more than was counted, never less.
       - alert: RedisClusterFlapping
         expr: max by (tenant, cluster) (increase(tenure_epoch_changes_total[1h])) >= 6

@@ -37,7 +37,7 @@ enum Exception {
     NotCompared,
 }
 
-/// Command that reads or writes data.
+/// Command that reads or writes data, or publishes a message.
 #[derive(Debug, Clone)]
 pub(super) struct Command {
     /// Name in lower case, with `|` before a subcommand.
@@ -80,7 +80,12 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
             subcommands,
             docs.and_then(|docs| docs.field("subcommands")),
         )?);
-        if !has(&flags, "write") && !has(&flags, "readonly") && key_specs.children().is_empty() {
+        let is_wanted = match has(&flags, "pubsub") {
+            // Only commands that publish. Those that subscribe have no reply.
+            true => has(&flags, "fast"),
+            false => has(&flags, "write") || has(&flags, "readonly") || !key_specs.children().is_empty(),
+        };
+        if !is_wanted {
             continue;
         }
         let mut rule = match (has(&tips, "nondeterministic_output"), has(&flags, "write")) {

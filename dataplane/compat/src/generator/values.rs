@@ -65,6 +65,8 @@ impl Draw<'_> {
             (_, "timeout") if is_replay => "0.01 0.1 0.5",
             (_, "timeout") => "0.001",
             (_, "db" | "destination-db" | "index1" | "index2") => "0 0 1 1 16",
+            // In Redis, no star matches an empty name.
+            (_, "channel") => "news a",
             (_, "cursor") => "0",
             (_, "type") => "string hash list set zset",
             (_, "script") => return CALL.to_owned(),

@@ -64,6 +64,11 @@ impl Image {
             Effect::SwapDatabases { one, other } => self.swap_databases(*one, *other),
             Effect::SetLibrary { name, code } => self.set_library(name, Some(code)),
             Effect::RemoveLibrary { name } => self.set_library(name, None),
+            Effect::Notify { classes } => {
+                self.written.keys.push(Position::METADATA);
+                self.event_classes = *classes;
+                Applied::default()
+            }
             Effect::Select { database } => {
                 self.select(*database);
                 Applied::default()
@@ -303,7 +308,7 @@ impl Image {
 
     /// Replaces the code of a library, or removes the library.
     fn set_library(&mut self, name: &[u8], code: Option<&[u8]>) -> Applied {
-        self.written.keys.push(Position::LIBRARIES);
+        self.written.keys.push(Position::METADATA);
         let replaced = self.libraries.set(name, code.map(Box::from));
         let applied = Applied {
             added: code.is_some().into(),

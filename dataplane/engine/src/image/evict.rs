@@ -4,6 +4,7 @@
 use tenure_types::{EvictionPolicy, PolicyKind};
 
 use super::{Image, Mode, queues};
+use crate::event::Event;
 use crate::eviction::{Guest, Method, Sampler};
 use crate::keyspace::Position;
 use crate::{CommandError, Effect, Random};
@@ -123,7 +124,9 @@ impl Image {
             let (position, key) = self
                 .choose(random, guest.as_deref_mut())
                 .ok_or(CommandError::OutOfMemory)?;
-            self.within(position.database(), |image| image.write(Effect::Remove { key: &key }));
+            self.within(position.database(), |image| {
+                image.write_as(Event::EVICTED, Effect::Remove { key: &key })
+            });
             self.stats.evicted += 1;
         }
         Ok(())

@@ -5,6 +5,7 @@ use tenure_types::WallTime;
 
 use super::{Image, Mode};
 use crate::Effect;
+use crate::event::Event;
 use crate::keyspace::Position;
 
 /// Maximum number of table leaves that a call reads. Each takes some ten microseconds.
@@ -39,7 +40,7 @@ impl Image {
             let database = self.expire_from.database();
             self.within(database, |image| {
                 for key in due {
-                    image.write(Effect::Remove { key: &key });
+                    image.write_as(Event::EXPIRED, Effect::Remove { key: &key });
                 }
             });
             // After the end of a database it is the turn of the next one, however many keys have expired meanwhile.

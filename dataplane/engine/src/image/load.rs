@@ -1,9 +1,9 @@
-//! Keys and libraries from RDB files and DUMP payloads.
+//! Keys, libraries and settings from RDB files and DUMP payloads.
 
 use tenure_types::WallTime;
 
 use super::Image;
-use crate::{CommandError, Effect, Entry, LibraryError, dump};
+use crate::{CommandError, Effect, Entry, EventClasses, LibraryError, dump};
 
 impl Image {
     /// Replaces the value of a key by that of a payload. If it is already expired, the key is only removed. Changes nothing if it fails.
@@ -36,7 +36,7 @@ impl Image {
             expires_at,
         };
         self.encode(&effect);
-        self.replace(entry);
+        self.notifying(&effect, None, |image| image.replace(entry));
         Ok(())
     }
 
@@ -49,6 +49,11 @@ impl Image {
             self.keyspace.insert(position, entry);
         }
         is_new
+    }
+
+    /// Sets the setting `notify-keyspace-events` of a snapshot, without an effect.
+    pub(crate) fn load_event_classes(&mut self, classes: EventClasses) {
+        self.event_classes = classes;
     }
 
     /// Adds a library of a snapshot, without an effect.

@@ -1,6 +1,6 @@
 //! Undo: takes back the changes of a plugin's command that fails half-way, or of a transaction that must not go on.
-//! After [`Image::roll_back`] the keys, values, expiries, libraries, effects and notes of written keys are as they were at
-//! [`Image::begin_undoable`].
+//! After [`Image::roll_back`] the keys, values, expiries, libraries, settings, effects, messages and notes of written keys are as they were
+//! at [`Image::begin_undoable`].
 //! Lookups stay noted, since the error depends on them. Access data for eviction stays as well.
 //!
 //! Before a change, a small value is copied whole, and a value that is replaced is moved into a note. Of a large value only the changed
@@ -20,7 +20,7 @@ use crate::collections::memory::class_bytes;
 use crate::keyspace::{Entry, Keyspace, Position};
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
-use crate::{CommandError, DatabaseNumber, Libraries, ValueRef};
+use crate::{CommandError, DatabaseNumber, EventClasses, Libraries, ValueRef};
 
 /// Bytes that may be copied before elements of a large value are removed. The server ends a call that has copied as much.
 const COPIED_BYTES_MAX: usize = 32 << 20;
@@ -47,6 +47,10 @@ pub(super) struct Undo {
     pub(super) effects: (usize, DatabaseNumber),
     /// Number of keys that were noted as written at the beginning, and whether all were.
     written: (usize, bool),
+    /// Events that were published at the beginning.
+    event_classes: EventClasses,
+    /// Size of the messages at the beginning, in bytes.
+    messages_bytes: usize,
 }
 
 /// State before one change.
@@ -113,6 +117,8 @@ impl Image {
             data_bytes: self.memory_bytes(),
             effects: (self.effects.len(), self.effects_database),
             written: (self.written.keys.len(), self.written.all),
+            event_classes: self.event_classes,
+            messages_bytes: self.messages.bytes(),
         }));
     }
 
@@ -140,6 +146,8 @@ impl Image {
         let (written_keys, written_all) = undo.written;
         self.written.keys.truncate(written_keys);
         self.written.all = written_all;
+        self.event_classes = undo.event_classes;
+        self.messages.truncate(undo.messages_bytes);
     }
 
     /// Bytes that were copied to undo the changes. Small changes can copy much more than they write, so the caller limits this.

@@ -35,8 +35,8 @@ impl Position {
     /// First position.
     pub const FIRST: Self = Self(0);
 
-    /// Position of all libraries of functions. A key may have it too, as two keys may have the same position.
-    pub(crate) const LIBRARIES: Self = Self(u64::MAX);
+    /// Position of the metadata: libraries of functions and settings. A key may have it too, as two keys may have the same position.
+    pub(crate) const METADATA: Self = Self(u64::MAX);
 
     /// Returns the position of a hash in a database.
     pub(super) fn of(hash: u64, database: DatabaseNumber) -> Self {

@@ -11,7 +11,7 @@ use self::arriving::Arriving;
 use super::source::Source;
 use super::{RdbError, section};
 use crate::dump::{Input, unsupported};
-use crate::{DatabaseNumber, Image, types};
+use crate::{DatabaseNumber, EventClasses, Image, types};
 
 /// Last version without a checksum.
 const VERSION_WITHOUT_CHECKSUM: u16 = 4;
@@ -234,6 +234,11 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
         let name = self.source.string()?.into_owned();
         self.source.grow(name.capacity())?;
         let value = self.source.string()?;
+        if name == EventClasses::NAME.as_bytes()
+            && let Some(classes) = EventClasses::parse(&value)
+        {
+            self.image.load_event_classes(classes);
+        }
         // An empty fact takes memory too.
         let bytes = size_of::<(String, String)>() + name.len() + value.len();
         self.facts_bytes = self.facts_bytes.saturating_add(bytes);

@@ -5,7 +5,7 @@ use std::io::{Result, Write};
 use super::section;
 use super::sink::Sink;
 use crate::dump::{Output, put_length, put_libraries, put_string};
-use crate::{Cursor, Entry, Image};
+use crate::{Cursor, Entry, EventClasses, Image};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
 const SCORES_START: &[u8] = b"REDIS0008";
@@ -34,7 +34,9 @@ pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<
     } else {
         LIBRARIES_START
     });
-    for (name, value) in facts {
+    let event_classes = image.event_classes().to_string();
+    let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
+    for (name, value) in facts.iter().chain(&setting) {
         sink.put(&[section::FACT]);
         put_string(&mut sink, name.as_bytes());
         put_string(&mut sink, value.as_bytes());

@@ -108,7 +108,7 @@ fn a_reply_that_depends_on_libraries_waits_for_every_change_of_one() {
         let mut image = Image::new(options());
         let _ = image.libraries().get(b"a");
         assert!(image.lookups().keys.is_empty());
-        image.look_at_libraries();
+        image.look_at_metadata();
         image.write(effect);
         assert_eq!(image.lookups().keys.len(), 1);
         assert_eq!(image.lookups().keys, image.written().keys);

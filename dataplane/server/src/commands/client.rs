@@ -12,6 +12,7 @@ use tenure_engine::command::specs;
 
 use super::argument::{is, to_text};
 use super::container::help;
+use crate::client::Client;
 use crate::session::{SessionCommand, SessionError, Then};
 
 pub(super) const CLIENT: SessionCommand = SessionCommand::container(
@@ -47,23 +48,37 @@ const ID: SessionCommand = SessionCommand::new(
 /// Type of a connection, for CLIENT LIST and CLIENT KILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Type {
-    /// Type of every connection.
+    /// Connection of no other type.
     Normal,
-    /// Masters, replicas and subscribers. No connection has these types: replicas read the log, and there is no pub/sub yet.
-    Absent,
+    /// Client with a subscription.
+    PubSub,
+    /// Link of another replica.
+    Replica,
+    /// No connection has this type, because replicas read the log.
+    Master,
+}
+
+impl Type {
+    fn of(client: &Client) -> Self {
+        match &*client.info.borrow() {
+            info if info.is_link => Self::Replica,
+            info if info.subscriptions != [0; 3] => Self::PubSub,
+            _ => Self::Normal,
+        }
+    }
 }
 
 fn parse_type(name: &[u8]) -> Result<Type, SessionError> {
-    if is(name, "normal") {
-        Ok(Type::Normal)
-    } else if ["master", "replica", "slave", "pubsub"]
-        .iter()
-        .any(|known| is(name, known))
-    {
-        Ok(Type::Absent)
-    } else {
-        Err(SessionError::UnknownClientType { name: to_text(name) })
-    }
+    let types = [
+        ("normal", Type::Normal),
+        ("pubsub", Type::PubSub),
+        ("replica", Type::Replica),
+        ("slave", Type::Replica),
+        ("master", Type::Master),
+    ];
+    let found = types.into_iter().find(|(known, _)| is(name, known));
+    let (_, found) = found.ok_or_else(|| SessionError::UnknownClientType { name: to_text(name) })?;
+    Ok(found)
 }
 
 #[cfg(test)]

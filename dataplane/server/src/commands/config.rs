@@ -1,14 +1,16 @@
 //! CONFIG: the settings that libraries and tools ask for.
 //!
 //! Settings of the cluster have their real values. The others are those of a Redis server that would behave like this
-//! one. Only the thresholds of the slow log and of latency spikes can be changed: they belong to this replica.
+//! one. Few can be changed: the thresholds of the slow log and of latency spikes, which belong to this replica, and
+//! `notify-keyspace-events`, which is part of the shard's data.
 
 mod settings;
 
 use std::collections::BTreeMap;
 
-use tenure_engine::command::specs;
-use tenure_engine::{CommandError, glob};
+use tenure_engine::command::{Flags, specs};
+use tenure_engine::{CommandError, Effect, EventClasses, glob};
+use tenure_ownership::Standing;
 
 use super::argument::{integer, names, to_text};
 use super::container::help;
@@ -26,7 +28,7 @@ const GET: SessionCommand = SessionCommand::new(
 );
 
 fn get(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
-    let settings = settings(call.replica);
+    let settings = settings(call.replica, call.turn.image().event_classes());
     let mut found: BTreeMap<String, &str> = BTreeMap::new();
     for wanted in names(call.args.from(2))?.iter() {
         let pattern = wanted.to_ascii_lowercase();
@@ -37,6 +39,18 @@ fn get(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             } else if glob::matches(&pattern, name.as_bytes()) {
                 found.insert((*name).to_owned(), value);
             }
+        }
+    }
+    let is_of_shard = |name: &String| name.eq_ignore_ascii_case(EventClasses::NAME);
+    if found.keys().any(is_of_shard) {
+        // Libraries add their events to the value that they read. An old one would remove those of others.
+        if awaits_owner(call) {
+            return Ok(Then::AwaitShard);
+        }
+        match call.turn.can_answer(Flags::NONE) {
+            Ok(()) => call.turn.look_at_metadata(),
+            Err(refusal) if found.len() == 1 => return Err(refusal.into()),
+            Err(_) => found.retain(|name, _| !is_of_shard(name)),
         }
     }
     call.reply.map(found.len());
@@ -60,7 +74,7 @@ const RESETSTAT: SessionCommand = SessionCommand::new(
 
 const SET: SessionCommand = SessionCommand::new(
     specs::CONFIG_SET.doc(
-        "Changes the thresholds for slow commands on this node, until it restarts.",
+        "Changes the keyspace events of the shard, or the thresholds for slow commands on this node.",
         "O(N) for N settings",
     ),
     set,
@@ -69,7 +83,7 @@ const SET: SessionCommand = SessionCommand::new(
 /// Changes all given settings, or none if there is an error.
 fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let args = names(call.args.from(2))?;
-    let mut changes = Vec::new();
+    let (mut changes, mut event_classes) = (Vec::new(), None);
     for at in (0..args.len()).step_by(2) {
         let (Some(name), Some(value)) = (args.get(at), args.get(at + 1)) else {
             return Err(SessionError::Command(CommandError::WrongArity {
@@ -77,9 +91,15 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             }));
         };
         let name = to_text(name).to_ascii_lowercase();
+        if name == EventClasses::NAME {
+            event_classes = Some(EventClasses::parse(value).ok_or(SessionError::EventClasses)?);
+            continue;
+        }
         let own = OWN_SETTINGS.iter().find(|own| own.name == name);
         let Some(own) = own else {
-            let is_known = settings(call.replica).iter().any(|(known, _)| *known == name);
+            let is_known = settings(call.replica, call.turn.image().event_classes())
+                .iter()
+                .any(|(known, _)| *known == name);
             return Err(match is_known {
                 true => SessionError::NotForTenants {
                     command: format!("CONFIG SET {name}"),
@@ -95,11 +115,26 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         };
         changes.push((own, value));
     }
+    match event_classes {
+        Some(_) if awaits_owner(call) => return Ok(Then::AwaitShard),
+        // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
+        Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded.get() => {}
+        Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
+            image.write(Effect::Notify { classes });
+            Ok(())
+        })?,
+        None => {}
+    }
     for (own, value) in changes {
         (own.set)(&call.replica.statistics, value);
     }
     call.reply.ok();
     Ok(Then::GoOn)
+}
+
+/// Whether the request has to wait for the next owner of the shard. A transaction can't.
+fn awaits_owner(call: &SessionCall<'_, '_>) -> bool {
+    call.turn.awaits_owner() && !call.session.runs_queue()
 }
 
 #[cfg(test)]
@@ -161,6 +196,28 @@ mod tests {
                 "(error) ERR wrong number of arguments for 'config|set' command",
             ),
             ("CONFIG GET slowlog-max-len", r#"["slowlog-max-len" "5"]"#),
+        ]);
+    }
+
+    #[test]
+    fn only_the_primary_changes_the_keyspace_events_of_its_shard() {
+        Server::new().check(&[
+            ("CONFIG SET notify-keyspace-events xE slowlog-max-len 5", "OK"),
+            ("FLUSHALL", "OK"),
+            ("CONFIG GET notify*", r#"["notify-keyspace-events" "xE"]"#),
+        ]);
+        let mut follower = Server::follower();
+        follower.check(&[
+            ("CONFIG SET notify-keyspace-events KA", "OK"),
+            ("CONFIG GET notify*", r#"["notify-keyspace-events" ""]"#),
+        ]);
+        follower.client.is_forwarded.set(true);
+        follower.check(&[
+            (
+                "CONFIG SET slowlog-max-len 5 notify-keyspace-events KA",
+                "(error) READONLY You can't write against a read only replica.",
+            ),
+            ("CONFIG GET slowlog-max-len", r#"["slowlog-max-len" "128"]"#),
         ]);
     }
 

@@ -57,7 +57,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         let name = to_text(name);
         return Err(SessionError::LibraryExists { name });
     }
-    call.turn.change_libraries(args.bytes(), |image| {
+    call.turn.change_metadata(args.bytes(), |image| {
         image.admit_library(name, code)?;
         image.write(Effect::SetLibrary { name, code });
         Ok(())
@@ -70,7 +70,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
 /// Returns the functions of all libraries. The reply depends on them.
 pub(super) fn current(call: &mut SessionCall<'_, '_>) -> Result<Functions, SessionError> {
     let interpreter = interpreter(call)?;
-    call.turn.look_at_libraries();
+    call.turn.look_at_metadata();
     let libraries = call.turn.image().libraries();
     call.replica.scripts.functions(&interpreter, libraries)
 }
@@ -88,11 +88,11 @@ const DELETE: SessionCommand = SessionCommand::new(
     |call| {
         let name = &call.args[2];
         call.turn.can_run(Flags::WRITE)?;
-        call.turn.look_at_libraries();
+        call.turn.look_at_metadata();
         if call.turn.image().libraries().get(name).is_none() {
             return Err(SessionError::LibraryNotFound);
         }
-        call.turn.change_libraries(call.args.bytes(), |image| {
+        call.turn.change_metadata(call.args.bytes(), |image| {
             image.write(Effect::RemoveLibrary { name });
             Ok(())
         })?;
@@ -108,7 +108,7 @@ const FLUSH: SessionCommand = SessionCommand::new(
         .doc("Removes all libraries.", "O(N) for N functions"),
     |call| {
         check_flush_mode(call, "FUNCTION")?;
-        call.turn.change_libraries(0, |image| {
+        call.turn.change_metadata(0, |image| {
             remove_all(image);
             Ok(())
         })?;
@@ -131,7 +131,7 @@ const DUMP: SessionCommand = SessionCommand::new(
         "O(N) for N bytes of code",
     ),
     |call| {
-        call.turn.look_at_libraries();
+        call.turn.look_at_metadata();
         let payload = call.turn.image().libraries().dump();
         call.reply.bulk(&payload);
         Ok(Then::GoOn)
@@ -173,7 +173,7 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     for (name, code) in restored.iter() {
         functions.add(&interpreter, name, code, begun)?;
     }
-    call.turn.change_libraries(call.args.bytes(), |image| {
+    call.turn.change_metadata(call.args.bytes(), |image| {
         if flushes {
             image.admit_bytes(restored.memory_bytes())?;
             remove_all(image);

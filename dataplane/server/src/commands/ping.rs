@@ -1,15 +1,24 @@
 //! PING.
 
 use tenure_engine::CommandError;
-use tenure_engine::command::specs;
+use tenure_engine::command::{Flags, specs};
 
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
-pub(super) const PING: SessionCommand =
-    SessionCommand::new(specs::PING.doc("Returns PONG, or its argument.", "O(1)"), ping);
+pub(super) const PING: SessionCommand = SessionCommand::new(
+    specs::PING
+        .with(Flags::ALLOW_SUBSCRIBED)
+        .doc("Returns PONG, or its argument.", "O(1)"),
+    ping,
+);
 
 fn ping(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     match (call.args.len(), call.args.get(1)) {
+        (..=2, message) if call.session.is_listening() => {
+            call.reply.array(2);
+            call.reply.bulk(b"pong");
+            call.reply.bulk(message.unwrap_or_default());
+        }
         (..=2, None) => call.reply.simple("PONG"),
         (..=2, Some(message)) => call.reply.bulk(message),
         _ => {

@@ -6,7 +6,7 @@ use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const QUIT: SessionCommand = SessionCommand::new(
     specs::QUIT
-        .with(Flags::NOT_QUEUED)
+        .with(Flags::NOT_QUEUED.and(Flags::ALLOW_SUBSCRIBED))
         .doc("Closes the connection after the last reply.", "O(1)"),
     quit,
 );

@@ -6,7 +6,7 @@ use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const RESET: SessionCommand = SessionCommand::new(
     specs::RESET
-        .with(Flags::NOT_QUEUED)
+        .with(Flags::NOT_QUEUED.and(Flags::ALLOW_SUBSCRIBED))
         .doc("Resets the state of the connection.", "O(1)"),
     reset,
 );

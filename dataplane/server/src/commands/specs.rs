@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tenure_engine::command::Spec;
 
 fn listed_and_refused() -> Vec<&'static Spec> {
-    let refused = super::refused::all().map(|command| &command.spec);
+    let refused = super::unlisted().map(|command| &command.spec);
     // Tests of connections have additional commands, such as `t.big`.
     let listed = super::table()
         .specs()

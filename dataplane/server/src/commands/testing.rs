@@ -13,7 +13,7 @@ const COMMANDS: &[SessionCommand] = &[
 
 /// Returns the table of all commands and those of this file.
 pub(crate) fn table() -> Table {
-    Table::new(super::ALL.iter().chain(COMMANDS), super::refused::all())
+    Table::new(super::ALL.iter().chain(COMMANDS), super::unlisted())
 }
 
 const fn command(name: &'static str, flags: Flags, run: SessionRun) -> SessionCommand {

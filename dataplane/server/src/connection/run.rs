@@ -13,7 +13,7 @@ use tenure_types::BootTime;
 use tracing::debug;
 
 use crate::client::Client;
-use crate::output::{OUTPUT_BYTES_AHEAD, Output, Timed};
+use crate::output::{Output, Timed};
 use crate::plugin::FoundPlugin;
 use crate::replica::{Replica, Turn};
 use crate::session::{Dispatch, Found, Routes, Session, Table, Then};
@@ -55,8 +55,8 @@ pub(super) enum Stop {
     Backlogged { behind: Ticket },
     /// The next request waits for an owner of the shard.
     AwaitsShard,
-    /// The next request waits for the end of another client's script.
-    AwaitsScript,
+    /// The next request waits for something that will wake the client: the end of another client's script, or links to other replicas.
+    AwaitsWakeUp,
     /// The next request waits for memory for its reply, which has at least this many bytes.
     AwaitsMemory { bytes: usize },
     /// A request waits for keys.
@@ -103,7 +103,7 @@ impl<'c> Run<'c> {
             if let Some(stop) = stop {
                 break stop;
             }
-            if self.output.len() >= OUTPUT_BYTES_AHEAD {
+            if self.output.is_full() {
                 break Stop::OutputFull;
             }
             if requests == REQUESTS_PER_POLL || (requests > 0 && turn.looked_at().elapsed_since(now) >= RUN_TIME_MAX) {
@@ -127,7 +127,8 @@ impl<'c> Run<'c> {
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
                     match then {
-                        Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsScript,
+                        Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
+                        Then::AwaitWakeUp => break Stop::AwaitsWakeUp,
                         Then::AwaitShard => break Stop::AwaitsShard,
                         Then::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
                         Then::GoOn | Then::Close | Then::Block | Then::Pause | Then::RunQueue | Then::RunScript => {}
@@ -181,7 +182,7 @@ impl<'c> Run<'c> {
         }
     }
 
-    /// Ends a reply and records its timing. Returns the reason to end the turn, if there is one.
+    /// Ends a reply, records its timing, and delivers the messages of its request. Returns the reason to end the turn, if there is one.
     fn finish(&mut self, then: Then, writes: bool, turn: &mut Turn<'c>) -> Option<Stop> {
         let hold = turn.take_hold();
         if hold.is_some() {
@@ -192,11 +193,23 @@ impl<'c> Run<'c> {
         if may_leave && !matches!(then, Then::Block | Then::Pause) {
             self.replica.tallies.replied(timed, turn.looked_at());
         }
+        // A message may depend on any earlier request of this client.
+        turn.deliver_messages(|| self.output.newest_ticket());
+        // Messages to this client precede its next reply.
+        for push in self.client.take_pushes() {
+            self.output
+                .push(&push.bytes, self.session.protocol, push.ticket, turn.now());
+        }
         match then {
             Then::Block => Some(Stop::Blocked),
             Then::Pause => Some(Stop::Scripting),
             Then::Close => Some(Stop::Closing),
-            Then::GoOn | Then::RunQueue | Then::RunScript | Then::AwaitShard | Then::AwaitMemory { .. } => None,
+            Then::GoOn
+            | Then::RunQueue
+            | Then::RunScript
+            | Then::AwaitShard
+            | Then::AwaitWakeUp
+            | Then::AwaitMemory { .. } => None,
         }
     }
 

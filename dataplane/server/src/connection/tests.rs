@@ -7,6 +7,7 @@ mod garbage;
 mod handover;
 mod held_replies;
 mod limits;
+mod pubsub;
 mod requests;
 mod routing;
 mod scripts;

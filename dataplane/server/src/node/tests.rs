@@ -3,6 +3,7 @@
 
 mod gateway;
 mod isolation;
+mod relay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

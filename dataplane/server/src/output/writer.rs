@@ -117,6 +117,10 @@ impl Reply for Writer<'_> {
         self.write(0, |writer| writer.set(replies));
     }
 
+    fn push(&mut self, replies: usize) {
+        self.write(0, |writer| writer.push(replies));
+    }
+
     fn double(&mut self, number: f64) {
         self.write(0, |writer| writer.double(number));
     }

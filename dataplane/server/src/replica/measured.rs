@@ -29,6 +29,14 @@ pub(crate) struct Measured {
     pub(crate) stats: Stats,
     pub(crate) volatile_keys: usize,
     pub(crate) blocked_clients: usize,
+    /// Number of clients with a subscription.
+    pub(crate) subscribers: usize,
+    /// Number of channels with subscribers.
+    pub(crate) channels: usize,
+    /// Number of patterns with subscribers.
+    pub(crate) patterns: usize,
+    /// Number of replicas whose messages don't arrive.
+    pub(crate) broken_links: usize,
     pub(crate) started_at_millis: u64,
     /// Length of the leases that it requests.
     pub(crate) lease: Duration,
@@ -112,6 +120,8 @@ impl Counters {
 pub(crate) struct Tallies {
     /// Number of replies that waited for a record.
     pub(crate) replies_held: Cell<u64>,
+    /// Number of clients that were disconnected because of unread messages.
+    pub(crate) slow_subscribers: Cell<u64>,
     /// Number of times that all records without a verdict were resent.
     pub(crate) resends: Cell<u64>,
     /// Number of epochs that the replica has seen.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tenure_engine::command::{BorrowedSpec, Call, Command, Flags, Wait};
 use tenure_engine::slices::SLICE_BYTES_MAX;
-use tenure_engine::{Args, CommandError, Effect, Image, Lookups, Mode, Reply, rdb, slices};
+use tenure_engine::{Args, CommandError, Effect, Image, Lookups, Message, Mode, Reply, rdb, slices};
 use tenure_ownership::{FULL_TURN_BYTES, Pipeline, Standing, TURN_BYTES_MAX, Ticket};
 use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
@@ -22,6 +22,7 @@ use super::role::Role;
 use super::{Loading, Refusal, Replica, State, Watch};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
+use crate::pubsub::Origin;
 use crate::statistics::Stopwatch;
 
 /// Maximum number of keys that are evicted for one command. The next command continues.
@@ -248,6 +249,8 @@ impl<'r> Turn<'r> {
         self.begin_change(Flags::WRITE);
         let made = self.evict().and_then(|()| self.state.image.admit_bytes(0));
         self.note();
+        // A script may outlast this turn and even the epoch.
+        self.deliver_messages(|| None);
         Ok(made?)
     }
 
@@ -315,6 +318,9 @@ impl<'r> Turn<'r> {
             };
             outcome = (command.run)(&mut call);
             wait = call.wait;
+            if outcome.is_ok() {
+                image.notify_misses(&command.spec, args);
+            }
         }
         self.note();
         outcome?;
@@ -336,8 +342,8 @@ impl<'r> Turn<'r> {
         outcome
     }
 
-    /// Changes the libraries of functions, for a command with arguments of this size. The reply depends on them even if nothing changes.
-    pub(crate) fn change_libraries(
+    /// Changes libraries of functions or settings, for a command with arguments of this size. The reply depends on them even if nothing changes.
+    pub(crate) fn change_metadata(
         &mut self,
         args_bytes: usize,
         change: impl FnOnce(&mut Image) -> Result<(), CommandError>,
@@ -347,18 +353,41 @@ impl<'r> Turn<'r> {
             self.check_log_space(args_bytes)?;
         }
         self.begin_change(Flags::WRITE);
-        self.state.image.look_at_libraries();
+        self.state.image.look_at_metadata();
         let outcome = change(&mut self.state.image);
         self.note();
         Ok(outcome?)
     }
 
-    /// Notes that the reply depends on the libraries of functions.
-    pub(crate) fn look_at_libraries(&mut self) {
+    /// Notes that the reply depends on libraries of functions or on settings.
+    pub(crate) fn look_at_metadata(&mut self) {
         self.state.image.forget_lookups();
-        self.state.image.look_at_libraries();
+        self.state.image.look_at_metadata();
         let lookups = self.state.image.lookups().clone();
         self.hold_for(&lookups);
+    }
+
+    /// Publishes a message. It is delivered at the end of the request, unless that is rolled back.
+    pub(crate) fn publish(&mut self, message: Message<'_>) -> Result<(), Refusal> {
+        if let Some(transaction) = &self.transaction {
+            self.check_turn_space(transaction)?;
+        }
+        self.state.image.publish(message);
+        Ok(())
+    }
+
+    /// Delivers the messages that were published, unless they can still be rolled back. They leave after the changes of this turn are
+    /// committed, and after the ticket that `hold` returns.
+    #[inline]
+    pub(crate) fn deliver_messages(&mut self, hold: impl FnOnce() -> Option<Ticket>) {
+        let Some(messages) = self.state.image.take_messages() else {
+            return;
+        };
+        let written = self.state.role.pipeline().filter(|_| self.has_written);
+        let origin = Origin::Here(hold().max(written.map(Pipeline::open_ticket)));
+        messages
+            .iter()
+            .for_each(|message| self.replica.deliver(message, origin));
     }
 
     /// Wakes a client once a ticket is released, as [`Replica::wake_when_released`] does outside of a turn.
@@ -391,15 +420,17 @@ impl<'r> Turn<'r> {
     fn check_turn_space(&self, transaction: &OpenTransaction) -> Result<(), Refusal> {
         let image = &self.state.image;
         let written_bytes = image.effects_bytes().saturating_sub(transaction.effects_before);
-        // Data that RESTORE unpacks wasn't counted when the transaction was queued, and the effects of very many short elements understate
-        // their size in memory. This limit must not leave a transaction half done, so it applies only if all of it can be rolled back.
-        let unpacked_bytes = if transaction.is_undoable {
-            image.unpacked_bytes().saturating_sub(transaction.unpacked_before)
+        // Messages and the data that RESTORE unpacks weren't counted when the transaction was queued, and the effects of very many short
+        // elements understate their size in memory. This limit must not leave a transaction half done, so it applies only if all of it can be
+        // rolled back.
+        let other_bytes = if transaction.is_undoable {
+            let unpacked_bytes = image.unpacked_bytes().saturating_sub(transaction.unpacked_before);
+            unpacked_bytes.max(image.messages_bytes())
         } else {
             0
         };
         let max = transaction.written_bytes_max;
-        if written_bytes.max(unpacked_bytes) >= max {
+        if written_bytes.max(other_bytes) >= max {
             return Err(Refusal::TurnFull { max });
         }
         Ok(image.check_undo()?)
@@ -445,6 +476,7 @@ impl<'r> Turn<'r> {
             }
         }
         self.note();
+        self.deliver_messages(|| None);
         // No client gets a reply for this.
         self.has_written = false;
         expired
@@ -574,6 +606,7 @@ impl Drop for Turn<'_> {
             error!(replica = ?self.replica, "a command panicked while it changed data, the shard can't continue");
             self.state.role = Role::Broken;
             self.state.image.take_effects();
+            self.state.image.take_messages();
             self.replica.clients.end_all(End::ShardBroke);
             return self.replica.notify_change();
         }
@@ -582,6 +615,7 @@ impl Drop for Turn<'_> {
             self.roll_back();
             self.end_script();
         }
+        self.deliver_messages(|| None);
         if self.has_written
             && let Some(pipeline) = self.state.role.pipeline_mut()
         {

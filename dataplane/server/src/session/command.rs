@@ -67,6 +67,8 @@ pub(crate) enum Then {
     Block,
     /// Keep the request in the input and retry it: the shard can't answer now, but soon will. It changes its owner, or runs a script.
     AwaitShard,
+    /// Keep the request in the input, and retry it when the client is woken. The command has arranged for that.
+    AwaitWakeUp,
     /// Retry the request later: unread replies to other clients leave too little memory for its reply, which has at
     /// least this many bytes.
     AwaitMemory { bytes: usize },

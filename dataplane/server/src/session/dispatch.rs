@@ -56,7 +56,7 @@ impl Dispatch<'_, '_> {
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
         let then = self.finish(start, outcome);
-        if !matches!(then, Then::AwaitShard | Then::AwaitMemory { .. }) {
+        if !matches!(then, Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }) {
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
@@ -283,6 +283,8 @@ impl Dispatch<'_, '_> {
         let spec = command.spec();
         let is_about_data = match command {
             Registered::Engine(_) | Registered::Plugin(_) => true,
+            // Shard channels have slots, but any replica of the shard serves them.
+            Registered::Session(_) if spec.flags.has(Flags::PUBSUB) => false,
             Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
         };
         let reads_here =
@@ -301,6 +303,11 @@ impl Dispatch<'_, '_> {
         }
         if self.session.user.is_none() && !spec.flags.has(Flags::NO_AUTH) {
             return Err(Rejection::NotAuthenticated);
+        }
+        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
+        if self.session.is_listening() && !is_for_subscribers {
+            let command = command.name();
+            return Err(Rejection::Subscribed { command });
         }
         if spec.flags.has(Flags::ONE_SHARD)
             && let shards @ 2.. = self.routes.cluster().shards.len()
@@ -325,6 +332,8 @@ impl Dispatch<'_, '_> {
             // Outside of a transaction, the turn checks this when it runs the command.
             Registered::Engine(_) | Registered::Plugin(_) if transaction.is_some() => self.turn.can_run(spec.flags)?,
             Registered::Engine(_) | Registered::Plugin(_) => {}
+            // Subscriptions work without the data, so PING must not make a subscriber reconnect.
+            Registered::Session(_) if is_for_subscribers && self.session.subscriber.is_some() => {}
             Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
         }
         Ok(slots)
@@ -398,7 +407,7 @@ impl Dispatch<'_, '_> {
             took = self.turn.looked_at().elapsed_since(began);
         }
         match &outcome {
-            Ok(Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitMemory { .. }) => {}
+            Ok(Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }) => {}
             Ok(Then::GoOn | Then::Close | Then::RunQueue | Then::RunScript) => self.record(command, args, took, false),
             Err(rejection) if self.retry(rejection).is_some() => {}
             Err(rejection) if rejection.is_failure() => self.record(command, args, took, true),
@@ -442,7 +451,11 @@ impl Dispatch<'_, '_> {
     fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
         self.turn.image().select(self.session.database);
         let protocol = self.protocol_of_reply(command, args);
-        let output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let mut output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        if !self.session.runs_queue {
+            // Unread messages may have taken all space.
+            output_bytes_max = output_bytes_max.max(self.output.len() + SHORT_REPLY_BYTES);
+        }
         if self.output.len() + SHORT_REPLY_BYTES > output_bytes_max {
             // Happens only within EXEC. A command must not change data if there may be no space for its reply.
             let bytes_max = output_bytes_max;
@@ -542,7 +555,7 @@ impl Dispatch<'_, '_> {
         });
         let runs_again = matches!(
             then,
-            Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitMemory { .. }
+            Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }
         );
         match self.session.replies {
             Replies::On | Replies::SkipNext => {}

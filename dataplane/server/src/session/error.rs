@@ -162,6 +162,15 @@ pub(crate) enum SessionError {
          inclusive"
     )]
     SettingRange { name: String, min: i64, max: i64 },
+    #[error(
+        "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use \
+         'Ag$lshzxeKEtmdn'."
+    )]
+    EventClasses,
+    #[error("OOM these subscriptions need more memory than is left of 'maxmemory-clients', nothing was executed")]
+    TooManySubscriptions,
+    #[error("WRONGPASS only replicas of this cluster can relay its messages")]
+    WrongRelaySecret,
     #[error("ERR No samples available for event '{event}'")]
     NoSuchEvent { event: String },
     #[error("ERR Unknown category '{name}'")]

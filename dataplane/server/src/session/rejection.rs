@@ -34,6 +34,11 @@ pub(crate) enum Rejection {
     WrongArity { command: CommandName },
     #[error("NOAUTH Authentication required.")]
     NotAuthenticated,
+    #[error(
+        "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
+         context"
+    )]
+    Subscribed { command: CommandName },
     #[error("ERR Command not allowed inside a transaction")]
     NotInTransaction,
     #[error("ERR the queued commands of a transaction can have at most {bytes_max} bytes")]
@@ -117,6 +122,7 @@ impl Rejection {
             Self::UnknownSubcommand { command, name } => unknown_subcommand(command.as_str(), name).into(),
             Self::WrongArity { .. }
             | Self::NotAuthenticated
+            | Self::Subscribed { .. }
             | Self::NotInTransaction
             | Self::TransactionTooLarge { .. }
             | Self::CrossSlot

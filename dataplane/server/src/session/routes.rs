@@ -78,6 +78,8 @@ impl Routes {
         let is_primary_elsewhere = own.primary != self.node;
         match standing {
             Standing::Primary => Ok(()),
+            // Any replica serves the shard channels of its slots.
+            _ if spec.flags.has(Flags::PUBSUB) => Ok(()),
             // The slot is right. Whether the shard can answer now is checked later.
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken if !is_primary_elsewhere => {
                 Ok(())

@@ -151,7 +151,7 @@ impl ScriptHost<'_, '_, '_> {
         if !is_allowed || !self.dispatch.table.lists(&command) {
             return Err(CallError::NotAllowed);
         }
-        if !self.writes && spec.flags.has(Flags::WRITE) {
+        if !self.writes && (spec.flags.has(Flags::WRITE) || spec.flags.has(Flags::PUBLISHES)) {
             return Err(CallError::ReadOnly);
         }
         let slots = self.dispatch.admit(&command, args);
@@ -329,7 +329,13 @@ impl Rejection {
             Self::Refused(
                 Refusal::TurnFull { .. }
                     | Refusal::Command(CommandError::UndoTooLarge { .. } | CommandError::ReplyTooLong { .. })
-            ) | Self::Session(SessionError::Script(ScriptError::Stopped(_)) | SessionError::ScriptRefused(_))
+            ) | Self::Session(
+                SessionError::Script(ScriptError::Stopped(_))
+                    | SessionError::ScriptRefused(_)
+                    | SessionError::Refused(
+                        Refusal::TurnFull { .. } | Refusal::Command(CommandError::UndoTooLarge { .. })
+                    )
+            )
         )
     }
 }

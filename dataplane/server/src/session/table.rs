@@ -77,23 +77,23 @@ const NAME_BYTES_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Table {
     commands: HashMap<&'static [u8], Registered, FixedState>,
-    /// Commands that always fail and say why, by their full name.
-    refused: HashMap<&'static [u8], Registered>,
+    /// Commands that COMMAND doesn't list, by their full name.
+    unlisted: HashMap<&'static [u8], Registered>,
 }
 
 impl Table {
-    /// Creates the table of the engine's commands and these. `refused`: commands that always fail and say why. They can be called, but
-    /// COMMAND doesn't list them.
+    /// Creates the table of the engine's commands and these. `unlisted`: commands that can be called, but that COMMAND doesn't list,
+    /// because they always fail or aren't for clients.
     pub(crate) fn new(
         commands: impl Iterator<Item = &'static SessionCommand>,
-        refused: impl Iterator<Item = &'static SessionCommand>,
+        unlisted: impl Iterator<Item = &'static SessionCommand>,
     ) -> Self {
         let named = |(spec, command): (&'static Spec, Registered)| (spec.name.as_bytes(), command);
         let engine = tenure_engine::commands::all().map(|command| (&command.spec, Registered::Engine(command)));
         let session = |command: &'static SessionCommand| (&command.spec, Registered::Session(command));
         Self {
             commands: engine.chain(commands.map(session)).map(named).collect(),
-            refused: refused.map(session).map(named).collect(),
+            unlisted: unlisted.map(session).map(named).collect(),
         }
     }
 
@@ -124,9 +124,9 @@ impl Table {
         self.with_subcommands().into_iter().filter_map(native).collect()
     }
 
-    /// Whether COMMAND lists a command. It omits those that always fail.
+    /// Whether COMMAND lists a command.
     pub(crate) fn lists(&self, command: &Registered) -> bool {
-        !self.refused.contains_key(command.spec().name.as_bytes())
+        !self.unlisted.contains_key(command.spec().name.as_bytes())
     }
 
     /// Finds the command that the first words of a request name, ignoring case.
@@ -134,8 +134,8 @@ impl Table {
         let mut buffer = [0; NAME_BYTES_MAX];
         let name = lower(first, &mut buffer);
         let Some(command) = name.and_then(|name| self.commands.get(name)) else {
-            let refused = name.and_then(|name| self.refused.get(name));
-            return refused.cloned().map_or(Found::Unknown, Found::Command);
+            let unlisted = name.and_then(|name| self.unlisted.get(name));
+            return unlisted.cloned().map_or(Found::Unknown, Found::Command);
         };
         let has_subcommands = match command {
             Registered::Engine(command) => !command.subcommands.is_empty(),
@@ -145,17 +145,17 @@ impl Table {
         match second {
             Some(second) if has_subcommands => {
                 let subcommand = lower(second, &mut buffer).and_then(|name| command.subcommand(name));
-                let subcommand = subcommand.or_else(|| self.refused_subcommand(command, second));
+                let subcommand = subcommand.or_else(|| self.unlisted_subcommand(command, second));
                 subcommand.map_or_else(|| Found::UnknownSubcommand(command.clone()), Found::Command)
             }
             _ => Found::Command(command.clone()),
         }
     }
 
-    fn refused_subcommand(&self, command: &Registered, second: &[u8]) -> Option<Registered> {
+    fn unlisted_subcommand(&self, command: &Registered, second: &[u8]) -> Option<Registered> {
         let mut buffer = [0; NAME_BYTES_MAX];
         let full = [command.spec().name.as_bytes(), b"|", second].concat();
-        self.refused.get(lower(&full, &mut buffer)?).cloned()
+        self.unlisted.get(lower(&full, &mut buffer)?).cloned()
     }
 }
 

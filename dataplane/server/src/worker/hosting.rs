@@ -29,6 +29,7 @@ use crate::layout::ClusterLayout;
 use crate::leases::Pulse;
 use crate::listener::{Listener, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
+use crate::relay::relay;
 use crate::replica::{News, Replica, ReplicaParts, Replicas, drop_in_background, run_replica};
 use crate::session::Table;
 use crate::topology::Topology;
@@ -214,6 +215,12 @@ impl Hosting {
             tls: Rc::clone(&cluster.tls),
             forwarders: self.shared.forwarders.clone(),
         };
+        // Before the first client can subscribe.
+        tokio::task::spawn_local(relay_until(
+            Rc::clone(&replica),
+            Rc::clone(&self.budget),
+            stopped.clone(),
+        ));
         let listening = tokio::task::spawn_local(serving.serve(socket, stopped.clone()));
         tokio::task::spawn_local(settle(Rc::clone(&replica), stopped.clone()));
         let life = run_to_end(Rc::clone(&replica), Rc::clone(&self.replicas), listening, stopped);
@@ -340,6 +347,14 @@ async fn run_to_end(
         let _ = listening.await;
     }
     stream
+}
+
+/// Gets the messages of other replicas for the subscribers of this one, until it is stopped.
+async fn relay_until(replica: Rc<Replica>, budget: Rc<Budget>, mut stop: watch::Receiver<bool>) {
+    tokio::select! {
+        never = replica.metered(relay(&replica, &budget)) => match never {},
+        _ = stop.wait_for(|stop| *stop) => replica.links.open(),
+    }
 }
 
 /// Notes when the replica serves, or sees another one serve.

@@ -39,6 +39,11 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         ]).note("Time that a write spends in the log quorum."),
         panel(Stack(PerSecond), "Errors", &[("{{err}}", "sum by (err) (rate(redis_errors_total{..shard}[..]))")]).may_be_empty()
             .note("CLUSTERDOWN, TRYAGAIN: check the log quorum. OOM: the cluster is full. MOVED: the client uses an outdated list of shards."),
+        panel(Lines(Count), "Pub/sub", &[
+            ("subscribers", "sum(redis_pubsub_clients{..shard})"),
+            ("closed as slow", "sum(increase(tenure_slow_subscribers_total{..shard}[..]))"),
+            ("broken links", "sum(tenure_pubsub_broken_links{..shard})"),
+        ]).note("Slow subscribers miss messages. So do those on a node with a broken link to another one."),
     ]), ("Memory, network and keys", &[
         panel(Lines(Bytes), "Total Memory Usage", &[
             ("used", "sum(max by (tenant, cluster, shard) (redis_memory_used_bytes{..shard}))"),

@@ -1,6 +1,7 @@
 //! Changes of hashes.
 
 use crate::effect::encoded;
+use crate::event::Event;
 use crate::types::{ApplyChange, OldElements};
 use crate::{Applied, Hash};
 
@@ -47,6 +48,13 @@ impl ApplyChange for Hash {
                 Applied::removed(fields.iter().filter(remove).count())
             }
         }
+    }
+
+    fn event(change: &HashChange<'_>) -> Event {
+        Event::hash(match change {
+            HashChange::Set { .. } => "hset",
+            HashChange::Remove { .. } => "hdel",
+        })
     }
 
     fn undo(&mut self, undo: Self::Undo, seed: u64) {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::effect::{encoded, encoded_choice, in_memory};
+use crate::event::Event;
 use crate::types::{ApplyChange, Value};
 use crate::{Applied, List, ListEnd};
 
@@ -61,6 +62,22 @@ pub(crate) struct Replaced {
     old: List,
 }
 
+impl ListEnd {
+    pub(crate) const fn push_event(self) -> Event {
+        Event::list(match self {
+            Self::Left => "lpush",
+            Self::Right => "rpush",
+        })
+    }
+
+    pub(crate) const fn pop_event(self) -> Event {
+        Event::list(match self {
+            Self::Left => "lpop",
+            Self::Right => "rpop",
+        })
+    }
+}
+
 impl ApplyChange for List {
     type Change<'a> = ListChange<'a>;
     type Undo = Replaced;
@@ -101,6 +118,16 @@ impl ApplyChange for List {
         Applied {
             added: self.len().saturating_sub(before),
             removed: before.saturating_sub(self.len()),
+        }
+    }
+
+    fn event(change: &ListChange<'_>) -> Event {
+        match change {
+            ListChange::Push { end, .. } => end.push_event(),
+            ListChange::Pop { end, .. } => end.pop_event(),
+            ListChange::Insert { .. } => Event::list("linsert"),
+            ListChange::Set { .. } => Event::list("lset"),
+            ListChange::RemoveEqual { .. } => Event::list("lrem"),
         }
     }
 

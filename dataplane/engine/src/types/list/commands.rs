@@ -9,7 +9,7 @@ mod read;
 mod shift;
 
 use crate::command::Command;
-use crate::{Effect, Image, ListChange, ListEnd};
+use crate::{Effect, ListChange, ListEnd};
 
 pub(crate) const COMMANDS: &[Command] = &[
     shift::BLMOVE,
@@ -36,14 +36,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     push::RPUSHX,
 ];
 
-/// Removes `count` of the `len` elements of a list, starting at an end.
-fn remove(image: &mut Image, key: &[u8], end: ListEnd, count: usize, len: usize) {
-    let effect = if count == len {
+/// Returns the effect that removes `count` of the `len` elements of a list, starting at an end.
+fn removal(key: &[u8], end: ListEnd, count: usize, len: usize) -> Effect<'_> {
+    if count == len {
         // Removes the whole key, so that undo keeps the list instead of copying its elements.
         Effect::Remove { key }
     } else {
         let count = count as u64;
         Effect::change(key, ListChange::Pop { end, count })
-    };
-    image.write(effect);
+    }
 }

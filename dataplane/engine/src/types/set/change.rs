@@ -1,6 +1,7 @@
 //! Changes of sets.
 
 use crate::effect::{encoded, in_memory};
+use crate::event::Event;
 use crate::types::{ApplyChange, OldElements};
 use crate::{Applied, Set};
 
@@ -61,6 +62,14 @@ impl ApplyChange for Set {
                 Applied::removed(self.remove_drawn(count, *seed))
             }
         }
+    }
+
+    fn event(change: &SetChange<'_>) -> Event {
+        Event::set(match change {
+            SetChange::Add { .. } => "sadd",
+            SetChange::Remove { .. } => "srem",
+            SetChange::RemoveRandom { .. } => "spop",
+        })
     }
 
     fn undo(&mut self, undo: Self::Undo, _: u64) {

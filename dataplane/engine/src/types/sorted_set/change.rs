@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::effect::{encoded, in_memory};
+use crate::event::Event;
 use crate::types::{ApplyChange, OldElements};
 use crate::{Applied, Score, SortedSet};
 
@@ -62,6 +63,14 @@ impl ApplyChange for SortedSet {
                 Applied::removed(self.remove_range(ranks))
             }
         }
+    }
+
+    fn event(change: &SortedSetChange<'_>) -> Event {
+        Event::sorted_set(match change {
+            SortedSetChange::Add { .. } => "zadd",
+            SortedSetChange::Remove { .. } => "zrem",
+            SortedSetChange::RemoveRange { .. } => "zremrangebyrank",
+        })
     }
 
     fn undo(&mut self, undo: Self::Undo, seed: u64) {

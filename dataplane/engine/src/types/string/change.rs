@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::STRING_BYTES_MAX;
 use crate::Entry;
 use crate::effect::{encoded, in_memory};
+use crate::event::Event;
 
 encoded! {
     /// Change of part of a string. The expiry of its key stays.
@@ -36,6 +37,13 @@ pub(crate) struct Replaced {
 }
 
 impl StringChange<'_> {
+    pub(crate) const fn event(&self) -> Event {
+        Event::string(match self {
+            Self::Append { .. } => "append",
+            Self::SetRange { .. } => "setrange",
+        })
+    }
+
     /// Whether the change of a string of this length leaves it as long as Redis allows. The commands refuse others.
     pub(crate) fn fits(&self, len: usize) -> bool {
         self.range(len).end <= STRING_BYTES_MAX

@@ -102,7 +102,7 @@ impl Filter {
                 .as_ref()
                 .is_none_or(|at| client.local_address.to_string() == *at)
             && self.user.as_ref().is_none_or(is_user)
-            && self.client_type != Some(Type::Absent)
+            && self.client_type.is_none_or(|wanted| Type::of(client) == wanted)
             && !(self.skip_caller && Rc::ptr_eq(client, caller))
     }
 }

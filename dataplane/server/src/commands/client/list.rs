@@ -23,10 +23,10 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let all = call.replica.clients.list();
     let wanted = match (call.args.get(2), call.args.get(3)) {
         (None, _) => all,
-        (Some(option), Some(name)) if is(option, "type") && call.args.len() == 4 => match parse_type(name)? {
-            Type::Normal => all,
-            Type::Absent => Vec::new(),
-        },
+        (Some(option), Some(name)) if is(option, "type") && call.args.len() == 4 => {
+            let wanted = parse_type(name)?;
+            all.into_iter().filter(|client| Type::of(client) == wanted).collect()
+        }
         (Some(option), Some(_)) if is(option, "id") => by_id(call, &all)?,
         _ => return Err(CommandError::Syntax.into()),
     };
@@ -65,6 +65,8 @@ fn line(client: &Client, now: BootTime) -> Vec<u8> {
     let idle = now.elapsed_since(client.last_active.get()).as_secs();
     let mut flags = String::new();
     for (applies, flag) in [
+        (Type::of(client) == Type::Replica, 'S'),
+        (Type::of(client) == Type::PubSub, 'P'),
         (info.queued.is_some(), 'x'),
         (info.is_blocked, 'b'),
         (info.readonly, 'r'),
@@ -93,9 +95,9 @@ fn line(client: &Client, now: BootTime) -> Vec<u8> {
         ("idle", idle.to_string()),
         ("flags", flags),
         ("db", info.database.get().to_string()),
-        ("sub", "0".to_owned()),
-        ("psub", "0".to_owned()),
-        ("ssub", "0".to_owned()),
+        ("sub", info.subscriptions[0].to_string()),
+        ("psub", info.subscriptions[1].to_string()),
+        ("ssub", info.subscriptions[2].to_string()),
         ("multi", queued),
         ("watch", info.watched.to_string()),
         ("qbuf", info.input_bytes.to_string()),

@@ -3,6 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use tenure_engine::EventClasses;
+
+use crate::client::{LINK_UNREAD_BYTES_MAX, UNREAD_BYTES_MAX};
 use crate::commands::cluster::view::View;
 use crate::replica::Replica;
 use crate::statistics::{SlowLog, Statistics};
@@ -43,7 +46,6 @@ const FIXED: &[(&str, &str)] = &[
     ("lua-time-limit", "5000"),
     ("maxmemory-samples", "5"),
     ("min-replicas-to-write", "0"),
-    ("notify-keyspace-events", ""),
     ("protected-mode", "no"),
     ("replica-priority", "100"),
     ("replica-read-only", "yes"),
@@ -120,7 +122,7 @@ fn number(value: u128) -> i64 {
 }
 
 /// Returns all settings with their values for this cluster.
-pub(super) fn settings(replica: &Replica) -> Vec<(&'static str, String)> {
+pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&'static str, String)> {
     let view = View::of(replica);
     let spec = &view.cluster().spec;
     let port = view.own_address().map_or(0, |address| address.port());
@@ -129,12 +131,16 @@ pub(super) fn settings(replica: &Replica) -> Vec<(&'static str, String)> {
         None => (port, 0),
     };
     let own = [
-        ("client-output-buffer-limit", "normal 0 0 0".to_owned()),
+        (
+            "client-output-buffer-limit",
+            format!("normal 0 0 0 slave {LINK_UNREAD_BYTES_MAX} 0 0 pubsub {UNREAD_BYTES_MAX} 0 0"),
+        ),
         ("client-query-buffer-limit", spec.request_bytes_max.to_string()),
         ("maxclients", spec.connections_max.to_string()),
         ("maxmemory-clients", spec.clients_memory_bytes().to_string()),
         ("maxmemory", spec.memory_bytes.to_string()),
         ("maxmemory-policy", replica.eviction_policy()),
+        (EventClasses::NAME, event_classes.to_string()),
         ("port", plain.to_string()),
         ("proto-max-bulk-len", spec.request_bytes_max.to_string()),
         ("tls-port", tls.to_string()),

@@ -7,6 +7,7 @@ use tenure_ownership::Standing;
 use super::{Shown, VERSION};
 use crate::commands::cluster::view::View;
 use crate::layout::limit;
+use crate::pubsub::Topic;
 use crate::replica::Loading;
 use crate::session::SessionCall;
 use crate::statistics::{CommandStatistics, CommandTotals};
@@ -102,8 +103,6 @@ pub(super) const SECTIONS: &[Section] = &[
             "sync_partial_err",
             "expired_stale_perc",
             "expired_time_cap_reached_count",
-            "pubsub_channels",
-            "pubsub_patterns",
             "latest_fork_usec",
             "migrate_cached_sockets",
             "slave_expires_tracked_keys",
@@ -182,6 +181,7 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "connected_clients", call.replica.clients.len());
     line(text, "blocked_clients", call.replica.blocked.len());
+    line(text, "pubsub_clients", call.replica.channels.subscribers());
     line(text, "maxclients", call.replica.cluster().spec.connections_max);
 }
 
@@ -276,6 +276,12 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "evicted_keys", stats.evicted);
     line(text, "keyspace_hits", stats.hits);
     line(text, "keyspace_misses", stats.misses);
+    let channels = &call.replica.channels;
+    line(text, "pubsub_channels", channels.len(Topic::Channel));
+    line(text, "pubsub_patterns", channels.len(Topic::Pattern));
+    line(text, "pubsubshard_channels", channels.len(Topic::ShardChannel));
+    let slow_subscribers = call.replica.tallies.slow_subscribers.get();
+    line(text, "client_output_buffer_limit_disconnections", slow_subscribers);
 }
 
 fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {

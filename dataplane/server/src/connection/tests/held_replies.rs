@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_ownership::{Standing, Ticket};
 
-use crate::client::{Client, End, Push};
+use crate::client::{Client, End};
 use crate::layout::ClusterLayout;
 use crate::plugin::testing::FakePlugin;
 use crate::testing::{LEASE, Peer, Served, cluster, request, serve, serve_on_credit, serve_peer, until};
@@ -80,24 +79,6 @@ async fn one_wake_up_is_requested_for_each_ticket() {
     assert_eq!(served.replica.pending_wake_ups(), 1);
     served.release();
     peer.expect("+OK\r\n".repeat(5)).await;
-}
-
-#[tokio::test(flavor = "local")]
-async fn a_push_waits_for_its_ticket() {
-    let (served, mut peer) = serve_peer(cluster()).await;
-    peer.ask("GET a", "$-1\r\n").await;
-    served.hold();
-    let ticket = {
-        let mut turn = served.replica.begin_turn();
-        turn.image().write(tenure_engine::Effect::Tick);
-        Some(turn.open_ticket())
-    };
-    let client = served.newest_client();
-    let bytes = Bytes::from(">1\r\n+news\r\n");
-    client.push(Push { bytes, ticket }, 100);
-    until_held(&served).await;
-    served.release();
-    peer.expect(">1\r\n+news\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]

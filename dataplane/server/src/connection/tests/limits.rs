@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use tenure_types::ClusterSpec;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use super::super::Connection;
-use crate::client::{Client, End, Push};
+use crate::client::Client;
 use crate::layout::ClusterLayout;
 use crate::statistics::CommandStatistics;
 use crate::testing::{Peer, cluster, request, serve, serve_peer, until};
@@ -223,25 +222,6 @@ async fn a_poll_starts_no_request_after_its_time_limit() {
         assert!(futures::poll!(&mut connection).is_pending());
     }
     peer.expect(":0\r\n".repeat(40)).await;
-}
-
-#[tokio::test(flavor = "local")]
-async fn a_client_that_does_not_read_its_pushes_is_closed() {
-    let (served, mut peer) = serve_peer(cluster()).await;
-    peer.ask("GET a", "$-1\r\n").await;
-    let client = served.newest_client();
-    let bytes = Bytes::from_static(&[b'x'; 60]);
-    client.push(
-        Push {
-            bytes: bytes.clone(),
-            ticket: None,
-        },
-        100,
-    );
-    assert_eq!(client.must_end(), None);
-    client.push(Push { bytes, ticket: None }, 100);
-    assert_eq!(client.must_end(), Some(End::PushesUnread));
-    peer.expect_end().await;
 }
 
 #[tokio::test(flavor = "local")]

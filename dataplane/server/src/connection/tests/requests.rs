@@ -1,10 +1,8 @@
 //! Requests and their replies.
 
-use bytes::Bytes;
 use tenure_engine::Random;
 use tenure_types::User;
 
-use crate::client::Push;
 use crate::layout::ClusterLayout;
 use crate::testing::{cluster, request, serve, serve_loading, serve_peer, until};
 
@@ -181,18 +179,4 @@ async fn replies_that_are_turned_off_are_not_sent() {
             "{words}"
         );
     }
-}
-
-#[tokio::test(flavor = "local")]
-async fn pushes_are_sent_in_order_even_if_replies_are_turned_off() {
-    let (served, mut peer) = serve_peer(cluster()).await;
-    peer.send([request("GET a"), request("CLIENT REPLY off")].concat())
-        .await;
-    peer.expect("$-1\r\n").await;
-    let client = served.newest_client();
-    for bytes in [">1\r\n+one\r\n", ">1\r\n+two\r\n"] {
-        let bytes = Bytes::from(bytes);
-        client.push(Push { bytes, ticket: None }, 100);
-    }
-    peer.expect(">1\r\n+one\r\n>1\r\n+two\r\n").await;
 }

@@ -107,6 +107,34 @@ async fn blocked_clients_of_one_tenant_take_no_connections_or_elements_from_anot
 }
 
 #[tokio::test]
+async fn slow_subscribers_of_one_tenant_take_no_memory_or_messages_from_another() {
+    let (world, clusters) = (World::new(), neighbours());
+    let node = start(&world, &clusters, |options| options.clients_memory_bytes_max = 16 << 20).await;
+    let mut slow = Vec::new();
+    for _ in 0..10 {
+        let mut red = connect(address(&clusters[0])).await;
+        red.subscribe("subscribe", "news").await;
+        slow.push(red);
+    }
+    let mut red = connect(address(&clusters[0])).await;
+    let (mut subscriber, mut blue) = (
+        connect(address(&clusters[1])).await,
+        connect(address(&clusters[1])).await,
+    );
+    subscriber.subscribe("subscribe", "news").await;
+    let (reds, blues) = ("r".repeat(200 << 10), "b".repeat(200 << 10));
+    loop {
+        red.request(&format!("PUBLISH news {reds}")).await;
+        if red.skip_until("\r\n").await == ":0\r\n" {
+            break;
+        }
+        blue.ask(&format!("PUBLISH news {blues}"), ":1\r\n").await;
+        subscriber.expect(request(&format!("message news {blues}"))).await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn connections_without_a_login_take_none_from_other_tenants() {
     let (world, mut clusters) = (World::new(), neighbours());
     clusters[0].users[0].password_sha256 = Some([7; 32]);

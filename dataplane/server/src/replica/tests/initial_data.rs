@@ -297,7 +297,10 @@ async fn a_snapshot_of_a_newer_engine_version_is_used_only_by_upgraded_nodes() {
     older.until_standing(Standing::Outdated).await;
     assert_eq!(
         older.trouble(),
-        "waiting for an upgrade of the node: the newest snapshot has engine version 7, and this node supports 6"
+        format!(
+            "waiting for an upgrade of the node: the newest snapshot has engine version {}, and this node supports {ENGINE_VERSION}",
+            ENGINE_VERSION.get() + 1
+        )
     );
     let upgraded = owner.third_node_with(Setup {
         engine_version: EngineVersion::new(ENGINE_VERSION.get() + 1),

@@ -145,7 +145,10 @@ async fn a_replica_stops_before_a_record_of_a_newer_engine_and_continues_after_i
     assert_eq!(older.command("GET k").0, "(error) CLUSTERDOWN");
     assert_eq!(
         older.trouble(),
-        "the record at 2 has engine version 7, and this node supports 6: upgrade the node"
+        format!(
+            "the record at 2 has engine version {}, and this node supports {ENGINE_VERSION}: upgrade the node",
+            ENGINE_VERSION.get() + 1
+        )
     );
 
     // It doesn't take over by itself, and doesn't serve if it was fenced for.

@@ -2,6 +2,7 @@
 //! The effect contains the sum, so that a replica does no arithmetic.
 
 use crate::command::{Call, Command, Flags, specs};
+use crate::event::Event;
 use crate::number::{Float, integer, parse_i64, write_i64};
 use crate::{CommandError, Effect, Hash, HashChange};
 
@@ -14,7 +15,7 @@ pub(super) const HINCRBY: Command = Command::new(
             None => 0,
         };
         let sum = before.checked_add(by).ok_or(CommandError::Overflow)?;
-        store(call, &write_i64(sum));
+        store(call, "hincrby", &write_i64(sum));
         call.reply.integer(sum);
         Ok(())
     },
@@ -32,7 +33,7 @@ pub(super) const HINCRBYFLOAT: Command = Command::new(
         }
         let before = Float::parse(field(call)?.unwrap_or(b"0")).ok_or(CommandError::HashValueNotAFloat)?;
         let sum = before.plus(by).ok_or(CommandError::NotFinite)?.to_text();
-        store(call, &sum);
+        store(call, "hincrbyfloat", &sum);
         call.reply.bulk(&sum);
         Ok(())
     },
@@ -43,8 +44,10 @@ fn field<'a>(call: &'a mut Call<'_>) -> Result<Option<&'a [u8]>, CommandError> {
     Ok(hash.and_then(|hash| hash.get(&call.args[2])))
 }
 
-fn store(call: &mut Call<'_>, value: &[u8]) {
+fn store(call: &mut Call<'_>, event: &'static str, value: &[u8]) {
     let pairs = vec![(&call.args[2], value)];
-    call.image
-        .write(Effect::change(&call.args[1], HashChange::Set { pairs }));
+    call.image.write_as(
+        Event::hash(event),
+        Effect::change(&call.args[1], HashChange::Set { pairs }),
+    );
 }

@@ -1,8 +1,9 @@
 //! LINSERT, LSET, LREM, LTRIM: insert, replace and remove elements in the middle of a list.
 
-use super::remove;
+use super::removal;
 use crate::command::{Call, Command, specs};
 use crate::commands::Ranks;
+use crate::event::Event;
 use crate::number::integer;
 use crate::types::Value;
 use crate::{CommandError, Effect, List, ListChange, ListEnd};
@@ -94,8 +95,9 @@ pub(super) const LTRIM: Command = Command::new(
                 [(ListEnd::Left, kept.start), (ListEnd::Right, len - kept.end)]
             };
             for (end, count) in gone.into_iter().filter(|(_, count)| *count > 0) {
-                remove(call.image, key, end, count, len);
+                call.image.write_quietly(&removal(key, end, count, len));
             }
+            call.image.notify(Event::list("ltrim"), key);
         }
         call.reply.ok();
         Ok(())

@@ -1,6 +1,6 @@
 //! LPOP, RPOP, LMPOP, and BLPOP, BRPOP, BLMPOP, which wait for an element.
 
-use super::remove;
+use super::removal;
 use crate::command::{Call, Command, specs};
 use crate::commands::{MultiPop, parse_timeout};
 use crate::number::natural;
@@ -139,7 +139,8 @@ fn pop(
     }
     call.reply.check_length()?;
     if !places.is_empty() {
-        remove(call.image, key, end, places.len(), len);
+        call.image
+            .write_as(end.pop_event(), removal(key, end, places.len(), len));
     }
     Ok(true)
 }

@@ -68,7 +68,10 @@ fn shift(call: &mut Call<'_>, taken: ListEnd, put: ListEnd) -> Result<bool, Comm
     let stays = from == to && (taken == put || list.len() == 1);
     // Fails if there is a value of another type. The reply is discarded then.
     call.image.get::<&List>(to)?;
-    if !stays {
+    if stays {
+        call.image.notify(put.push_event(), to);
+        call.image.notify(taken.pop_event(), from);
+    } else {
         call.image.write(Effect::MoveElement { from, to, taken, put });
     }
     Ok(true)

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use crate::command::{Call, Command, specs};
+use crate::event::Event;
 use crate::number::natural;
 use crate::types::Value;
 use crate::{CommandError, Effect, Set, SetChange};
@@ -50,13 +51,15 @@ fn spop(call: &mut Call<'_>) -> Result<(), CommandError> {
     }
     taken.iter().for_each(|member| call.reply.bulk(member));
     call.reply.check_length()?;
+    let event = Event::set("spop");
     if takes_all {
         // Removing the members one by one would take much longer, and would copy each of them for undo.
-        call.image.write(Effect::Remove { key });
+        call.image.write_as(event, Effect::Remove { key });
     } else if takes_one_of_few {
         let taken: Vec<_> = taken.into_iter().map(Cow::into_owned).collect();
         let members = taken.iter().map(Vec::as_slice).collect();
-        call.image.write(Effect::change(key, SetChange::Remove { members }));
+        call.image
+            .write_as(event, Effect::change(key, SetChange::Remove { members }));
     } else if wanted > 0 {
         call.image.admit_undo(key, |set: &Set| {
             let drawn = set.drawn(wanted, seed).into_iter();

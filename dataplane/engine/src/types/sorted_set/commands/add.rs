@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::command::{Call, Command, specs};
+use crate::event::Event;
 use crate::{Args, CommandError, Effect, Score, SortedSet, SortedSetChange};
 
 pub(super) const ZADD: Command = Command::new(
@@ -53,8 +54,9 @@ fn add(call: &mut Call<'_>, begin: Options) -> Result<(), CommandError> {
         new, added, updated, ..
     } = changes;
     if !new.is_empty() {
+        let event = Event::sorted_set(if options.increments { "zincr" } else { "zadd" });
         call.image
-            .write(Effect::change(key, SortedSetChange::Add { elements: new }));
+            .write_as(event, Effect::change(key, SortedSetChange::Add { elements: new }));
     }
     match last {
         _ if !options.increments => {

@@ -155,9 +155,9 @@ fn pop(
     };
     let len = set.len();
     let ranks = 0..count.min(len);
-    let ranks = match end {
-        End::Min => ranks,
-        End::Max => reversed(&ranks, len),
+    let (ranks, event) = match end {
+        End::Min => (ranks, "zpopmin"),
+        End::Max => (reversed(&ranks, len), "zpopmax"),
     };
     if let Some(shape) = shape {
         shape.header(reply, ranks.len());
@@ -170,5 +170,5 @@ fn pop(
         End::Max => elements.rev().for_each(put),
     }
     reply.check_length()?;
-    remove_ranks(image, key, &ranks, len)
+    remove_ranks(image, event, key, &ranks, len)
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::interval::{Members, Scores, logged};
 use crate::command::{Call, Command, specs};
 use crate::commands::Ranks;
+use crate::event::Event;
 use crate::number::integer;
 use crate::{CommandError, Effect, Image, SortedSet, SortedSetChange};
 
@@ -38,7 +39,7 @@ pub(super) const ZREMRANGEBYRANK: Command = Command::new(
     ),
     |call| {
         let (first, last) = (integer(&call.args[2])?, integer(&call.args[3])?);
-        remove_range(call, |set| Ranks { first, last }.among(set.len()))
+        remove_range(call, "zremrangebyrank", |set| Ranks { first, last }.among(set.len()))
     },
 );
 
@@ -49,7 +50,7 @@ pub(super) const ZREMRANGEBYSCORE: Command = Command::new(
     ),
     |call| {
         let scores = Scores::parse(&call.args[2], &call.args[3])?;
-        remove_range(call, |set| scores.ranks(set))
+        remove_range(call, "zremrangebyscore", |set| scores.ranks(set))
     },
 );
 
@@ -61,18 +62,22 @@ pub(super) const ZREMRANGEBYLEX: Command = Command::new(
     |call| {
         let args = call.args;
         let members = Members::parse(&args[2], &args[3])?;
-        remove_range(call, |set| members.ranks(set))
+        remove_range(call, "zremrangebylex", |set| members.ranks(set))
     },
 );
 
-fn remove_range(call: &mut Call<'_>, ranks: impl Fn(&SortedSet) -> Range<usize>) -> Result<(), CommandError> {
+fn remove_range(
+    call: &mut Call<'_>,
+    event: &'static str,
+    ranks: impl Fn(&SortedSet) -> Range<usize>,
+) -> Result<(), CommandError> {
     let key = &call.args[1];
     let (ranks, len) = match call.image.get::<&SortedSet>(key)? {
         Some(set) => (ranks(set), set.len()),
         None => (0..0, 0),
     };
     if !ranks.is_empty() {
-        remove_ranks(call.image, key, &ranks, len)?;
+        remove_ranks(call.image, event, key, &ranks, len)?;
     }
     call.reply.integer(ranks.len() as i64);
     Ok(())
@@ -82,19 +87,21 @@ fn remove_range(call: &mut Call<'_>, ranks: impl Fn(&SortedSet) -> Range<usize>)
 /// copy too much. The reply that was written before is discarded then.
 pub(super) fn remove_ranks(
     image: &mut Image,
+    event: &'static str,
     key: &[u8],
     ranks: &Range<usize>,
     len: usize,
 ) -> Result<(), CommandError> {
+    let event = Event::sorted_set(event);
     if ranks.len() == len {
         // Removing the elements one by one would take much longer, and would copy each of them for undo.
-        image.write(Effect::Remove { key });
+        image.write_as(event, Effect::Remove { key });
         return Ok(());
     }
     image.admit_undo(key, |set: &SortedSet| {
         set.range(ranks.clone()).map(|(_, member)| member.len())
     })?;
     let ranks = logged(ranks);
-    image.write(Effect::change(key, SortedSetChange::RemoveRange { ranks }));
+    image.write_as(event, Effect::change(key, SortedSetChange::RemoveRange { ranks }));
     Ok(())
 }

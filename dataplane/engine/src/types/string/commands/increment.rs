@@ -4,6 +4,7 @@
 use tenure_types::WallTime;
 
 use crate::command::{Call, Command, Flags, specs};
+use crate::event::Event;
 use crate::{CommandError, Effect, Image, number};
 
 pub(super) const INCR: Command = Command::new(
@@ -34,11 +35,14 @@ fn add(call: &mut Call<'_>, increment: i64) -> Result<(), CommandError> {
     let (old, expires_at) = stored(call.image, key)?;
     let sum = number::integer(old)?.checked_add(increment);
     let sum = sum.ok_or(CommandError::Overflow)?;
-    call.image.write(Effect::Set {
-        key,
-        value: &number::write_i64(sum),
-        expires_at,
-    });
+    call.image.write_as(
+        Event::string("incrby"),
+        Effect::Set {
+            key,
+            value: &number::write_i64(sum),
+            expires_at,
+        },
+    );
     call.reply.integer(sum);
     Ok(())
 }
@@ -55,11 +59,14 @@ fn incrbyfloat(call: &mut Call<'_>) -> Result<(), CommandError> {
     let (old, expires_at) = stored(call.image, key)?;
     let sum = number::float(old)?.plus(number::float(increment)?);
     let sum = sum.ok_or(CommandError::NotFinite)?.to_text();
-    call.image.write(Effect::Set {
-        key,
-        value: &sum,
-        expires_at,
-    });
+    call.image.write_as(
+        Event::string("incrbyfloat"),
+        Effect::Set {
+            key,
+            value: &sum,
+            expires_at,
+        },
+    );
     call.reply.bulk(&sum);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! APPEND, SETRANGE, GETRANGE, SUBSTR: parts of strings.
 
 use crate::command::{Call, Command, specs};
+use crate::event::Event;
 use crate::types::string::STRING_BYTES_MAX;
 use crate::{CommandError, Effect, StringChange, number};
 
@@ -17,6 +18,8 @@ pub(super) const APPEND: Command = Command::new(
         if old.is_none() || !suffix.is_empty() {
             call.image.admit_bytes(suffix.len())?;
             call.image.write(Effect::change(key, StringChange::Append { suffix }));
+        } else {
+            call.image.notify(Event::string("append"), key);
         }
         call.reply.integer(length as i64);
         Ok(())

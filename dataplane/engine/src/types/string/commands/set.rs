@@ -4,6 +4,7 @@ use tenure_types::WallTime;
 
 use crate::command::{Call, Command, specs};
 use crate::commands::{Asked, Measure};
+use crate::event::Event;
 use crate::{Args, CommandError, Effect, Entry, Image};
 
 pub(super) const SET: Command = Command::new(
@@ -35,8 +36,18 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
         (false, false) => call.reply.null(),
     }
     call.reply.check_length()?;
-    if set {
-        write(call.image, key, value, until)?;
+    match options.life {
+        _ if !set => {}
+        // Without the event `expire`.
+        Life::Kept => drop(call.image.write_as(
+            Event::SET,
+            Effect::Set {
+                key,
+                value,
+                expires_at: until,
+            },
+        )),
+        Life::Until(_) | Life::Forever => write(call.image, key, value, until)?,
     }
     Ok(())
 }

@@ -1,0 +1,137 @@
+//! Pushes: messages for a client that aren't replies, on their way to its connection.
+//! Guarantees that a client gets them in order and without gaps until its connection ends, and that their memory is limited: a client with
+//! too many unread ones is disconnected.
+
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes, BytesMut};
+use tenure_engine::Protocol;
+use tenure_ownership::Ticket;
+use tenure_resp::{ReplyWriter, Version};
+
+use super::{Client, Clients, End};
+
+/// Size of unsent output, in bytes, from which the next push closes a connection. The hard limit of Redis for subscribers.
+pub(crate) const UNREAD_BYTES_MAX: usize = 32 << 20;
+
+/// The same for the link of another replica. It carries all channels, and one script may publish 48 MiB.
+pub(crate) const LINK_UNREAD_BYTES_MAX: usize = 2 * UNREAD_BYTES_MAX;
+
+/// Size of an inbox, in bytes, up to which a push is accepted whatever other connections use.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// Maximum size that the encoding adds to a word, in bytes.
+const WORD_BYTES_MAX: usize = 16;
+
+/// Message for a client that isn't a reply. Clones share their bytes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Push {
+    /// Encoded array without its first byte, which depends on the client's protocol.
+    pub(crate) bytes: Bytes,
+    /// Ticket after which it may be sent. `None`: it may be sent at once.
+    pub(crate) ticket: Option<Ticket>,
+}
+
+impl Push {
+    /// Creates a push of bulk strings.
+    pub(crate) fn of_words<'w>(words: impl Iterator<Item = &'w [u8]> + Clone, ticket: Option<Ticket>) -> Self {
+        let bytes = words.clone().map(|word| word.len() + WORD_BYTES_MAX).sum();
+        Self::encode(bytes, Version::Resp2, ticket, |writer| {
+            writer.array(words.clone().count());
+            words.for_each(|word| writer.bulk(word));
+        })
+    }
+
+    /// Creates the confirmation of a change of subscriptions: the command, the name, and the number of subscriptions.
+    pub(crate) fn confirmation(command: &str, name: Option<&[u8]>, count: i64, protocol: Protocol) -> Self {
+        let version = match protocol {
+            Protocol::Resp2 => Version::Resp2,
+            Protocol::Resp3 => Version::Resp3,
+        };
+        Self::encode(
+            name.map_or(0, <[u8]>::len) + 3 * WORD_BYTES_MAX,
+            version,
+            None,
+            |writer| {
+                writer.array(3);
+                writer.bulk(command.as_bytes());
+                match name {
+                    Some(name) => writer.bulk(name),
+                    None => writer.null(),
+                }
+                writer.integer(count);
+            },
+        )
+    }
+
+    fn encode(
+        bytes: usize,
+        version: Version,
+        ticket: Option<Ticket>,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) -> Self {
+        let mut bytes = BytesMut::with_capacity(bytes);
+        write(&mut ReplyWriter::new(&mut bytes, version));
+        bytes.advance(1);
+        let bytes = bytes.freeze();
+        Self { bytes, ticket }
+    }
+}
+
+/// Pushes that the connection has not taken yet.
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    pushes: Vec<Push>,
+    /// Memory of the pushes, in bytes. Shared bytes count in full, because the connection will copy them.
+    bytes: usize,
+}
+
+impl Client {
+    /// Returns the pushes since the last call, the oldest first.
+    #[inline]
+    pub(crate) fn take_pushes(&self) -> Vec<Push> {
+        std::mem::take(&mut *self.inbox.borrow_mut()).pushes
+    }
+
+    /// Memory of the pushes that the connection hasn't taken yet, in bytes.
+    pub(crate) fn inbox_bytes(&self) -> usize {
+        self.inbox.borrow().bytes
+    }
+}
+
+impl Clients {
+    /// Queues a push for clients. `all_bytes_max`: the memory limit of all connections.
+    pub(crate) fn push<'c>(&self, to: impl Iterator<Item = &'c Rc<Client>>, push: &Push, all_bytes_max: usize) {
+        // The list of pushes may have twice the capacity that it needs.
+        let bytes = 2 * size_of::<Push>() + push.bytes.len();
+        for client in to.filter(|client| client.must_end().is_none()) {
+            let unread_bytes_max = match client.info.borrow().is_link {
+                true => LINK_UNREAD_BYTES_MAX,
+                false => UNREAD_BYTES_MAX,
+            };
+            let is_slow = client.inbox_bytes() + client.info.borrow().output_bytes >= unread_bytes_max;
+            self.account_reply(client, bytes);
+            // Beyond the limit, `relieve` closes the largest connection. But that happens only when connections run, and one request could
+            // fill any amount of memory before.
+            let is_too_much =
+                client.inbox_bytes() + bytes > SMALL_BYTES_MAX && self.is_over(all_bytes_max.saturating_mul(2));
+            let mut inbox = client.inbox.borrow_mut();
+            if inbox.pushes.is_empty() {
+                client.wake();
+            }
+            inbox.pushes.push(push.clone());
+            inbox.bytes += bytes;
+            drop(inbox);
+            if is_slow || is_too_much {
+                self.cut_off(client);
+            }
+        }
+    }
+
+    /// Closes a client that doesn't keep up, and frees its pushes at once.
+    fn cut_off(&self, client: &Client) {
+        let freed_bytes = client.inbox.take().bytes;
+        self.set_memory(client, client.memory_bytes.get().saturating_sub(freed_bytes));
+        client.end(End::PushesUnread);
+    }
+}

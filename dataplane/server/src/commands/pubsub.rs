@@ -1,0 +1,118 @@
+//! PUBSUB: shows the subscriptions on this replica, and opens the link of another one.
+
+use subtle::ConstantTimeEq;
+use tenure_engine::MessageKind;
+use tenure_engine::command::{Arity, Flags, Spec, specs};
+use tenure_engine::glob::Pattern;
+
+use super::argument::to_text;
+use super::container::help;
+use crate::client::Push;
+use crate::pubsub::{Subscriber, Topic, kind_name};
+use crate::relay::{CONFIRMATION, SAME_SHARD, secret};
+use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+
+pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
+    specs::PUBSUB.doc("Commands about subscriptions.", "O(1)"),
+    &[
+        CHANNELS,
+        NUMPAT,
+        NUMSUB,
+        SHARDCHANNELS,
+        SHARDNUMSUB,
+        help(specs::PUBSUB_HELP),
+    ],
+);
+
+const CHANNELS: SessionCommand = SessionCommand::new(
+    specs::PUBSUB_CHANNELS.doc(
+        "Lists the channels with subscribers on this node.",
+        "O(N) for N channels",
+    ),
+    |call| channels(call, Topic::Channel),
+);
+
+const SHARDCHANNELS: SessionCommand = SessionCommand::new(
+    specs::PUBSUB_SHARDCHANNELS.doc(
+        "Lists the shard channels with subscribers on this node.",
+        "O(N) for N shard channels",
+    ),
+    |call| channels(call, Topic::ShardChannel),
+);
+
+fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+    if call.args.len() > 3 {
+        let (command, subcommand) = ("PUBSUB", to_text(&call.args[1]));
+        return Err(SessionError::SubcommandArguments { command, subcommand });
+    }
+    let pattern = Pattern::new(call.args.get(2).unwrap_or(b"*"))?;
+    let names = call.replica.channels.names(topic, |name| pattern.matches(name));
+    pattern.check()?;
+    call.reply.array(names.len());
+    names.iter().for_each(|name| call.reply.bulk(name));
+    Ok(Then::GoOn)
+}
+
+const NUMSUB: SessionCommand = SessionCommand::new(
+    specs::PUBSUB_NUMSUB.doc(
+        "Counts the subscribers of channels on this node.",
+        "O(N) for N channels",
+    ),
+    |call| subscribers(call, Topic::Channel),
+);
+
+const SHARDNUMSUB: SessionCommand = SessionCommand::new(
+    specs::PUBSUB_SHARDNUMSUB.doc(
+        "Counts the subscribers of shard channels on this node.",
+        "O(N) for N shard channels",
+    ),
+    |call| subscribers(call, Topic::ShardChannel),
+);
+
+fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+    let names = call.args.from(2);
+    call.reply.array(2 * names.len());
+    for name in names.iter() {
+        call.reply.bulk(name);
+        let count = call.replica.channels.receivers(topic, name);
+        call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+    Ok(Then::GoOn)
+}
+
+const NUMPAT: SessionCommand = SessionCommand::new(
+    specs::PUBSUB_NUMPAT.doc("Counts the patterns with subscribers on this node.", "O(1)"),
+    |call| {
+        let count = call.replica.channels.len(Topic::Pattern);
+        call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
+        Ok(Then::GoOn)
+    },
+);
+
+/// Request of another replica, see [`crate::relay`]. COMMAND doesn't list it. The connection gets messages, but no user.
+pub(super) const RELAY: SessionCommand = SessionCommand::new(
+    Spec {
+        name: "pubsub|relay",
+        arity: Arity::Exactly(4),
+        ..specs::PUBSUB_NUMPAT
+            .with(Flags::NO_AUTH.and(Flags::NO_MULTI))
+            .doc("Subscribes another replica to all messages.", "O(1)")
+    },
+    |call| {
+        let expected = secret(&call.replica.cluster(), call.replica.stream());
+        if !bool::from(call.args[2].ct_eq(&expected)) {
+            return Err(SessionError::WrongRelaySecret);
+        }
+        let kinds: &[_] = match &call.args[3] == SAME_SHARD {
+            true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],
+            false => &[MessageKind::Plain],
+        };
+        let link = Box::new(Subscriber::new(&call.replica.channels, call.client));
+        let link = call.session.subscriber.insert(link);
+        kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
+        call.replica.clients.note_login(call.client);
+        let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
+        call.replica.push([call.client].into_iter(), &confirmation);
+        Ok(Then::GoOn)
+    },
+);

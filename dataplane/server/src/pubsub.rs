@@ -1,0 +1,147 @@
+//! Pub/sub on one replica: its subscribers, and the delivery of messages to them.
+//! Guarantees that a subscriber gets each message at most once for each of its subscriptions, and in the order of delivery. A publisher
+//! never waits for a subscriber. Leaves to the turn when a message is delivered, to `client` the limits of unread messages, and to `relay`
+//! the messages of other replicas.
+//!
+//! ```text
+//!   PUBLISH, writes ──▶ Image ──▶ end of the request ──▶ deliver ──▶ inbox of each subscriber ──▶ output, held until the ticket
+//!                                                           ▲            └ some are links of other replicas
+//!                                  own links to others ─────┘
+//! ```
+
+mod links;
+mod subscriber;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use tenure_engine::glob::Pattern;
+use tenure_engine::{Message, MessageKind};
+use tenure_ownership::Ticket;
+
+pub(crate) use self::links::Links;
+pub(crate) use self::subscriber::{SUBSCRIPTION_BYTES, Subscriber};
+use crate::client::{Client, Push};
+
+/// Subscriptions of all clients of a replica.
+#[derive(Debug, Default)]
+pub(crate) struct Channels {
+    /// Subscribers by topic and name. A name without subscribers is removed.
+    tables: RefCell<[BTreeMap<Rc<[u8]>, Receivers>; Topic::COUNT]>,
+    /// Number of clients with a subscription, including links.
+    subscribers: Cell<usize>,
+}
+
+/// Subscribers of one name, by their IDs.
+pub(crate) type Receivers = BTreeMap<u64, Rc<Client>>;
+
+/// Kind of a subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Topic {
+    /// SUBSCRIBE.
+    Channel,
+    /// PSUBSCRIBE.
+    Pattern,
+    /// SSUBSCRIBE.
+    ShardChannel,
+    /// All messages of one kind that are published on this replica, for the link of another one. Its names are those of [`kind_name`].
+    Relay,
+}
+
+impl Topic {
+    pub(crate) const COUNT: usize = 4;
+}
+
+/// Returns the name of a kind of messages on a link.
+pub(crate) const fn kind_name(kind: MessageKind) -> &'static [u8] {
+    match kind {
+        MessageKind::Plain => b"plain",
+        MessageKind::Sharded => b"sharded",
+        MessageKind::Event => b"event",
+    }
+}
+
+/// Replica on which a message was published.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// This replica. The message may leave after the ticket, and links get it too.
+    Here(Option<Ticket>),
+    /// Another replica, which has waited for the log and sends the message to all others itself.
+    Elsewhere,
+}
+
+impl Channels {
+    /// Returns the number of times that clients of this replica would get a message.
+    pub(crate) fn count(&self, message: Message<'_>) -> usize {
+        let mut count = 0;
+        self.matching(message, |_, receivers| count += receivers.len());
+        count
+    }
+
+    /// Encodes a message for each name that it matches, and passes it to `push` with the subscribers of that name.
+    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin, mut push: impl FnMut(&Receivers, &Push)) {
+        let ticket = match origin {
+            Origin::Here(ticket) => ticket,
+            Origin::Elsewhere => None,
+        };
+        let mut send = |head: &[&[u8]], receivers: &Receivers| {
+            // A client that was closed for its many patterns must not cost a copy for each of them.
+            if receivers.values().all(|client| client.must_end().is_some()) {
+                return;
+            }
+            let words = head.iter().chain([&message.channel, &message.payload]);
+            push(receivers, &Push::of_words(words.copied(), ticket));
+        };
+        self.matching(message, &mut send);
+        let name = kind_name(message.kind);
+        if origin != Origin::Elsewhere
+            && let Some(links) = self.tables.borrow()[Topic::Relay as usize].get(name)
+        {
+            send(&[name], links);
+        }
+    }
+
+    /// Visits the names that a message matches, with the words that precede its channel for their subscribers.
+    fn matching(&self, message: Message<'_>, mut visit: impl FnMut(&[&[u8]], &Receivers)) {
+        let [channels, patterns, shard_channels, _] = &*self.tables.borrow();
+        if message.kind == MessageKind::Sharded {
+            let found = shard_channels.get(message.channel).into_iter();
+            return found.for_each(|receivers| visit(&[b"smessage"], receivers));
+        }
+        if let Some(receivers) = channels.get(message.channel) {
+            visit(&[b"message"], receivers);
+        }
+        // Patterns that are made to be slow share one limit, beyond which they don't match.
+        let mut pattern = Pattern::default();
+        for (bytes, receivers) in patterns {
+            pattern.replace(bytes);
+            if pattern.matches(message.channel) {
+                visit(&[b"pmessage", bytes], receivers);
+            }
+        }
+    }
+
+    /// Returns the names of a topic that have subscribers and are wanted, in ascending order.
+    pub(crate) fn names(&self, topic: Topic, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Rc<[u8]>> {
+        let tables = self.tables.borrow();
+        let names = tables[topic as usize].keys();
+        names.filter(|name| is_wanted(name)).cloned().collect()
+    }
+
+    /// Returns the number of names of a topic that have subscribers.
+    pub(crate) fn len(&self, topic: Topic) -> usize {
+        self.tables.borrow()[topic as usize].len()
+    }
+
+    /// Returns the number of subscribers of a name.
+    pub(crate) fn receivers(&self, topic: Topic, name: &[u8]) -> usize {
+        self.tables.borrow()[topic as usize].get(name).map_or(0, Receivers::len)
+    }
+
+    /// Returns the number of clients with a subscription, without links.
+    pub(crate) fn subscribers(&self) -> usize {
+        let links = self.receivers(Topic::Relay, kind_name(MessageKind::Plain));
+        self.subscribers.get().saturating_sub(links)
+    }
+}

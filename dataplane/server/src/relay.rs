@@ -1,0 +1,344 @@
+//! Relay of pub/sub messages between the replicas of a cluster.
+//!
+//! A replica with subscribers connects to the client port of each other replica, and subscribes to everything that is published there. Such
+//! a connection is a link. So a message crosses the network only to nodes that have subscribers, and never passes through the log. At the
+//! other end a link is a subscriber like any other: its messages wait for the log, and it is closed if it is slow.
+//!
+//! Guarantees that a message arrives at most once, and after earlier ones from the same replica. Messages that are published while a link is
+//! broken are lost. With TLS, a link shows its secret only to a server that has the cluster's key.
+//!
+//! ```text
+//!   PUBSUB RELAY secret same-shard|other-shard  ──▶
+//!                                               ◀──  [relay]   then [kind, channel, payload] for each message
+//! ```
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, BytesMut};
+use futures::future::{AbortHandle, abortable};
+use futures::stream::{FuturesUnordered, StreamExt};
+use sha2::{Digest, Sha256};
+use socket2::{SockRef, TcpKeepalive};
+use tenure_engine::{Args, Message, MessageKind};
+use tenure_resp::{Parsed, ReplyWriter, RequestError, RequestParser, Version};
+use tenure_types::{ClusterSpec, StreamId};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tracing::warn;
+
+use crate::budget::{Budget, Connected, Share};
+use crate::layout::{ClusterLayout, limit};
+use crate::pubsub::{Origin, kind_name};
+use crate::replica::{Replica, error_chain};
+use crate::tls::{self, TlsError};
+
+/// Last argument of the request of a replica of the same shard. It gets keyspace events and the messages of shard channels, too.
+pub(crate) const SAME_SHARD: &[u8] = b"same-shard";
+
+/// Answer to that request, as an array of one word.
+pub(crate) const CONFIRMATION: &[u8] = b"relay";
+
+/// Maximum time that the first subscriber waits for the links.
+pub(crate) const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Timeout for opening a link.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Pause before a broken link is opened again. Doubles after each attempt that fails or whose link breaks soon.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(20);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+
+/// Minimum interval between two warnings of a replica. A tenant can close links as often as it likes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Interval between checks for subscribers. Without any the links are closed. Many programs subscribe anew for each job.
+const LINGER: Duration = Duration::from_secs(60);
+
+/// Probes of a silent link. A link sends nothing itself, so only these reveal that the other machine has lost power.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(3))
+    .with_interval(Duration::from_secs(1))
+    .with_retries(5);
+
+/// Maximum number of bytes that a link reads before other connections are served.
+const READ_BYTES: usize = 64 << 10;
+
+/// Maximum size that a link or a keyspace event adds to the arguments of a request, in bytes.
+const HEAD_BYTES_MAX: usize = 1 << 10;
+
+/// Returns the secret that opens a link to a replica of this stream. Only the nodes of the cluster know all of its parts.
+pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
+    let mut hash = Sha256::new_with_prefix("tenure relay");
+    hash.update(stream.to_bits().to_le_bytes());
+    hash.update(cluster.seed.to_le_bytes());
+    // The order of SCAN depends on the seed, so a client could compute the seed.
+    let passwords = cluster.users.iter().filter_map(|user| user.password_sha256);
+    passwords.for_each(|password| hash.update(password));
+    hash.finalize().into()
+}
+
+/// Keeps links to the other replicas while this one has subscribers. Never returns.
+pub(crate) async fn relay(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
+    loop {
+        replica.links.close().await;
+        let unused = async {
+            sleep(LINGER).await;
+            while replica.channels.subscribers() > 0 {
+                sleep(LINGER).await;
+            }
+        };
+        tokio::select! {
+            never = Box::pin(keep_links(replica, budget)) => match never {},
+            () = unused => {}
+        }
+    }
+}
+
+/// Keeps a link to each other replica of the layout.
+async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
+    let warned_at = Cell::new(None);
+    // Each of the first links holds a sender until it was tried once.
+    let (untried, mut tried) = mpsc::channel::<Infallible>(1);
+    let mut untried = Some(untried);
+    let mut ready = pin!(async {
+        let _ = timeout(SUBSCRIBE_TIMEOUT, tried.recv()).await;
+        replica.links.open();
+        std::future::pending().await
+    });
+    let mut changes = replica.topology().layout_changes();
+    let mut links: BTreeMap<Peer, AbortHandle> = BTreeMap::new();
+    let mut running = FuturesUnordered::new();
+    loop {
+        let mut removed = std::mem::take(&mut links);
+        for peer in peers(replica) {
+            let handle = removed.remove(&peer).unwrap_or_else(|| {
+                let (link, handle) = abortable(peer.keep_link(replica, budget, &warned_at, untried.clone()));
+                running.push(link);
+                handle
+            });
+            links.insert(peer, handle);
+        }
+        removed.values().for_each(AbortHandle::abort);
+        untried = None;
+        tokio::select! {
+            never = &mut ready => return never,
+            Ok(()) = changes.changed() => {}
+            // Only a link that was aborted ends.
+            Some(_) = running.next() => {}
+        }
+    }
+}
+
+/// Returns the other replicas of the cluster.
+fn peers(replica: &Replica) -> BTreeSet<Peer> {
+    let mut peers = BTreeSet::new();
+    for shard in &replica.cluster().shards {
+        let (stream, all) = (shard.stream, shard.replicas.iter());
+        let others = all.filter(|other| (stream, other.node) != (replica.stream(), replica.node()));
+        peers.extend(
+            others
+                .map(|other| other.address)
+                .map(|address| Peer { stream, address }),
+        );
+    }
+    peers
+}
+
+/// Other replica of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Peer {
+    stream: StreamId,
+    address: SocketAddr,
+}
+
+/// Reason why a link could not be opened, or has ended.
+#[derive(Debug, thiserror::Error)]
+enum LinkError {
+    #[error("the tenant has used up its share of this node's connections")]
+    NoConnections,
+    #[error("the tenant has used up its share of this node's memory for connections")]
+    NoMemory,
+    #[error("the replica did not answer within {CONNECT_TIMEOUT:?}")]
+    TimedOut,
+    #[error("the replica closed the connection")]
+    Closed,
+    #[error("the replica answered: {0}")]
+    Refused(String),
+    #[error("the replica sent something that isn't a message")]
+    Unexpected,
+    #[error(transparent)]
+    Protocol(#[from] RequestError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Socket(#[from] std::io::Error),
+}
+
+impl Peer {
+    /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
+    async fn keep_link(
+        self,
+        replica: &Replica,
+        budget: &Rc<Budget>,
+        warned_at: &Cell<Option<Instant>>,
+        mut untried: Option<impl Sized>,
+    ) -> Infallible {
+        let (mut pause, mut broken) = (RETRY_AFTER_MIN, None);
+        let address = self.address;
+        loop {
+            let opened = timeout(CONNECT_TIMEOUT, self.open(replica, budget)).await;
+            drop(untried.take());
+            let error = match opened.unwrap_or(Err(LinkError::TimedOut)) {
+                Ok(link) => {
+                    broken = None;
+                    let opened_at = Instant::now();
+                    let Err(error) = link.deliver_all(replica).await;
+                    if opened_at.elapsed() > RETRY_AFTER_MAX {
+                        pause = RETRY_AFTER_MIN;
+                    }
+                    error
+                }
+                Err(error) => error,
+            };
+            let error = error_chain(&error);
+            if warned_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                warned_at.set(Some(Instant::now()));
+                warn!(?replica, %address, error, "subscribers miss the messages of another replica, retrying");
+            }
+            broken.get_or_insert_with(|| Broken::count(replica));
+            sleep(pause).await;
+            pause = (pause * 2).min(RETRY_AFTER_MAX);
+        }
+    }
+
+    async fn open(self, replica: &Replica, budget: &Rc<Budget>) -> Result<Link, LinkError> {
+        let cluster = replica.cluster();
+        let connected = budget.connect().ok_or(LinkError::NoConnections)?;
+        let socket = TcpStream::connect(self.address).await?;
+        socket.set_nodelay(true)?;
+        SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
+        let mut socket: Box<dyn Socket> = match &cluster.tls {
+            Some(shown) => {
+                let connector = TlsConnector::from(tls::peer_config(shown)?);
+                Box::new(connector.connect(self.address.ip().into(), socket).await?)
+            }
+            None => Box::new(socket),
+        };
+        let shard = match self.stream == replica.stream() {
+            true => SAME_SHARD,
+            false => b"other-shard",
+        };
+        let words: [&[u8]; 4] = [b"PUBSUB", b"RELAY", &secret(&cluster, self.stream), shard];
+        let mut request = BytesMut::new();
+        let mut writer = ReplyWriter::new(&mut request, Version::Resp2);
+        writer.array(words.len());
+        words.iter().for_each(|word| writer.bulk(word));
+        socket.write_all(&request).await?;
+        socket.flush().await?;
+        let mut link = Link {
+            socket,
+            // The limit of requests may be raised while the link is open.
+            parser: RequestParser::new(limit(ClusterSpec::REQUEST_BYTES_MAX) + HEAD_BYTES_MAX),
+            input: BytesMut::new(),
+            budget: Rc::clone(budget),
+            large: None,
+            _connected: connected,
+        };
+        link.next(|words| words.iter().eq([CONFIRMATION]).then_some(())).await?;
+        Ok(link)
+    }
+}
+
+trait Socket: AsyncRead + AsyncWrite + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
+
+/// Open link. The messages on it have the form of requests.
+struct Link {
+    socket: Box<dyn Socket>,
+    parser: RequestParser,
+    input: BytesMut,
+    budget: Rc<Budget>,
+    /// Memory for the large message that is being read.
+    large: Option<Share>,
+    _connected: Connected,
+}
+
+impl Link {
+    async fn deliver_all(mut self, replica: &Replica) -> Result<Infallible, LinkError> {
+        let deliver = |words: Args<'_>| {
+            let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
+            let kind = kinds.into_iter().find(|kind| words.get(0) == Some(kind_name(*kind)))?;
+            let (channel, payload) = (words.get(1)?, words.get(2)?);
+            replica.deliver(Message { kind, channel, payload }, Origin::Elsewhere);
+            Some(())
+        };
+        loop {
+            self.next(deliver).await?;
+        }
+    }
+
+    /// Waits for the next array of words, and passes it to a function. That returns `None` if it expects other words.
+    async fn next(&mut self, take: impl FnOnce(Args<'_>) -> Option<()>) -> Result<(), LinkError> {
+        loop {
+            if let Some(error) = self.input.strip_prefix(b"-") {
+                // After a comma, an older version repeats the arguments with the secret.
+                let text = error.split(|byte| b",\r".contains(byte)).next().unwrap_or_default();
+                return Err(LinkError::Refused(text.escape_ascii().to_string()));
+            }
+            match self.parser.parse(&self.input)? {
+                Parsed::Request { consumed } => {
+                    let words = Args::new(self.parser.source(&self.input), self.parser.parts());
+                    take(words).ok_or(LinkError::Unexpected)?;
+                    self.input.advance(consumed);
+                    if self.large.take().is_some() {
+                        self.input = BytesMut::from(&self.input[..]);
+                    }
+                    return Ok(());
+                }
+                Parsed::Empty { consumed } => self.input.advance(consumed),
+                Parsed::Incomplete { missing } => {
+                    // Subscribers take their messages before more arrive.
+                    tokio::task::yield_now().await;
+                    let bytes = self.input.len() + missing;
+                    if bytes > READ_BYTES {
+                        self.large = None;
+                        self.large = Some(self.budget.memory_bytes.take(bytes).ok_or(LinkError::NoMemory)?);
+                    }
+                    self.input.reserve(missing.max(READ_BYTES / 4));
+                    match self.socket.read_buf(&mut (&mut self.input).limit(READ_BYTES)).await {
+                        Ok(1..) => {}
+                        Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
+                        Ok(0) | Err(_) => return Err(LinkError::Closed),
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Link that counts as broken until this is dropped.
+struct Broken<'r>(&'r Replica);
+
+impl<'r> Broken<'r> {
+    fn count(replica: &'r Replica) -> Self {
+        replica.links.broken.update(|count| count + 1);
+        Self(replica)
+    }
+}
+
+impl Drop for Broken<'_> {
+    fn drop(&mut self) {
+        self.0.links.broken.update(|count| count - 1);
+    }
+}
