@@ -16,7 +16,7 @@ use super::{
     Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, SessionError, Table, Then,
     Transaction,
 };
-use crate::client::{Client, replies_bytes_max};
+use crate::client::{Client, End, replies_bytes_max};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
@@ -90,6 +90,8 @@ impl Dispatch<'_, '_> {
                 Writer::new(self.output, request.protocol, usize::MAX).null_array();
                 Ok(Then::GoOn)
             }
+            // Libraries connect again after a closed connection, but some treat this error as fatal. A Celery worker exits.
+            Outcome::Failed(_) if self.client.must_end() == Some(End::PrimaryChanged) => Ok(Then::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
                 Ok(Then::GoOn)

@@ -188,7 +188,6 @@ async fn forwarded_clients_are_disconnected_when_the_shard_gets_another_owner() 
     writer.expect("+OK\r\n").await;
     writer.expect_end().await;
     idle.expect_end().await;
-    blocked.skip_until("(master -> replica?)\r\n").await;
     blocked.expect_end().await;
     direct.ask("GET a", MOVED).await;
 }

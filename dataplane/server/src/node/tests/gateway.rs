@@ -143,8 +143,7 @@ async fn clients_follow_the_primary_of_a_shard_and_see_only_closed_connections()
         apply_all(node, vec![cluster.clone()], &no_routes).await;
     }
     idle.expect_end().await;
-    blocked.expect("-UNBLOCKED force unblock").await;
-    blocked.rest().await;
+    blocked.expect_end().await;
     let mut peer = connect().await;
     peer.ask("GET k", "$1\r\nv\r\n").await;
     peer.ask("SET k w", "+OK\r\n").await;
