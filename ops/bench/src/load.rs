@@ -3,7 +3,10 @@
 //! they don't count as fast replies.
 
 use std::fmt;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
 use std::process::{Command, Output, Stdio};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -23,6 +26,9 @@ const REQUESTS_EACH_MIN: u64 = 20;
 /// Number of connections that wait for the elements of [`Verb::HandOver`].
 const WORKERS: u16 = 100;
 
+/// Timeout of the subscriber of [`Verb::Publish`] for each message.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Request of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -35,11 +41,13 @@ pub(crate) enum Verb {
     EvalSet,
     /// LPUSH to a list on which workers wait with BRPOP.
     HandOver,
+    /// PUBLISH to a channel with one subscriber.
+    Publish,
 }
 
 impl Verb {
     pub(crate) fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::EvalGet)
+        !matches!(self, Self::Get | Self::EvalGet | Self::Publish)
     }
 
     /// Returns the last arguments of redis-benchmark.
@@ -51,6 +59,7 @@ impl Verb {
             Self::EvalGet => vec!["EVAL", "return redis.call('get', KEYS[1])", "1", KEY],
             Self::EvalSet => vec!["EVAL", "return redis.call('set', KEYS[1], ARGV[1])", "1", KEY, value],
             Self::HandOver => vec!["LPUSH", "jobs", value],
+            Self::Publish => vec!["PUBLISH", "news", value],
         }
     }
 }
@@ -83,6 +92,7 @@ impl fmt::Display for Load {
             Verb::EvalGet => "EVAL of GET",
             Verb::EvalSet => "EVAL of SET",
             Verb::HandOver => "LPUSH to BRPOP",
+            Verb::Publish => "PUBLISH",
         };
         let channel = match self.channel {
             Channel::Plain => "plain",
@@ -106,6 +116,9 @@ impl Load {
                 .args(["BRPOP", "jobs", "10"])
                 .spawn()
         });
+        let subscriber = (self.verb == Verb::Publish)
+            .then(|| subscribe(endpoint, requests))
+            .transpose()?;
         let begun = Instant::now();
         let value = "x".repeat(VALUE_BYTES);
         let output = self
@@ -120,6 +133,10 @@ impl Load {
             } else {
                 workers.kill().and_then(|()| workers.wait())?;
             }
+        }
+        if let Some(subscriber) = subscriber.filter(|_| seen.is_ok()) {
+            let received = subscriber.join().is_ok_and(|received| received.is_ok());
+            ensure!(received, "the subscriber at port {} has missed messages", endpoint.port);
         }
         Ok(Seen {
             requests,
@@ -164,8 +181,31 @@ fn scaled(per_second: f64, over: Duration) -> u64 {
     (per_second * over.as_secs_f64()) as u64
 }
 
+/// Subscribes without TLS to the channel of [`Verb::Publish`]. Returns a thread that fails unless it gets this many messages. redis-cli would
+/// take more time to print them than the server takes to send them.
+fn subscribe(endpoint: &Endpoint, messages: u64) -> Result<JoinHandle<io::Result<()>>> {
+    let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, endpoint.port))?;
+    socket.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
+    if let Some(password) = &endpoint.password {
+        write!(socket, "AUTH {password}\r\n")?;
+    }
+    socket.write_all(b"SUBSCRIBE news\r\n")?;
+    let mut socket = BufReader::with_capacity(64 << 10, socket);
+    for line in socket.by_ref().lines() {
+        match line?.as_str() {
+            ":1" => break,
+            line => ensure!(!line.starts_with('-'), "could not subscribe: {line}"),
+        }
+    }
+    let head = format!("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n${VALUE_BYTES}\r\n");
+    let mut message = vec![0; head.len() + VALUE_BYTES + 2];
+    Ok(thread::spawn(move || {
+        (0..messages).try_for_each(|_| socket.read_exact(&mut message))
+    }))
+}
+
 /// Returns the results of redis-benchmark. Fails if the server has answered with an error.
-fn read(endpoint: &Endpoint, output: std::io::Result<Output>) -> Result<Seen> {
+fn read(endpoint: &Endpoint, output: io::Result<Output>) -> Result<Seen> {
     let output = output.context("could not start redis-benchmark\nhint: apt install redis-tools")?;
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     // redis-benchmark continues after errors and counts them as replies.

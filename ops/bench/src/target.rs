@@ -25,7 +25,7 @@ pub(crate) enum Section {
     S6,
     /// Memory usage per key.
     S10,
-    /// EVAL of one line, and LPUSH to waiting workers, compared with Redis: with `appendfsync always` for writes.
+    /// EVAL of one line, LPUSH to waiting workers, and PUBLISH, compared with Redis: with `appendfsync always` for writes.
     S14,
 }
 
@@ -137,12 +137,14 @@ pub(crate) fn all_loads() -> Vec<Load> {
 }
 
 /// Returns the loads of S14.
-fn application_loads() -> [Load; 4] {
+fn application_loads() -> [Load; 6] {
     [
         (Verb::EvalGet, 1),
         (Verb::EvalGet, 16),
         (Verb::EvalSet, 1),
         (Verb::HandOver, 1),
+        (Verb::Publish, 1),
+        (Verb::Publish, 16),
     ]
     .map(|(verb, pipeline)| load(Plain, verb, 50, pipeline))
 }
