@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
-use tenure_engine::{Effect, Image, key_slot, rdb};
+use tenure_engine::{Effect, EventClasses, Image, key_slot, rdb};
 use tenure_log::{Delete, Log};
 use tenure_types::{Clock, GroupId, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
@@ -211,6 +211,8 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
     }
     let (name, code) = (b"l", b"#!lua name=l\n");
     image.write(Effect::SetLibrary { name, code });
+    let classes = EventClasses::parse(b"KA").unwrap();
+    image.write(Effect::Notify { classes });
     let mut file = Vec::new();
     rdb::write(&image, &[], &mut file).unwrap();
     let path = Path::from("imports/dump.rdb");
@@ -233,6 +235,11 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
     let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.keys, 2);
     assert_eq!(begun.image.libraries(), image.libraries());
+    assert_eq!(
+        begun.image.event_classes(),
+        EventClasses::default(),
+        "settings are not imported"
+    );
     for (key, is_there) in [("foo", true), ("over", false), ("soon", true), ("bar", false)] {
         assert_eq!(begun.image.peek(key.as_bytes()).unwrap().is_some(), is_there, "{key}");
     }

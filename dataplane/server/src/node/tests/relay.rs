@@ -126,6 +126,29 @@ async fn the_first_subscriber_is_confirmed_after_its_links_were_tried() {
 }
 
 #[tokio::test]
+async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
+    let (world, layout) = (World::new(), shared());
+    let other = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
+    let log = world.log.clone();
+    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
+    let options = DataNodeOptions {
+        clients_memory_bytes_max: 16 << 20,
+        ..DataNodeOptions::new(NODE, 1, Layout::of(vec![layout.clone()]))
+    };
+    let node = DataNode::start(options, Arc::clone(&world.clock) as _, factory, None).unwrap();
+    ready(&node).await;
+    let mut subscriber = connect(address(&layout)).await;
+    subscriber.request("SUBSCRIBE news").await;
+    let mut link = Peer(other.accept().await.unwrap().0);
+    link.skip_until("same-shard\r\n").await;
+    link.send(request("relay")).await;
+    link.send(format!("*3\r\n$5\r\nplain\r\n$4\r\nnews\r\n${}\r\n", 30 << 20))
+        .await;
+    link.expect_end().await;
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn links_follow_restarts_and_moves_of_replicas() {
     let (world, mut layout) = (World::new(), shared());
     let node = world.start(NODE, vec![layout.clone()]).unwrap();
