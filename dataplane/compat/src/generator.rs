@@ -20,12 +20,13 @@ use crate::script::Rule;
 const ACTIONS: usize = 150;
 
 /// Types of values. A new type needs a row, so that its commands find keys and its data is compared.
-const TYPES: [Type; 5] = [
+const TYPES: [Type; 6] = [
     Type::new("@string", ["s1", "s2"], "append", "GET key"),
     Type::new("@hash", ["h1", "h2"], "hset", "#unordered\nHGETALL key"),
     Type::new("@list", ["l1", "l2"], "rpush", "LRANGE key 0 -1"),
     Type::new("@set", ["m1", "m2"], "sadd", "#unordered\nSMEMBERS key"),
     Type::new("@sortedset", ["z1", "z2"], "zadd", "ZRANGE key 0 -1 WITHSCORES"),
+    Type::new("@stream", ["x1", "x2"], "xadd", values::READ_STREAM),
 ];
 
 /// Sorted set whose members have the same score. Ranges of members are defined only for such a set.
@@ -88,7 +89,15 @@ impl Generator {
                 .collect::<String>()
         };
         let mut dumps = Vec::new();
-        for write in ["SET k 12", "HSET k a 1", "RPUSH k a 1", "SADD k 1 2", "ZADD k 1.5 a"] {
+        let writes = [
+            "SET k 12",
+            "HSET k a 1",
+            "RPUSH k a 1",
+            "SADD k 1 2",
+            "ZADD k 1.5 a",
+            "XADD k 1 a 1",
+        ];
+        for write in writes {
             reference.must(&write.split(' ').collect::<Vec<_>>())?;
             dumps.push(format!("\"{}\"", quoted(reference.must(&["DUMP", "k"])?)));
             reference.must(&["DEL", "k"])?;
@@ -113,6 +122,7 @@ impl Generator {
             generator: self,
             random: StdRng::seed_from_u64(seed),
             expiries: 0,
+            entries: 0,
         };
         let mut actions = vec![
             format!("SCRIPT LOAD {CALL}\n"),
@@ -123,6 +133,7 @@ impl Generator {
             actions.push("CONFIG SET notify-keyspace-events KEAnm\n".to_owned());
         }
         actions.extend((0..4 * TYPES.len()).map(|_| draw.addition()));
+        actions.extend(["x1", "x2"].map(|key| format!("XGROUP CREATE {key} g 0 MKSTREAM\n")));
         actions.extend((0..ACTIONS).map(|_| draw.action()));
         actions
     }
@@ -183,6 +194,8 @@ struct Draw<'a> {
     random: StdRng,
     /// Number of relative expiries so far.
     expiries: u64,
+    /// Number of increasing IDs of stream entries so far.
+    entries: u64,
 }
 
 /// Word of a command, before the values are chosen.
@@ -214,6 +227,10 @@ impl<'a> Draw<'a> {
                 let line = self.line_of(|command| command.has_category("@blocking"));
                 // Among the words of the line are its keys.
                 format!("DEL {line}\n{line}\n")
+            }
+            32..38 => {
+                let line = self.line_of(|command| command.creates_consumers());
+                format!("{} {line}\n{line}\n", values::CREATE_CONSUMERS)
             }
             _ => {
                 let (line, rule) = self.call();
@@ -248,7 +265,8 @@ impl<'a> Draw<'a> {
 
     fn any_command(&mut self, in_script: bool) -> (String, Rule) {
         let command = self.pick(&self.generator.commands);
-        let differs = in_script && command.is_newer_in_scripts && self.generator.purpose == Purpose::Comparison;
+        let is_newer = (in_script && command.is_newer_in_scripts) || command.creates_consumers();
+        let differs = is_newer && self.generator.purpose == Purpose::Comparison;
         // Commands that remove all data would otherwise empty the server several times in a sequence.
         if differs || (command.name.contains("flush") && !self.one_in(5)) {
             return self.any_command(in_script);
@@ -266,8 +284,11 @@ impl<'a> Draw<'a> {
         // No mistake moves a word to another position: a count could become a short expiry, or a long timeout.
         // Commands of scripts get none: Luau has its own words for errors of syntax, and our errors quote less code.
         // Without its ABSTTL, a time would become relative, and too large for the comparison of expiries.
-        let must_be_right =
-            command.has_category("@scripting") || command.name == "publish" || has_token(&slots, "ABSTTL");
+        // Redis 7.0 has another error for an XREAD whose keys and IDs don't match.
+        let must_be_right = command.has_category("@scripting")
+            || command.name == "publish"
+            || has_token(&slots, "ABSTTL")
+            || has_token(&slots, "STREAMS");
         if !words.is_empty() && !must_be_right && self.one_in(8) {
             let at = self.random.random_range(0..words.len());
             match (self.random.random_range(0..4), slots[at]) {
@@ -275,7 +296,7 @@ impl<'a> Draw<'a> {
                 (1, Slot::Token(token)) => words.push(token.to_owned()),
                 (1, Slot::Value(_)) if !command.has_newer_form => words.push("nosuch".to_owned()),
                 // Other keys would be missing in the final comparison.
-                (_, Slot::Value(argument)) if argument.kind == "key" => {}
+                (_, Slot::Value(argument)) if argument.kind == "key" || argument.name == "consumer" => {}
                 // Redis 7.0 overflows on huge values of these.
                 (_, Slot::Value(argument)) if ["timeout", "rank", "ttl"].contains(&argument.name.as_str()) => {
                     words[at] = self.pick(&WRONG[..6]).to_string()
@@ -292,8 +313,14 @@ impl<'a> Draw<'a> {
         if argument.is("optional") && !self.one_in(3) {
             return;
         }
+        let is_read = has_token(slots, "STREAMS");
         let times = if argument.name == "weight" {
             key_count(slots)
+        } else if is_read && argument.name == "id" {
+            keys(slots).count()
+        } else if is_read && has_token(slots, "GROUP") {
+            // Tenure reads a repeated key once.
+            1
         } else if !argument.is("multiple") {
             1
         } else if self.one_in(30) {
@@ -334,12 +361,18 @@ fn has_token(slots: &[Slot<'_>], wanted: &str) -> bool {
 
 /// Returns the number of keys after `numkeys`.
 fn key_count(slots: &[Slot<'_>]) -> usize {
-    let counted = slots
+    let is_count = |slot: &Slot<'_>| matches!(slot, Slot::Value(argument) if argument.name == "numkeys");
+    slots
         .iter()
-        .skip_while(|slot| !matches!(slot, Slot::Value(argument) if argument.name == "numkeys"));
-    counted
-        .filter(|slot| matches!(slot, Slot::Value(argument) if argument.kind == "key"))
-        .count()
+        .position(is_count)
+        .map_or(0, |at| keys(&slots[at..]).count())
+}
+
+fn keys<'s>(slots: &'s [Slot<'_>]) -> impl Iterator<Item = &'s Argument> {
+    slots.iter().filter_map(|slot| match slot {
+        Slot::Value(argument) => Some(*argument).filter(|argument| argument.kind == "key"),
+        Slot::Token(_) => None,
+    })
 }
 
 /// Returns the line of a script that sets this rule.

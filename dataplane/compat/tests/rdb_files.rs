@@ -343,6 +343,38 @@ fn redis_loads_files_of_the_engine() {
 }
 
 #[test]
+fn a_stream_with_groups_goes_to_redis_and_comes_back() {
+    // Names that differ from those of the node, and numbers and strings of many lengths.
+    let script = b"for id = 1, 249 do
+        redis.call('XADD', 'k', id .. '-' .. 300 - id, id % 3 == 0 and 'g' or 'f', ('v'):rep(id), 'n', (-id) ^ 5) end
+        redis.call('XGROUP', 'CREATE', 'k', 'g', 0)
+        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 5, 'STREAMS', 'k', '>')
+        redis.call('XCLAIM', 'k', 'g', 'd', 0, '2-298', 'RETRYCOUNT', 70000)
+        return redis.call('XDEL', 'k', '1-299', '7-293')";
+    let folder = tempfile::tempdir().unwrap();
+    let mut original = Server::start(folder.path());
+    assert_eq!(original.run(&[b"EVAL", script, b"0"]), ":2");
+    original.run(&[b"SAVE"]);
+    let load = |folder: &TempDir| {
+        let mut image = new_image();
+        rdb::read(
+            File::open(folder.path().join("dump.rdb")).unwrap(),
+            &mut image,
+            |_, _| true,
+        )
+        .unwrap();
+        image
+    };
+    let image = load(&folder);
+    let ours = file_of(&image);
+    let mut loaded = Server::start(ours.path());
+    assert_eq!(loaded.digest(&[]), original.digest(&[]));
+    // DEBUG DIGEST leaves out the groups.
+    loaded.run(&[b"SAVE"]);
+    assert_eq!(load(&ours).digest(), image.digest());
+}
+
+#[test]
 fn libraries_of_functions_go_to_redis_and_come_back() {
     let mut image = new_image();
     for (name, answer) in [("one", "1"), ("two", "2")] {

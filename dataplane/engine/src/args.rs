@@ -74,7 +74,7 @@ impl Index<usize> for Args<'_> {
 }
 
 /// Arguments in an owned buffer.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnedArgs {
     buffer: Vec<u8>,
     parts: Vec<Range<usize>>,

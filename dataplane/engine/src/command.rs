@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::types::Value;
-use crate::{Args, CommandError, Image, Random, Reply};
+use crate::{Args, CommandError, Image, OwnedArgs, Random, Reply};
 
 /// A command that reads or changes an [`Image`].
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +83,8 @@ pub struct Call<'a> {
     /// Set by a blocking command, such as BLPOP, that found no data. Its client then blocks, and the reply is discarded. Within MULTI the
     /// client can't block and gets the reply, so the command must write one.
     pub wait: Option<Wait>,
+    /// Whether the client is blocked, and the command runs again. Unless it finds data, it must not write: that would wake it again.
+    pub is_retry: bool,
 }
 
 /// Keys on which a client blocks. The command is run again when one of them holds a value of the type.
@@ -90,20 +92,22 @@ pub struct Call<'a> {
 pub struct Wait {
     /// Positions of the keys among the arguments.
     pub keys: Range<usize>,
-    /// Name of the type, as TYPE shows it.
-    pub type_name: &'static str,
+    /// Name of the type, as TYPE shows it. `None`: the command is run again after any change of a key, even its removal.
+    pub type_name: Option<&'static str>,
     /// Maximum time for which the client blocks. `None`: no limit.
     pub timeout: Option<Duration>,
+    /// Arguments with which the command is run again, with the keys at the same positions. `None`: the same ones.
+    pub args: Option<OwnedArgs>,
 }
 
 impl Call<'_> {
     /// Requests that the client blocks until one of the keys at these positions holds a value of type `V`.
     pub(crate) fn wait_for<V: Value>(&mut self, keys: Range<usize>, timeout: Option<Duration>) {
-        let type_name = V::NAME;
         self.wait = Some(Wait {
             keys,
-            type_name,
+            type_name: Some(V::NAME),
             timeout,
+            args: None,
         });
     }
 }

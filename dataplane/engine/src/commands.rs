@@ -3,6 +3,7 @@
 
 mod combining;
 mod expiry;
+mod help;
 mod keys;
 mod multi_pop;
 mod picks;
@@ -13,12 +14,13 @@ mod timeout;
 
 pub(crate) use combining::{check_keys, check_steps, stored_bytes_max};
 pub(crate) use expiry::{Asked, Measure};
+pub(crate) use help::{reply_help, shown, unknown_subcommand};
 pub(crate) use multi_pop::MultiPop;
 pub(crate) use picks::{FRAME_BYTES, REPEATED_BYTES_MAX, parse_count, parse_options};
 pub(crate) use ranks::Ranks;
 pub(crate) use scan::{ScanOptions, nothing_to_scan, parse_cursor, reply_cursor};
 pub(crate) use shape::Shape;
-pub(crate) use timeout::parse_timeout;
+pub(crate) use timeout::{parse_timeout, parse_timeout_millis};
 
 use crate::command::Command;
 use crate::types;

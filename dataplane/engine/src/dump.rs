@@ -1,7 +1,7 @@
 //! DUMP payloads: one value, or libraries of functions, in the format of Redis' snapshot files.
 //! Reads payloads of every version of Redis and Valkey up to 7.4 and 8. Any bytes are read without a panic; the time and memory that this
-//! takes are bounded by the length of the payload, the limit for compressed strings, and [`STRINGS_MAX`]. Writes what every server since
-//! Redis 4 reads.
+//! takes are bounded by the length of the payload, the limit for compressed strings, and [`STRINGS_MAX`]. Writes the oldest format that
+//! holds the value: Redis 4 reads all but streams.
 //! Leaves to the commands: the key and its expiry, which are not in a payload.
 //!
 //! ```text
@@ -15,7 +15,7 @@ mod input;
 mod intset;
 mod layout;
 mod libraries;
-mod listpack;
+pub(crate) mod listpack;
 mod lzf;
 mod output;
 mod packed;
@@ -26,10 +26,10 @@ mod zipmap;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 pub(crate) use input::{Input, Prefix};
-pub(crate) use layout::{Layout, Packing, Scores, unsupported};
+pub(crate) use layout::{Layout, Packing, Scores, StreamVersion, unsupported};
 pub(crate) use libraries::put_libraries;
 pub(crate) use lzf::unpack;
-pub(crate) use output::{Output, put_length, put_string};
+pub(crate) use output::{Output, put_length, put_number, put_plain_string, put_string};
 use reader::Reader;
 
 use crate::types::{self, Head};
@@ -42,11 +42,6 @@ const FOOTER_BYTES: usize = 2 + 8;
 /// Maximum number of strings in a payload: as many as a request may have arguments. However short they are, each takes some hundred bytes
 /// while the payload is read, and about a microsecond.
 const STRINGS_MAX: usize = 1 << 20;
-
-/// First version that a payload can have (Redis 2.6).
-const FIRST_VERSION: u16 = 6;
-/// First version with scores as bits (Redis 4), which are the newest thing that is written.
-const SCORES_VERSION: u16 = 8;
 
 /// Error of RESTORE for its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -82,15 +77,23 @@ pub enum DumpError {
 
 /// Writes the payload of a value.
 pub(crate) fn encode(value: ValueRef<'_>) -> Vec<u8> {
-    // The lowest version that has the format, so that old servers read it.
-    let version = if value.format() <= 4 {
-        FIRST_VERSION
-    } else {
-        SCORES_VERSION
-    };
-    let mut payload = vec![value.format()];
+    let format = value.format();
+    let mut payload = vec![format];
     value.write(&mut payload);
-    sealed(payload, version)
+    sealed(payload, version_of(format))
+}
+
+/// Returns the lowest version of payloads and files that has a format which we write, so that old servers read it.
+pub(crate) const fn version_of(format: u8) -> u16 {
+    match format {
+        // Redis 2.6, the first with DUMP.
+        0..=4 => 6,
+        // Redis 4: scores as bits.
+        5 => 8,
+        // Redis 7.0 and 7.2: streams.
+        6..=19 => 10,
+        20.. => 11,
+    }
 }
 
 /// Appends version and checksum.
@@ -101,8 +104,14 @@ fn sealed(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload
 }
 
-/// Reads a payload into an entry. Its compressed strings may have this many bytes together. `seed` is that of the keyspace.
-pub(crate) fn decode(payload: &[u8], head: Head<'_>, seed: u64, unpacked_bytes_max: usize) -> Result<Entry, DumpError> {
+/// Reads a payload into an entry. Its compressed strings may have this many bytes together. `None` is for payloads in the log,
+/// which have no limits: the primary has accepted them. `seed` is that of the keyspace.
+pub(crate) fn decode(
+    payload: &[u8],
+    head: Head<'_>,
+    seed: u64,
+    unpacked_bytes_max: Option<usize>,
+) -> Result<Entry, DumpError> {
     let mut reader = Reader::new(verified(payload)?, unpacked_bytes_max);
     let format = reader.byte()?;
     if let Some(kind) = unsupported(format) {

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use tenure_types::WallTime;
 
-pub(crate) use encoding::{Decoder, Encoded, encoded, encoded_choice};
+pub(crate) use encoding::{Decoder, Encoded, encoded, encoded_choice, encoded_struct};
 
 use crate::types::Change;
 use crate::{Combination, DatabaseNumber, DumpError, EventClasses, ListEnd, Operation, Score};
@@ -207,9 +207,9 @@ pub(crate) fn in_memory(number: u64) -> usize {
 /// Number of things that an effect added and removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Applied {
-    /// New fields of a hash, members of a set or sorted set, elements of a list; or 1 for a new key with a string.
+    /// New fields of a hash, members of a set or sorted set, elements of a list, entries of a stream; or 1 for a new key with a string.
     pub added: usize,
-    /// Removed fields of a hash, members of a set or sorted set, elements of a list; or removed keys.
+    /// Removed fields of a hash, members of a set or sorted set, elements of a list, entries of a stream or group; or removed keys.
     pub removed: usize,
 }
 

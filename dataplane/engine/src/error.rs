@@ -1,7 +1,7 @@
 //! Errors of commands, as clients read them.
 //! If Redis has the same error, the text is that of Redis. The first word is the error code.
 
-use crate::{DumpError, LibraryError};
+use crate::{DumpError, LibraryError, StreamError};
 
 /// Error of a command. The command has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -9,6 +9,9 @@ pub enum CommandError {
     /// The timeout of a command that waits is no number.
     #[error("ERR timeout is not a float or out of range")]
     TimeoutNotAFloat,
+    /// The timeout of a command that waits is no number of milliseconds.
+    #[error("ERR timeout is not an integer or out of range")]
+    TimeoutNotAnInteger,
     /// The timeout is negative.
     #[error("ERR timeout is negative")]
     TimeoutNegative,
@@ -244,6 +247,9 @@ pub enum CommandError {
     /// RESTORE of an invalid payload.
     #[error(transparent)]
     Dump(#[from] DumpError),
+    /// Error of a command on streams. Boxed, because every command returns this enum.
+    #[error(transparent)]
+    Stream(Box<StreamError>),
     /// Library of functions that can't be stored.
     #[error("ERR {0}")]
     Library(#[from] LibraryError),
@@ -271,4 +277,10 @@ pub enum CommandError {
         /// Name of the option in upper case.
         option: &'static str,
     },
+}
+
+impl From<StreamError> for CommandError {
+    fn from(error: StreamError) -> Self {
+        Self::Stream(Box::new(error))
+    }
 }

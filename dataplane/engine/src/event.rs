@@ -50,6 +50,10 @@ impl Event {
         Self::new(EventClasses::SORTED_SET, name)
     }
 
+    pub(crate) const fn stream(name: &'static str) -> Self {
+        Self::new(EventClasses::STREAM, name)
+    }
+
     /// Whether this is a change of a value, as opposed to an event of its key.
     pub(crate) const fn changes_value(self) -> bool {
         EventClasses::VALUES.has(self.class)

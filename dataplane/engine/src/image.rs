@@ -316,6 +316,12 @@ impl Image {
         self.peek_stored(key)?.try_into().ok()
     }
 
+    /// Returns the value of a key that the command has looked up before, or `None` if it is expired or of another type.
+    pub(crate) fn live<'a, T: TryFrom<ValueRef<'a>>>(&'a self, key: &[u8]) -> Option<T> {
+        let entry = self.keyspace.get(self.keyspace.position(key), key)?;
+        entry.value().try_into().ok().filter(|_| !self.is_expired(entry))
+    }
+
     /// Records the lookup of a key. Returns its position, or `None` if the key is expired.
     fn look_up(&mut self, key: &[u8]) -> Result<Option<Position>, CommandError> {
         let position = self.keyspace.position(key);
@@ -396,15 +402,13 @@ impl Image {
         self.open.take().is_some()
     }
 
-    /// Applies the effects of one or several turns that were written at this time.
+    /// Applies the effects of one or several turns that were written at this time. [`Image::written`] returns their keys.
     pub fn replay(&mut self, written_at: WallTime, effects: &[u8]) -> Result<(), EffectError> {
         self.pass_time(written_at);
-        self.used = None;
+        self.forget_lookups();
         self.within(DatabaseNumber::FIRST, |image| {
             Effects::of(effects).try_for_each(|effect| image.apply(&effect?).map(drop))
-        })?;
-        self.written = Lookups::default();
-        Ok(())
+        })
     }
 
     /// Returns the encoded effects since the last call, without those that can still be undone. Empty if nothing was changed.

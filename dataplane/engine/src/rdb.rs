@@ -1,6 +1,6 @@
 //! RDB files: all keys of a shard, from all of its databases, and its libraries of functions, in the format of Redis and Valkey.
-//! Guarantees that written files are read back as the same data, here and by every server since Redis 4. Files of any of these servers can
-//! be read, even if they come from an attacker: damage is an error that names its position, no memory is allocated for a length before the
+//! Guarantees that written files are read back as the same data, here and by every server that has their types. Files of every server
+//! since Redis 4 can be read, even if they come from an attacker: damage is an error that names its position, no memory is allocated for a length before the
 //! bytes arrive, the caller limits the memory, and unsupported data is an error, never left out.
 //! Leaves to the caller: the source of the bytes, and which of the keys to read.
 //!

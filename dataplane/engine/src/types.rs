@@ -14,6 +14,7 @@ pub(crate) mod hash;
 pub(crate) mod list;
 pub(crate) mod set;
 pub(crate) mod sorted_set;
+pub(crate) mod stream;
 pub(crate) mod string;
 
 use std::fmt::Debug;
@@ -31,6 +32,7 @@ use crate::{Applied, EffectError, Image};
 
 pub use self::list::ListEnd;
 pub use self::sorted_set::{Aggregate, Combination, Operation, Score};
+pub use self::stream::{StreamEntryId, StreamError};
 pub use self::string::StringChange;
 
 /// Passes the table of types to a macro: for each its module, its name, the name of its changes, and their tag in the log.
@@ -42,6 +44,7 @@ macro_rules! with_value_types {
             list List ListChange 3,
             set Set SetChange 4,
             sorted_set SortedSet SortedSetChange 5,
+            stream Stream StreamChange 6,
         }
     };
 }
@@ -52,7 +55,7 @@ pub(crate) trait Value: Stored + Clone + Debug + Default + 'static {
     /// Name of the type, as TYPE shows it.
     const NAME: &'static str;
 
-    /// Whether the value has no elements. Its key is removed then.
+    /// Whether the value holds nothing. Its key is removed then.
     fn is_empty(&self) -> bool;
 
     /// Whether the value is one allocation of a few kilobytes, so that copying it is cheap.
@@ -92,10 +95,15 @@ pub(crate) trait ApplyChange: Value {
 
 /// Format of a type in DUMP payloads and RDB files.
 pub(crate) trait FileFormat: Value {
-    /// Bytes by which files announce such a value, with the layouts that they stand for. The first one is written.
+    /// Bytes by which files announce such a value, with the layouts that they stand for.
     const FORMATS: &'static [(u8, Layout)];
 
-    /// Writes the value in the first of the formats.
+    /// Format in which the value is written. By default the first one.
+    fn format(&self) -> u8 {
+        first(Self::FORMATS)
+    }
+
+    /// Writes the value in that format.
     fn write(&self, out: &mut impl Output);
 
     /// Reads a value in any of the layouts. It may turn out to be empty.
@@ -146,11 +154,10 @@ macro_rules! define {
 
             /// Byte by which files announce the value.
             pub(crate) fn format(self) -> u8 {
-                let formats = match self {
-                    Self::String(_) => string::FORMATS,
-                    $(Self::$Type(_) => $Type::FORMATS),*
-                };
-                formats.first().map_or(0, |(format, _)| *format)
+                match self {
+                    Self::String(_) => first(string::FORMATS),
+                    $(Self::$Type(value) => value.format()),*
+                }
             }
 
             /// Writes the value as files have it, without the byte that announces it.
@@ -312,6 +319,10 @@ impl<T> OldElements<T> {
 /// Hash of elements whose order means nothing.
 pub(crate) fn digest_of_all(digests: impl Iterator<Item = u64>) -> u64 {
     digests.fold(0, u64::wrapping_add)
+}
+
+fn first(formats: &[(u8, Layout)]) -> u8 {
+    formats.first().map_or(0, |(format, _)| *format)
 }
 
 fn find<'a>(mut formats: impl Iterator<Item = &'a (u8, Layout)>, format: u8) -> Option<Layout> {

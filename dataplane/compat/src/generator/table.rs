@@ -22,6 +22,16 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
     // The reply depends on the clock if the expiry was relative. The final comparison of the data includes expiries.
     ("expiretime", Exception::Compared(Rule::SameType)),
     ("pexpiretime", Exception::Compared(Rule::SameType)),
+    // The generator gives these no argument that depends on the clock.
+    ("xadd", Exception::Compared(Rule::Exact)),
+    ("xtrim", Exception::Compared(Rule::Exact)),
+    ("xclaim", Exception::Compared(Rule::Exact)),
+    ("xautoclaim", Exception::Compared(Rule::Exact)),
+    // Newer servers have more fields, and count the entries that a group has read in another way.
+    ("xinfo|groups", Exception::Compared(Rule::SameType)),
+    ("xinfo|stream", Exception::Compared(Rule::SameType)),
+    // Redis 7.0 accepts a last ID below the largest deleted one.
+    ("xsetid", Exception::NotCompared),
     // Tenure aborts fewer transactions after writes that change nothing, and more after FLUSHALL and SWAPDB.
     ("watch", Exception::NotCompared),
 ];
@@ -115,7 +125,7 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
             arguments,
             rule,
             has_newer_form,
-            is_newer_in_scripts: has(&flags, "blocking") && has(&flags, "noscript"),
+            is_newer_in_scripts: has(&flags, "blocking") && (has(&flags, "noscript") || name.starts_with("xread")),
         };
         commands.extend(docs.map(|docs| command(Argument::all_of(docs), rule)));
         commands.extend(newer.map(|arguments| command(arguments, None)));
@@ -125,6 +135,11 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
 }
 
 impl Command {
+    /// Whether it creates its consumer even if it finds no entries. Redis does that only since 7.2.
+    pub(super) fn creates_consumers(&self) -> bool {
+        ["xreadgroup", "xclaim", "xautoclaim"].contains(&self.name.as_str())
+    }
+
     pub(super) fn has_category(&self, category: &str) -> bool {
         self.categories.iter().any(|own| own == category)
     }

@@ -34,6 +34,14 @@ pub(super) const LIBRARY: &str = "\"#!lua name=calls\\nlocal function call(_, ar
 /// Line that reads the expiry of `key`: an absolute one exactly, a relative one in the units of [`Draw::expiry`].
 pub(super) const READ_EXPIRY: &str = "EVAL \"local at = redis.call('pexpiretime', KEYS[1]) \
     return (at < 0 or at > 5e12) and at % 1e15 or (redis.call('ttl', KEYS[1]) + 500) / 1000\" 1 key";
+/// Line that reads the stream at `key` with its counters, groups and pending entries. Leaves out times and what differs in Redis 7.0.
+pub(super) const READ_STREAM: &str = "EVAL \"local k = KEYS[1] local s = redis.pcall('xinfo', 'stream', k, 'full', 'count', 0) \
+    if s.err then return s end local all = {s[2], s[8], s[10], s[12], s[14], s[16]} \
+    for _, g in ipairs(s[18]) do for _, p in ipairs(g[12]) do p[3] = 0 end \
+    for i, c in ipairs(g[14]) do g[14][i] = c[2] end all[#all + 1] = {g[2], g[4], g[12], g[14]} end return all\" 1 key";
+/// Beginning of a line that creates all consumers in all groups of the keys among its further words.
+pub(super) const CREATE_CONSUMERS: &str = "EVAL \"for _, k in ipairs(ARGV) do for _, g in ipairs{'g', 'h'} do \
+    for _, c in ipairs{'c', 'd'} do redis.pcall('xgroup', 'createconsumer', k, g, c) end end end\" 0";
 
 const STRINGS: &str = r#"a b b c ab 2 -7 0 007 1.5 1e3 "" "a\x00\xff\r\n" 9223372036854775807 -9223372036854775808"#;
 const INTEGERS: &str = "0 0 1 1 1 2 2 3 5 -1 -1 -2 -3 100 -100";
@@ -46,17 +54,23 @@ const PATTERNS: &str = r"* * ?1 s* *2 [hl]? [^a-h]* a* \a ??? [";
 impl Draw<'_> {
     /// Returns the word for one of the slots of a command.
     pub(super) fn word(&mut self, command: &Command, slots: &[Slot<'_>], at: usize) -> String {
+        let is_replay = self.generator.purpose == Purpose::Replay;
         let argument = match slots[at] {
+            // The clock, and the sizes of nodes, differ between servers.
+            Slot::Token("*") if !is_replay => return self.next_id(),
+            Slot::Token("~") if !is_replay => return "=".to_owned(),
             Slot::Token(token) if self.one_in(10) => return token.to_lowercase(),
             Slot::Token(token) => return token.to_owned(),
             Slot::Value(argument) => argument,
         };
         let has = |token| has_token(slots, token);
         let is_lex = command.name.contains("lex") || has("BYLEX");
-        let is_replay = self.generator.purpose == Purpose::Replay;
         let pool = match (argument.kind.as_str(), argument.name.as_str()) {
             ("key", _) if is_lex => LEX_KEY,
             ("key", _) => return self.key(command),
+            (_, name) if command.has_category("@stream") && !["field", "value"].contains(&name) => {
+                return self.stream_word(command, name, slots);
+            }
             (_, "numkeys") => return key_count(slots).to_string(),
             (_, "seconds" | "unix-time-seconds") => return self.expiry(argument.kind == "unix-time", 1),
             (_, "milliseconds" | "unix-time-milliseconds" | "ttl") => {
@@ -68,7 +82,7 @@ impl Draw<'_> {
             // In Redis, no star matches an empty name.
             (_, "channel") => "news a",
             (_, "cursor") => "0",
-            (_, "type") => "string hash list set zset",
+            (_, "type") => "string hash list set zset stream",
             (_, "script") => return CALL.to_owned(),
             (_, "sha1") => CALL_SHA,
             (_, "function") => "write read a",
@@ -93,6 +107,48 @@ impl Draw<'_> {
             _ => STRINGS,
         };
         self.pick(&pool.split(' ').collect::<Vec<_>>()).to_string()
+    }
+
+    /// Returns an argument of a command on streams.
+    fn stream_word(&mut self, command: &Command, name: &str, slots: &[Slot<'_>]) -> String {
+        let is_replay = self.generator.purpose == Purpose::Replay;
+        let pool = match (command.name.as_str(), name) {
+            (_, "group" | "groupname") => "g g g h",
+            (_, "consumer" | "consumername") => "c d",
+            (_, "milliseconds") if is_replay => "10 100 500",
+            (_, "milliseconds") => "1",
+            (_, "min-idle-time") if is_replay => "0 0 10 100",
+            // Idle times are about 0, or after IDLE and TIME far above the second value.
+            (_, "min-idle-time") => "0 0 0 1000000",
+            (_, "ms" | "unix-time-milliseconds") => "-1 0 9000000",
+            (_, "threshold") if has_token(slots, "MAXLEN") => "0 1 2 3 5 100",
+            (_, "count" | "entries_read" | "entries_added") => INTEGERS,
+            ("xadd", "id") if !self.one_in(4) => return self.next_id(),
+            ("xreadgroup", _) if !self.one_in(3) => ">",
+            ("xread", _) if self.one_in(3) && is_replay => "$ +",
+            ("xread", _) if self.one_in(3) => "$",
+            (_, "start") if !self.one_in(3) => "- 0 (1",
+            (_, "end") if !self.one_in(3) => "+ + (3-1",
+            _ => {
+                let number = self.random.random_range(0..=self.entries + 1);
+                return self.id(number, "");
+            }
+        };
+        self.pick(&pool.split(' ').collect::<Vec<_>>()).to_string()
+    }
+
+    /// Returns an ID above the previous one.
+    fn next_id(&mut self) -> String {
+        self.entries += 1;
+        self.id(self.entries, "-*")
+    }
+
+    /// Returns the ID with this number. Sometimes it has `otherwise` instead of its sequence number.
+    fn id(&mut self, number: u64, otherwise: &str) -> String {
+        match self.one_in(5) {
+            true => format!("{}{otherwise}", number / 2),
+            false => format!("{}-{}", number / 2, number % 2),
+        }
     }
 
     /// Returns a key. Most are those of the command's type.

@@ -18,6 +18,24 @@ pub(crate) const fn shared_bytes(bytes: usize) -> usize {
     class_bytes(2 * size_of::<usize>() + bytes)
 }
 
+/// Bytes that a `BTreeMap` or `BTreeSet` of the standard library takes for one more element, at most. A node has room for 11 elements, and
+/// holds at least 5.
+pub(crate) const fn tree_element_bytes<T>() -> usize {
+    tree_node_bytes::<T>() / 5
+}
+
+/// Bytes that such a tree takes, at most.
+pub(crate) const fn tree_bytes<T>(len: usize) -> usize {
+    match len {
+        0 => 0,
+        _ => tree_node_bytes::<T>() + (len - 1) * tree_element_bytes::<T>(),
+    }
+}
+
+const fn tree_node_bytes<T>() -> usize {
+    class_bytes(16 + 11 * size_of::<T>())
+}
+
 /// Grows the capacity to at least `needed` bytes, rounded up to the allocator's size class.
 pub(crate) fn reserve(bytes: &mut Vec<u8>, needed: usize) {
     if needed > bytes.capacity() {

@@ -5,7 +5,6 @@ mod all_keys;
 mod exists;
 mod expire;
 mod flush;
-mod help;
 mod memory;
 mod object;
 mod remove;

@@ -21,6 +21,18 @@ pub(crate) enum Layout {
     Ziplists,
     /// The number of nodes, then for each 1 and an element, or 2 and a listpack.
     Listpacks,
+    /// Nodes, counters and groups of a stream, see [`crate::Stream`].
+    Stream(StreamVersion),
+}
+
+/// Version of Redis that introduced a layout of streams.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StreamVersion {
+    Redis5,
+    /// Adds counters to streams and groups.
+    Redis7_0,
+    /// Adds a second time to consumers.
+    Redis7_2,
 }
 
 /// Format of scores.
@@ -77,7 +89,7 @@ impl Layout {
                 }
                 Ok(())
             }
-            Self::Scored(_) => Err(input.damage("there are scores instead of strings")),
+            Self::Scored(_) | Self::Stream(_) => Err(input.damage("a value has more than strings")),
         }
     }
 
@@ -112,6 +124,7 @@ impl Layout {
             Self::String | Self::Packed(_) => (1, 1),
             Self::Strings(strings) => (input.length()?, strings),
             Self::Scored(_) | Self::Ziplists | Self::Listpacks => (input.length()?, 1),
+            Self::Stream(version) => return skip_stream(version, input),
         };
         for _ in 0..elements {
             if self == Self::Listpacks {
@@ -126,6 +139,36 @@ impl Layout {
         }
         Ok(())
     }
+}
+
+fn skip_stream<I: Input>(version: StreamVersion, input: &mut I) -> Result<(), I::Error> {
+    let skip_numbers = |input: &mut I, count| (0..count).try_for_each(|_| input.length().map(drop));
+    let (stream_numbers, group_numbers) = if version == StreamVersion::Redis5 {
+        (3, 2)
+    } else {
+        (8, 3)
+    };
+    Layout::Strings(2).skip(input)?;
+    skip_numbers(input, stream_numbers)?;
+    for _group in 0..input.length()? {
+        input.skip_string()?;
+        skip_numbers(input, group_numbers)?;
+        for _pending in 0..input.length()? {
+            input.array::<24>()?;
+            input.length()?;
+        }
+        for _consumer in 0..input.length()? {
+            input.skip_string()?;
+            input.array::<8>()?;
+            if version == StreamVersion::Redis7_2 {
+                input.array::<8>()?;
+            }
+            for _pending in 0..input.length()? {
+                input.array::<16>()?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn add_next<I: Input>(
@@ -173,7 +216,6 @@ type Strings<'a> = Box<dyn Iterator<Item = PackedEntry<'a>> + 'a>;
 pub(crate) fn unsupported(format: u8) -> Option<&'static str> {
     match format {
         6 | 7 => Some("value of a module"),
-        15 | 19 | 21 => Some("stream"),
         22..=25 => Some("hash with expiring fields"),
         _ => None,
     }

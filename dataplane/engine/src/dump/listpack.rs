@@ -9,12 +9,73 @@
 use std::borrow::Cow;
 
 use super::DumpError;
-use super::packed::{COUNT_UNKNOWN, PackedEntry, body, digits, each, take, take_array, take_integer};
+use super::packed::{COUNT_UNKNOWN, END, PackedEntry, body, digits, each, take, take_array, take_integer};
+use crate::number::parse_i64;
 
 const HEADER_BYTES: usize = 4 + 2;
 
+/// Writer of a listpack. Its entries must take less than 4 GiB.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    bytes: Vec<u8>,
+    len: usize,
+}
+
+impl Default for Writer {
+    fn default() -> Self {
+        let bytes = vec![0; HEADER_BYTES];
+        Self { bytes, len: 0 }
+    }
+}
+
+impl Writer {
+    /// Number of entries.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Appends a string; as a number if it is one.
+    pub(crate) fn string(&mut self, string: &[u8]) {
+        let [a, b, c, d, ..] = string.len().to_le_bytes();
+        match (parse_i64(string), string.len()) {
+            (Some(number), _) => self.integer(number),
+            (None, 0..0x40) => self.push(&[0x80 | a], string),
+            (None, 0x40..0x1000) => self.push(&[0xe0 | b, a], string),
+            (None, _) => self.push(&[0xf0, a, b, c, d], string),
+        }
+    }
+
+    pub(crate) fn integer(&mut self, number: i64) {
+        let bytes @ [low, high, ..] = number.to_le_bytes();
+        match number {
+            0..0x80 => self.push(&[low], &[]),
+            -0x1000..0x1000 => self.push(&[0xc0 | high & 0x1f, low], &[]),
+            -0x8000..0x8000 => self.push(&[0xf1], &bytes[..2]),
+            -0x80_0000..0x80_0000 => self.push(&[0xf2], &bytes[..3]),
+            -0x8000_0000..0x8000_0000 => self.push(&[0xf3], &bytes[..4]),
+            _ => self.push(&[0xf4], &bytes),
+        }
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        self.bytes.push(END);
+        let [a, b, c, d, ..] = self.bytes.len().to_le_bytes();
+        let [low, high] = u16::try_from(self.len).unwrap_or(COUNT_UNKNOWN).to_le_bytes();
+        self.bytes[..HEADER_BYTES].copy_from_slice(&[a, b, c, d, low, high]);
+        self.bytes
+    }
+
+    fn push(&mut self, head: &[u8], body: &[u8]) {
+        let (backwards, used) = backwards_length(head.len() + body.len());
+        for part in [head, body, &backwards[..used]] {
+            self.bytes.extend_from_slice(part);
+        }
+        self.len += 1;
+    }
+}
+
 /// Returns the entries, numbers as decimal digits.
-pub(super) fn entries(packed: &[u8]) -> Result<impl Iterator<Item = PackedEntry<'_>>, DumpError> {
+pub(crate) fn entries(packed: &[u8]) -> Result<impl Iterator<Item = PackedEntry<'_>>, DumpError> {
     let mut header = packed;
     let bytes = u32::from_le_bytes(take_array(&mut header)?);
     let count = u16::from_le_bytes(take_array(&mut header)?);
@@ -88,6 +149,19 @@ fn backwards_length(length: usize) -> ([u8; 5], usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn written_strings_and_numbers_are_read_back() {
+        let edges = (0..63).flat_map(|bits| [1_i64 << bits, (1 << bits) - 1, -(1 << bits), -(1 << bits) - 1]);
+        let numbers = edges.chain([i64::MIN, i64::MAX]).map(|number| number.to_string());
+        let texts = [0, 63, 64, 4095, 4096, 20_000].map(|length| "x".repeat(length));
+        let strings: Vec<_> = numbers.chain(texts).chain(["007".into(), "-0".into()]).collect();
+        let mut writer = Writer::default();
+        strings.iter().for_each(|string| writer.string(string.as_bytes()));
+        let packed = writer.finish();
+        let read = entries(&packed).unwrap().map(|entry| entry.unwrap().into_owned());
+        assert!(read.eq(strings.into_iter().map(String::into_bytes)));
+    }
 
     /// Lengths as redis 7.0.15 writes them.
     #[test]

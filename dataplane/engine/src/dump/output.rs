@@ -17,8 +17,12 @@ impl Output for Vec<u8> {
 
 /// Writes a count or a length.
 pub(crate) fn put_length(out: &mut impl Output, length: usize) {
-    let bytes = (length as u64).to_be_bytes();
-    match (length, bytes) {
+    put_number(out, length as u64);
+}
+
+/// Writes a number in the encoding of lengths.
+pub(crate) fn put_number(out: &mut impl Output, number: u64) {
+    match (number, number.to_be_bytes()) {
         (0..0x40, [.., low]) => out.put(&[low]),
         (0x40..0x4000, [.., high, low]) => out.put(&[0x40 | high, low]),
         (0x4000..=0xffff_ffff, [_, _, _, _, low @ ..]) => {
@@ -37,11 +41,14 @@ pub(crate) fn put_string(out: &mut impl Output, bytes: &[u8]) {
     let number = number::parse_i64(bytes).and_then(|number| i32::try_from(number).ok());
     match number {
         Some(number) => put_integer(out, number),
-        None => {
-            put_length(out, bytes.len());
-            out.put(bytes);
-        }
+        None => put_plain_string(out, bytes),
     }
+}
+
+/// Writes a string as its length and its bytes, even if it is a number.
+pub(crate) fn put_plain_string(out: &mut impl Output, bytes: &[u8]) {
+    put_length(out, bytes.len());
+    out.put(bytes);
 }
 
 fn put_integer(out: &mut impl Output, number: i32) {

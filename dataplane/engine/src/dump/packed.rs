@@ -7,7 +7,7 @@ use super::DumpError;
 use crate::number::write_i64;
 
 /// Byte after the last entry.
-const END: u8 = 0xff;
+pub(super) const END: u8 = 0xff;
 
 /// Returns the bytes of all entries, between header and end.
 pub(super) fn body(packed: &[u8], header_bytes: usize) -> Result<&[u8], DumpError> {
@@ -18,7 +18,7 @@ pub(super) fn body(packed: &[u8], header_bytes: usize) -> Result<&[u8], DumpErro
 }
 
 /// Entry of a packed value; a number as its decimal digits.
-pub(super) type PackedEntry<'a> = Result<Cow<'a, [u8]>, DumpError>;
+pub(crate) type PackedEntry<'a> = Result<Cow<'a, [u8]>, DumpError>;
 
 /// Reads entries by `read`, which removes one from the front, until no bytes are left or one is malformed.
 pub(super) fn each<'a>(

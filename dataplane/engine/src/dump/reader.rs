@@ -13,7 +13,8 @@ pub(super) struct Reader<'a> {
     /// Bytes that further compressed strings may have.
     unpacked_bytes_left: usize,
     unpacked_bytes_max: usize,
-    strings: usize,
+    /// Number of further strings that are accepted.
+    strings_left: usize,
 }
 
 impl Input for Reader<'_> {
@@ -38,11 +39,8 @@ impl Input for Reader<'_> {
     }
 
     fn grow(&mut self, _: usize) -> Result<(), DumpError> {
-        self.strings += 1;
-        if self.strings > STRINGS_MAX {
-            let strings_max = STRINGS_MAX;
-            return Err(DumpError::TooManyStrings { strings_max });
-        }
+        let (left, strings_max) = (self.strings_left.checked_sub(1), STRINGS_MAX);
+        self.strings_left = left.ok_or(DumpError::TooManyStrings { strings_max })?;
         Ok(())
     }
 
@@ -52,12 +50,15 @@ impl Input for Reader<'_> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(payload: &'a [u8], unpacked_bytes_max: usize) -> Self {
+    /// Without `unpacked_bytes_max`, the payload is trusted and has no limits.
+    pub(super) fn new(payload: &'a [u8], unpacked_bytes_max: Option<usize>) -> Self {
+        let strings_left = unpacked_bytes_max.map_or(usize::MAX, |_| STRINGS_MAX);
+        let unpacked_bytes_max = unpacked_bytes_max.unwrap_or(usize::MAX);
         Self {
             rest: payload,
             unpacked_bytes_left: unpacked_bytes_max,
             unpacked_bytes_max,
-            strings: 0,
+            strings_left,
         }
     }
 

@@ -87,6 +87,28 @@ macro_rules! encoded_choice {
 }
 pub(crate) use encoded_choice;
 
+/// Declares a plain struct together with its encoding: its fields in their order.
+macro_rules! encoded_struct {
+    ($(#[$doc:meta])* pub struct $Name:ident { $($(#[$field_doc:meta])* $field:ident: $Field:ty),* $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+        pub struct $Name {
+            $($(#[$field_doc])* pub $field: $Field),*
+        }
+
+        impl $crate::effect::Encoded<'_> for $Name {
+            fn encode(&self, out: &mut Vec<u8>) {
+                $($crate::effect::Encoded::encode(&self.$field, out);)*
+            }
+
+            fn decode(input: &mut $crate::effect::Decoder<'_>) -> Result<Self, $crate::EffectError> {
+                Ok(Self { $($field: $crate::effect::Encoded::decode(input)?),* })
+            }
+        }
+    };
+}
+pub(crate) use encoded_struct;
+
 /// Reads encoded effects from their start to their end.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoder<'a> {
@@ -157,6 +179,17 @@ impl Encoded<'_> for u64 {
             }
         }
         Err(EffectError::NumberTooLong { at })
+    }
+}
+
+/// A number below `u64::MAX` plus 1, or 0 for none.
+impl Encoded<'_> for Option<u64> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.map_or(0, |number| number.saturating_add(1)).encode(out);
+    }
+
+    fn decode(input: &mut Decoder<'_>) -> Result<Self, EffectError> {
+        Ok(u64::decode(input)?.checked_sub(1))
     }
 }
 

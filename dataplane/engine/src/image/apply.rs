@@ -36,12 +36,7 @@ impl Image {
                 payload,
                 expires_at,
             } => {
-                let entry = dump::decode(
-                    payload,
-                    self.new_head(key, *expires_at),
-                    self.keyspace.seed(),
-                    usize::MAX,
-                )?;
+                let entry = dump::decode(payload, self.new_head(key, *expires_at), self.keyspace.seed(), None)?;
                 self.replace(entry)
             }
             Effect::MoveElement { from, to, taken, put } => self.move_element(from, to, *taken, *put),

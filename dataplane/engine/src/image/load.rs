@@ -14,7 +14,7 @@ impl Image {
         expires_at: Option<WallTime>,
     ) -> Result<(), CommandError> {
         // Compressed strings may unpack to as many bytes as a request may have.
-        let unpacked_bytes_max = self.options.request_bytes_max;
+        let unpacked_bytes_max = Some(self.options.request_bytes_max);
         let entry = dump::decode(
             payload,
             self.new_head(key, expires_at),

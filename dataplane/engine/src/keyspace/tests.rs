@@ -194,6 +194,7 @@ fn check(keyspace: &Keyspace, model: &Models) {
                 assert_eq!(set.memory_bytes(), set.recount());
                 Model::SortedSet(set.iter().map(|(score, member)| (member.to_vec(), score)).collect())
             }
+            ValueRef::Stream(_) => unreachable!("the model has no streams"),
             ValueRef::List(list) => {
                 assert_eq!(list.memory_bytes(), list.recount());
                 Model::List(list.iter().map(<[u8]>::to_vec).collect())

@@ -4,13 +4,13 @@ use std::io::{Result, Write};
 
 use super::section;
 use super::sink::Sink;
-use crate::dump::{Output, put_length, put_libraries, put_string};
+use crate::dump::{Output, put_length, put_libraries, put_string, version_of};
 use crate::{Cursor, Entry, EventClasses, Image};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
-const SCORES_START: &[u8] = b"REDIS0008";
+const SCORES_VERSION: u16 = 8;
 /// Lowest version that has libraries. Redis 7.0 wrote it, and every server since reads it.
-const LIBRARIES_START: &[u8] = b"REDIS0010";
+const LIBRARIES_VERSION: u16 = 10;
 
 /// Number of keys that are written between checks for errors.
 const KEYS_AT_ONCE: usize = 4_096;
@@ -29,11 +29,7 @@ pub struct Written {
 pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
     let (keyspace, libraries) = (image.keyspace(), image.libraries());
     let mut sink = Sink::new(out);
-    sink.put(if libraries.is_empty() {
-        SCORES_START
-    } else {
-        LIBRARIES_START
-    });
+    sink.put(format!("REDIS{:04}", version(image)).as_bytes());
     let event_classes = image.event_classes().to_string();
     let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
     for (name, value) in facts.iter().chain(&setting) {
@@ -60,6 +56,21 @@ pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<
         keys: keyspace.len() as u64,
         bytes: sink.finish()?,
     })
+}
+
+/// Returns the lowest version that can hold the data.
+fn version(image: &Image) -> u16 {
+    let has_libraries = !image.libraries().is_empty();
+    let mut version = if has_libraries {
+        LIBRARIES_VERSION
+    } else {
+        SCORES_VERSION
+    };
+    for database in image.keyspace().databases() {
+        let raise = |entry: &Entry| version = version.max(version_of(entry.value().format()));
+        database.scan(Cursor::START, usize::MAX, raise);
+    }
+    version
 }
 
 fn put_entry(out: &mut impl Output, entry: &Entry) {

@@ -9,10 +9,12 @@ use tenure_types::WallTime;
 
 use crate::harness::{START_MILLIS, Shard, find, words};
 
-const KEYS: [&str; 13] = ["s", "s2", "i", "e", "h", "z", "z2", "l", "l2", "l1", "t", "t2", "n"];
+const KEYS: [&str; 14] = [
+    "s", "s2", "i", "e", "h", "z", "z2", "l", "l2", "l1", "t", "t2", "x", "n",
+];
 
 /// Initial data. `n` is missing, and `e` is the only key with an expiry.
-const DATA: [&str; 12] = [
+const DATA: [&str; 16] = [
     "SET s v",
     "SET s2 w",
     "SET i 5",
@@ -25,9 +27,14 @@ const DATA: [&str; 12] = [
     "RPUSH l1 a",
     "SADD t a b",
     "SADD t2 b",
+    "XADD x 1 f v",
+    "XADD x 2 f v",
+    "XGROUP CREATE x g 0",
+    "XREADGROUP GROUP g c COUNT 1 STREAMS x >",
 ];
 
-/// Commands and the keys that they change. Each line was run on redis 7.0.15; where that reports more keys, a comment says so.
+/// Commands and the keys that they change. Each line but those of streams was run on redis 7.0.15; where that reports other
+/// keys, a comment says so.
 const CASES: &[(&str, &str)] = &[
     ("APPEND s \"\"", ""), // redis: s
     ("APPEND n \"\"", "n"),
@@ -73,10 +80,10 @@ const CASES: &[(&str, &str)] = &[
     ("MOVE s 1", "s"),
     ("MOVE n 1", ""),
     ("COPY s s DB 1", ""),
-    ("SWAPDB 0 1", "s s2 i e h z z2 l l2 l1 t t2 n"), // redis: all but n
+    ("SWAPDB 0 1", "s s2 i e h z z2 l l2 l1 t t2 x n"), // redis: all but n
     ("SWAPDB 1 1", ""),
-    ("FLUSHALL", "s s2 i e h z z2 l l2 l1 t t2 n"), // redis: all but n
-    ("FLUSHDB", "s s2 i e h z z2 l l2 l1 t t2"),
+    ("FLUSHALL", "s s2 i e h z z2 l l2 l1 t t2 x n"), // redis: all but n
+    ("FLUSHDB", "s s2 i e h z z2 l l2 l1 t t2 x"),
     ("EXPIREAT s 100", "s"),
     ("PERSIST s", ""),
     ("PERSIST e", "e"),
@@ -176,6 +183,25 @@ const CASES: &[(&str, &str)] = &[
     ("SINTERSTORE t2 t n", "t2"),
     ("SINTERSTORE n t n", ""),
     ("SINTERSTORE s t n", "s"),
+    ("XADD x 3 f v", "x"),
+    ("XADD x 1 f v", ""),
+    ("XADD n NOMKSTREAM * f v", ""),
+    ("XDEL x 1", "x"),
+    ("XDEL x 9", ""),
+    ("XTRIM x MAXLEN 1", "x"),
+    ("XTRIM x MAXLEN ~ 1", ""),
+    ("XGROUP CREATE n g $ MKSTREAM", "n"),
+    ("XGROUP CREATECONSUMER x g c", ""),
+    ("XACK x g 2", ""),
+    ("XCLAIM x g c 9 1", ""),
+    // Redis reports no key for these changes.
+    ("XSETID x 9", "x"),
+    ("XGROUP DESTROY x g", "x"),
+    ("XREADGROUP GROUP g c STREAMS x >", "x"),
+    ("XREADGROUP GROUP g c STREAMS x 0", "x"),
+    ("XACK x g 1", "x"),
+    ("XCLAIM x g d 0 1 JUSTID", "x"),
+    ("XAUTOCLAIM x g d 0 0", "x"),
     ("RESTORE s 0 \"\\x00\\xc0\\x01\\x06\\x00\\xb0\\x95\\x8f6$T-o\"", ""),
     (
         "RESTORE s 0 \"\\x00\\xc0\\x01\\x06\\x00\\xb0\\x95\\x8f6$T-o\" REPLACE",
@@ -261,8 +287,11 @@ fn a_command_that_cannot_tell_what_it_takes_takes_nothing() {
             random: &mut shard.random,
             reply: &mut reply,
             wait: None,
+            is_retry: false,
         });
-        let may_change = reply.strings == 0 || command.spec.flags.has(Flags::WRITES_DIGITS);
+        // XADD takes nothing, and replies with an ID.
+        let is_short = command.spec.flags.has(Flags::WRITES_DIGITS) || command.spec.name == "xadd";
+        let may_change = reply.strings == 0 || is_short;
         assert!(may_change || shard.primary.effects_bytes() == 0, "{line}: {outcome:?}");
         tried.insert(command.spec.name);
     }

@@ -82,6 +82,7 @@ impl Shard {
             .replay(WallTime::from_unix_millis(self.now_millis), &effects)
             .unwrap();
         assert_eq!(dump(&self.primary), dump(&self.replica), "after {:?}", words);
+        assert_eq!(self.primary.digest(), self.replica.digest(), "after {words:?}");
         reply.finish()
     }
 
@@ -110,6 +111,7 @@ impl Shard {
             random: &mut self.random,
             reply,
             wait: None,
+            is_retry: false,
         };
         (command.run)(&mut call)
     }
@@ -190,6 +192,10 @@ fn shown(entry: &Entry) -> String {
                 .map(|(score, member)| (score.get(), String::from_utf8_lossy(member)))
                 .collect();
             format!("{} {elements:?}", entry.value().encoding())
+        }
+        ValueRef::Stream(stream) => {
+            let entries: Vec<_> = stream.iter().map(|(id, fields)| (id, fields.count())).collect();
+            format!("{entries:?}")
         }
         ValueRef::List(list) => {
             let elements: Vec<_> = list.iter().map(String::from_utf8_lossy).collect();

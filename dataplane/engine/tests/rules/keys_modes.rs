@@ -36,6 +36,7 @@ fn run(shard: &mut Shard, mode: Mode, line: &str) -> (String, Vec<u8>) {
         random: &mut shard.random,
         reply: &mut reply,
         wait: None,
+        is_retry: false,
     };
     if let Err(error) = (command.run)(&mut call) {
         reply = TextReply::new(shard.protocol);

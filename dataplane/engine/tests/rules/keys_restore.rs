@@ -187,14 +187,6 @@ fn options_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn types_that_are_not_held_are_refused_by_name() {
-    let stream = "130110000000000000000100000000000000011d1d0000000a0001010001010181660200010201000100018176020401ff010101010100\
-                  0001000a00ff55ab626ac035db";
-    let expected = "(error) ERR DUMP payload holds a stream, which cannot be restored here";
-    assert_eq!(restored(&bytes(stream)), expected);
-}
-
-#[test]
 fn a_payload_that_is_not_what_was_written_is_refused() {
     let whole = bytes(HELLO);
     for length in 0..whole.len() {

@@ -55,6 +55,8 @@ mod set;
 #[cfg(test)]
 mod sorted_set;
 #[cfg(test)]
+mod stream;
+#[cfg(test)]
 mod string;
 #[cfg(test)]
 mod string_effects;

@@ -220,7 +220,7 @@ fn what_cannot_be_held_is_refused_by_name() {
     // A value of the type `ReJSON-RL`, version 3.
     let module = b"\x07\x01k\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03";
     for (section, said) in [
-        (b"\x15\x01k", "holds a stream"),
+        (b"\x19\x01k", "holds a hash with expiring fields"),
         (b"\x16\x01k", "holds a hash with expiring fields"),
     ] {
         let expected = format!("the key \"k\" at byte 9 of the RDB file {said}, which is not supported");

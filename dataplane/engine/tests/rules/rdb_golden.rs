@@ -94,6 +94,20 @@ fn every_set_that_a_server_saved_is_read_as_it_was_written() {
     }
 }
 
+/// Streams in each of the three formats that servers save.
+#[test]
+fn every_stream_that_a_server_saved_is_read_or_skipped() {
+    for (name, file) in [
+        golden!("redis-6.2.14-stream"),
+        golden!("redis-7.0.15-stream"),
+        golden!("redis-7.2.6-stream"),
+    ] {
+        assert_eq!(commands(&read(file).unwrap().0), [r#"XADD "k" 1-1 "f" "v""#], "{name}");
+        let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
+        assert_eq!(of_others.skipped, 1, "{name}");
+    }
+}
+
 #[test]
 fn keys_are_read_into_their_databases() {
     let (_, file) = golden!("valkey-9.1.2-database");
@@ -108,9 +122,6 @@ fn what_a_server_saved_and_we_cannot_hold_is_refused_by_name() {
     let type_of = |kind| format!("holds a {kind}, which is not supported");
     let module = |name| format!("holds a value of the module \"{name}\", which is not supported");
     let files = [
-        (golden!("refused/redis-6.2.14-stream"), type_of("stream")),
-        (golden!("refused/redis-7.0.15-stream"), type_of("stream")),
-        (golden!("refused/redis-7.2.6-stream"), type_of("stream")),
         (
             golden!("refused/redis-7.4.1-fields"),
             type_of("hash with expiring fields"),
@@ -165,6 +176,12 @@ fn write_of(entry: &Entry) -> String {
             let elements = set.iter();
             let elements = elements.map(|(score, member)| format!(" {} {}", score.get(), quoted(member)));
             format!("ZADD {key}{}", elements.collect::<String>())
+        }
+        ValueRef::Stream(stream) => {
+            let pair = |(field, value)| format!(" {} {}", quoted(field), quoted(value));
+            let entries = stream.iter();
+            let adds = entries.map(|(id, fields)| format!("XADD {key} {id}{}", fields.map(pair).collect::<String>()));
+            adds.collect::<Vec<_>>().join("\n")
         }
         ValueRef::List(list) => {
             let elements = list.iter().map(|element| format!(" {}", quoted(element)));

@@ -161,6 +161,7 @@ fn an_expired_key_is_no_null_where_its_deletion_cannot_be_logged() {
         random: &mut shard.random,
         reply: &mut TextReply::new(shard.protocol),
         wait: None,
+        is_retry: false,
     };
     let outcome = (find(&words("MGET")).unwrap().run)(&mut call);
     assert_eq!(outcome, Err(tenure_engine::CommandError::NoCreditToExpire));

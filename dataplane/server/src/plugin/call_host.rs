@@ -246,6 +246,7 @@ impl CallHost {
             reply: &mut reply,
             // A plugin never waits. The command has written the reply for that.
             wait: None,
+            is_retry: false,
         })?;
         if reply.check_length().is_err() {
             return Err(self.fail_with(PluginError::AnswersTooMuch {

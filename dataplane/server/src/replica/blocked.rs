@@ -21,6 +21,9 @@ use crate::output::Chunks;
 /// Approximate memory that a key takes besides its name, in bytes: in the request, and in the queue.
 const KEY_BYTES: usize = 160;
 
+/// Placeholder type name for requests that are run again after any change of a key.
+const ANY_CHANGE: &str = "";
+
 /// A request that waits until one of its keys holds a value of the right type.
 #[derive(Debug)]
 pub(crate) struct BlockedRequest {
@@ -30,13 +33,15 @@ pub(crate) struct BlockedRequest {
     pub(crate) command: &'static Command,
     pub(crate) args: OwnedArgs,
     pub(crate) protocol: Protocol,
-    /// Name of the type that the command needs.
+    /// Name of the type that the command needs, or [`ANY_CHANGE`].
     type_name: &'static str,
     /// Keys with their places among the arguments.
     keys: BTreeMap<Position, usize>,
     deadline: Option<Instant>,
     /// Whether its turn had come, but there was too little space for its change or its reply.
     is_postponed: Cell<bool>,
+    /// Value of [`Queues::writes`] when the request last ran and found nothing.
+    tried_at: Cell<u64>,
     /// Space that its reply needs at least, in bytes, as far as known.
     pub(crate) reply_bytes_min: Cell<usize>,
     outcome: RefCell<Option<Outcome>>,
@@ -68,10 +73,46 @@ struct Queues {
     by_key: BTreeSet<(Position, &'static str, u64)>,
     by_deadline: BTreeSet<(Instant, u64)>,
     /// Changed keys whose clients were not served yet.
-    changed: VecDeque<Position>,
+    changed: ChangedKeys,
     /// Whether any of the keys may have changed. Its own flag, since a transaction can change all keys thousands of times.
     all_changed: bool,
+    /// Number of commands and records that have written while requests were blocked.
+    writes: u64,
     next_number: u64,
+}
+
+impl Queues {
+    /// Wakes one client, whose connection serves all changed keys. The shard may get no other request for a long time.
+    fn wake_if_changed(&self) {
+        if (self.all_changed || !self.changed.is_empty())
+            && let Some(any) = self.requests.values().next()
+        {
+            any.client.wake();
+        }
+    }
+}
+
+/// Queue in which each key is at most once. Serving a consumer of a stream changes its key again, and each queued key costs a pass over all
+/// clients that are blocked on the key.
+#[derive(Debug, Default)]
+struct ChangedKeys {
+    order: VecDeque<Position>,
+    keys: BTreeSet<Position>,
+}
+
+impl ChangedKeys {
+    fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    fn extend<'a>(&mut self, keys: impl Iterator<Item = &'a Position>) {
+        self.order.extend(keys.filter(|key| self.keys.insert(**key)));
+    }
+
+    fn pop_front(&mut self) -> Option<Position> {
+        let key = self.order.pop_front()?;
+        self.keys.take(&key)
+    }
 }
 
 impl BlockedRequest {
@@ -105,6 +146,19 @@ impl Blocked {
         self.queues.borrow().requests.len()
     }
 
+    /// Returns the number of keys on which clients are blocked, and the number of those whose removal unblocks a client.
+    pub(crate) fn keys(&self) -> (usize, usize) {
+        let (mut previous, mut keys, mut keys_on_removal) = (None, 0, 0);
+        for (key, type_name, _) in &self.queues.borrow().by_key {
+            if previous.replace(*key) != Some(*key) {
+                keys += 1;
+                // It sorts before all types.
+                keys_on_removal += usize::from(*type_name == ANY_CHANGE);
+            }
+        }
+        (keys, keys_on_removal)
+    }
+
     /// Blocks a client on keys. `position` returns the position of a key.
     pub(crate) fn add(
         &self,
@@ -123,12 +177,13 @@ impl Blocked {
             number,
             client: Rc::clone(client),
             command,
-            args: args.to_owned(),
+            args: wait.args.unwrap_or_else(|| args.to_owned()),
             protocol,
-            type_name: wait.type_name,
+            type_name: wait.type_name.unwrap_or(ANY_CHANGE),
             keys: keys.collect(),
             deadline: wait.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             is_postponed: Cell::default(),
+            tried_at: Cell::new(queues.writes),
             reply_bytes_min: Cell::default(),
             outcome: RefCell::default(),
         });
@@ -158,12 +213,12 @@ impl Blocked {
         if let Some(deadline) = request.deadline {
             queues.by_deadline.remove(&(deadline, request.number));
         }
-        if (queues.all_changed || !queues.changed.is_empty())
-            && let Some(other) = queues.requests.values().next()
-        {
-            // Serves the changed keys. The shard may get no other request for a long time.
-            other.client.wake();
-        }
+        queues.wake_if_changed();
+    }
+
+    /// Wakes a client to serve the changed keys. Needed after changes that no request has made.
+    pub(super) fn wake_if_changed(&self) {
+        self.queues.borrow().wake_if_changed();
     }
 
     /// Ends the wait of a request.
@@ -204,6 +259,7 @@ impl Blocked {
         if queues.requests.is_empty() {
             return;
         }
+        queues.writes += 1;
         // SWAPDB may have brought values to any of the keys.
         queues.all_changed |= written.all;
         let Queues { by_key, changed, .. } = &mut *queues;
@@ -214,7 +270,17 @@ impl Blocked {
     /// Number of noted keys.
     #[cfg(test)]
     pub(crate) fn noted(&self) -> usize {
-        self.queues.borrow().changed.len()
+        self.queues.borrow().changed.order.len()
+    }
+
+    /// Notes that a request has run again and found nothing.
+    pub(crate) fn note_tried(&self, request: &BlockedRequest) {
+        request.tried_at.set(self.queues.borrow().writes);
+    }
+
+    /// Whether nothing was written since a request last found nothing. So it runs once, however many of its keys have changed.
+    pub(crate) fn is_tried(&self, request: &BlockedRequest) -> bool {
+        request.tried_at.get() == self.queues.borrow().writes
     }
 
     /// Postpones a request that can't be served now. Whoever calls this wakes its client later.
@@ -235,9 +301,7 @@ impl Blocked {
         loop {
             if queues.changed.is_empty() && std::mem::take(&mut queues.all_changed) {
                 let Queues { by_key, changed, .. } = &mut *queues;
-                let mut awaited: Vec<_> = by_key.iter().map(|(key, ..)| *key).collect();
-                awaited.dedup();
-                changed.extend(awaited);
+                changed.extend(by_key.iter().map(|(key, ..)| key));
             }
             let key = queues.changed.pop_front()?;
             let first = queues.by_key.range((key, "", 0)..).next().filter(|next| next.0 == key);
@@ -247,17 +311,18 @@ impl Blocked {
         }
     }
 
-    /// Returns the first request for a value of this type at a key that came after another one.
+    /// Returns the first request after another one that can be served by a value of this type at a key, or by its absence.
     pub(crate) fn next_on(
         &self,
         key: Position,
-        type_name: &'static str,
+        type_name: Option<&'static str>,
         after: Option<&BlockedRequest>,
     ) -> Option<Rc<BlockedRequest>> {
         let queues = self.queues.borrow();
         let first = after.map_or(0, |request| request.number + 1);
-        let on_key = (key, type_name, first)..=(key, type_name, u64::MAX);
-        let (_, _, number) = queues.by_key.range(on_key).next()?;
+        let first_for = |name| queues.by_key.range((key, name, first)..=(key, name, u64::MAX)).next();
+        let candidates = type_name.into_iter().chain([ANY_CHANGE]).filter_map(first_for);
+        let number = candidates.map(|(_, _, number)| number).min()?;
         queues.requests.get(number).cloned()
     }
 

@@ -239,7 +239,9 @@ impl Replica {
         if !is_whole {
             return Ok(());
         }
+        self.blocked.note_written(state.image.written());
         drop(state);
+        self.blocked.wake_if_changed();
         self.news.note_activity();
         self.watches.borrow().touch_all();
         Ok(())

@@ -63,7 +63,10 @@ impl Replica {
             return 0;
         }
         let mut turn = self.begin_turn();
-        if may_write(&turn) { turn.expire(KEYS_MAX) } else { 0 }
+        let deleted = if may_write(&turn) { turn.expire(KEYS_MAX) } else { 0 };
+        // Consumers may be blocked on a stream that has expired.
+        self.blocked.wake_if_changed();
+        deleted
     }
 
     /// Writes a tick if no record shows yet that this engine version owns the shard. Without the control plane, replicas learn engine

@@ -294,6 +294,17 @@ impl<'r> Turn<'r> {
         args: Args<'_>,
         reply: &mut dyn Reply,
     ) -> Result<Option<Wait>, Refusal> {
+        self.attempt(command, args, reply, false)
+    }
+
+    #[inline]
+    fn attempt(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut dyn Reply,
+        is_retry: bool,
+    ) -> Result<Option<Wait>, Refusal> {
         self.can_run(command.spec.flags)?;
         check_keys(&command.spec, args)?;
         self.check_space(command.spec.flags, args)?;
@@ -315,6 +326,7 @@ impl<'r> Turn<'r> {
                 random,
                 reply,
                 wait: None,
+                is_retry,
             };
             outcome = (command.run)(&mut call);
             wait = call.wait;
@@ -327,8 +339,8 @@ impl<'r> Turn<'r> {
         Ok(wait)
     }
 
-    /// Executes a command that was blocked on a key, after the key has changed. No keys are evicted for it, because it only moves or
-    /// removes data.
+    /// Executes a command that was blocked on a key, after the key has changed. No keys are evicted for it, because it only moves,
+    /// removes or delivers data.
     pub(crate) fn run_blocked(
         &mut self,
         command: &'static Command,
@@ -337,7 +349,7 @@ impl<'r> Turn<'r> {
     ) -> Result<Option<Wait>, Refusal> {
         self.check_log_space(args.bytes())?;
         self.begin_transaction(MemoryNeed::None, false)?;
-        let outcome = self.run(command, args, reply);
+        let outcome = self.attempt(command, args, reply, true);
         self.end_transaction();
         outcome
     }

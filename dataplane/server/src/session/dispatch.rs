@@ -107,13 +107,13 @@ impl Dispatch<'_, '_> {
         }
         while let Some((position, any)) = self.replica.blocked.next_changed() {
             let mut last: Option<Rc<BlockedRequest>> = None;
-            while let Some(type_name) = self.type_at(position, &any)
+            while let type_name = self.type_at(position, &any)
                 && let Some(request) = self.replica.blocked.next_on(position, type_name, last.as_deref())
             {
                 if request.client.must_end().is_some() {
                     // It could lose the element.
                     self.replica.blocked.remove(&request);
-                } else if !self.serve(&request) {
+                } else if !self.replica.blocked.is_tried(&request) && !self.serve(&request) {
                     // Those behind it must not overtake it.
                     break;
                 }
@@ -151,7 +151,10 @@ impl Dispatch<'_, '_> {
         self.turn.hold_until(hold);
         let (took, has_failed) = (self.turn.lap(false), outcome.is_err());
         match outcome.map_err(Rejection::from) {
-            Ok(Some(_)) => return true,
+            Ok(Some(_)) => {
+                self.replica.blocked.note_tried(request);
+                return true;
+            }
             Ok(None) => {}
             Err(rejection) => {
                 if let Some(bytes_max) = rejection.exceeded_reply_bytes() {

@@ -37,5 +37,6 @@ mod server_data;
 mod server_log;
 mod snapshots;
 mod stable_url;
+mod streams;
 mod top;
 mod voters;

@@ -324,6 +324,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "node::tests::relay::a_link_is_not_opened_to_a_server_with_another_certificate",
     },
     Mutation {
+        name: "delivery-after-reply",
+        file: "dataplane/engine/src/types/stream/commands/claim.rs",
+        text: "claim.reply_claimed(call.reply)?;\n        call.reply.check_length()?;",
+        without: "claim.reply_claimed(call.reply)?;",
+        target: "--package tenure-engine --test rules",
+        test: "changes::a_command_that_cannot_tell_what_it_takes_takes_nothing",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

@@ -1,8 +1,8 @@
 //! MEMORY: memory that a key takes.
 //! The subcommands about the allocator are missing: they describe one process, and a shard moves between processes.
 
-use super::help::{reply_help, unknown_subcommand};
 use crate::command::{Command, specs};
+use crate::commands::{reply_help, unknown_subcommand};
 use crate::{Args, CommandError, Entry, number};
 
 pub(super) const MEMORY: Command = Command::container(

@@ -1,8 +1,8 @@
 //! OBJECT: encoding and access statistics of a key.
 //! These commands don't count as an access to the key.
 
-use super::help::{reply_help, unknown_subcommand};
 use crate::command::{Call, Command, specs};
+use crate::commands::{reply_help, unknown_subcommand};
 use crate::eviction::Tracking;
 use crate::{CommandError, Image};
 

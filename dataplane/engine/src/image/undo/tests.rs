@@ -390,6 +390,7 @@ fn content(keyspace: &Keyspace) -> Vec<String> {
                 let elements: Vec<_> = set.iter().collect();
                 format!("{} {}", set.encoding(), digest(format!("{elements:?}").as_bytes()))
             }
+            ValueRef::Stream(stream) => stream.digest().to_string(),
             ValueRef::List(list) => {
                 let elements: Vec<_> = list.iter().map(digest).collect();
                 format!("{} {}", list.encoding(), digest(format!("{elements:?}").as_bytes()))

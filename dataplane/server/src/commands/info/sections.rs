@@ -181,6 +181,9 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "connected_clients", call.replica.clients.len());
     line(text, "blocked_clients", call.replica.blocked.len());
+    let (keys, keys_on_removal) = call.replica.blocked.keys();
+    line(text, "total_blocking_keys", keys);
+    line(text, "total_blocking_keys_on_nokey", keys_on_removal);
     line(text, "pubsub_clients", call.replica.channels.subscribers());
     line(text, "maxclients", call.replica.cluster().spec.connections_max);
 }

@@ -1,5 +1,7 @@
 //! Clients that wait for keys, as in BLPOP.
 
+use std::time::Duration;
+
 use tenure_engine::Lookups;
 use tenure_types::{ClusterSpec, Epoch, NodeId};
 use tokio::io::AsyncWriteExt;
@@ -305,4 +307,57 @@ async fn a_change_of_all_keys_takes_no_memory_for_each_awaited_key() {
     assert_eq!(served.replica.blocked.noted(), 0);
     served.connect().await.ask("LPUSH c x", ":1\r\n").await;
     peer.expect("*2\r\n$1\r\nc\r\n$1\r\nx\r\n").await;
+}
+
+/// Reply of XREAD with one entry of the stream `s`, which has the field `f` with the value `v`.
+fn entry_of_s(id: &str) -> String {
+    format!("*1\r\n*2\r\n$1\r\ns\r\n*1\r\n*2\r\n$3\r\n{id}\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n")
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_new_entry_goes_to_every_reader_and_to_one_consumer_of_a_group() {
+    let (served, mut writer) = serve_peer(cluster()).await;
+    writer.ask("XADD s 1-1 f v", "$3\r\n1-1\r\n").await;
+    writer.ask("XGROUP CREATE s g $", "+OK\r\n").await;
+    let mut first = blocked(&served, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
+    let mut reader = blocked(&served, "XREAD BLOCK 0 STREAMS s $").await;
+    let mut second = blocked(&served, "XREADGROUP GROUP g d BLOCK 0 STREAMS s >").await;
+    let mut later = blocked(&served, "XREAD BLOCK 0 STREAMS s 2-1").await;
+    writer.ask("XADD s 2-1 f v", "$3\r\n2-1\r\n").await;
+    first.expect(&entry_of_s("2-1")).await;
+    reader.expect(&entry_of_s("2-1")).await;
+    writer.ask("XADD s 3-1 f v", "$3\r\n3-1\r\n").await;
+    second.expect(&entry_of_s("3-1")).await;
+    later.expect(&entry_of_s("3-1")).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_consumer_is_unblocked_when_its_group_is_gone_but_a_reader_is_not() {
+    let (served, mut writer) = serve_peer(cluster()).await;
+    let mut reader = blocked(&served, "XREAD BLOCK 0 STREAMS s $").await;
+    let no_group = "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n";
+    for (removal, reply) in [
+        ("XGROUP DESTROY s g", ":1\r\n"),
+        ("DEL s", ":1\r\n"),
+        ("FLUSHALL", "+OK\r\n"),
+        ("PEXPIRE s 1", ":1\r\n"),
+    ] {
+        writer.ask("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n").await;
+        let mut consumer = blocked(&served, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
+        writer.ask(removal, reply).await;
+        served.clock.advance(Duration::from_millis(1));
+        consumer.expect(no_group).await;
+    }
+    writer.ask("XADD s 1-1 f v", "$3\r\n1-1\r\n").await;
+    reader.expect(&entry_of_s("1-1")).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_blocked_consumer_that_finds_nothing_writes_nothing() {
+    let (served, mut writer) = serve_peer(cluster()).await;
+    writer.ask("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n").await;
+    let _consumer = blocked(&served, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
+    writer.ask("XGROUP DELCONSUMER s g c", ":0\r\n").await;
+    writer.ask("XINFO CONSUMERS s g", "*0\r\n").await;
+    assert_eq!(served.replica.blocked.len(), 1);
 }

@@ -3,7 +3,7 @@
 use crate::{CommandError, Reply};
 
 /// Replies with a heading, then the usage and the description of each subcommand.
-pub(super) fn reply_help(reply: &mut dyn Reply, command: &'static str, subcommands: &[(&str, &str)]) {
+pub(crate) fn reply_help(reply: &mut dyn Reply, command: &'static str, subcommands: &[(&str, &str)]) {
     reply.array(1 + 2 * subcommands.len());
     reply.simple(&format!(
         "{command} <subcommand> [argument ...], with one of these subcommands:"
@@ -15,10 +15,14 @@ pub(super) fn reply_help(reply: &mut dyn Reply, command: &'static str, subcomman
 }
 
 /// Creates the error for an unknown subcommand.
-pub(super) fn unknown_subcommand(command: &'static str, subcommand: &[u8]) -> CommandError {
-    let shown = subcommand.get(..128).unwrap_or(subcommand);
+pub(crate) fn unknown_subcommand(command: &'static str, subcommand: &[u8]) -> CommandError {
     CommandError::UnknownSubcommand {
         command,
-        subcommand: String::from_utf8_lossy(shown).into_owned(),
+        subcommand: shown(subcommand),
     }
+}
+
+/// Returns an argument as errors quote it: cut after 128 bytes, with invalid UTF-8 replaced.
+pub(crate) fn shown(argument: &[u8]) -> String {
+    String::from_utf8_lossy(argument.get(..128).unwrap_or(argument)).into_owned()
 }
