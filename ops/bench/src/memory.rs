@@ -15,9 +15,10 @@ use crate::peer::{Peers, Shape};
 use crate::server::{Kind, Server};
 use crate::usage::resident_bytes;
 
-const KEYS: u32 = 500_000;
-const KEYS_QUICK: u32 = 50_000;
-/// Number of elements per collection. There are fewer collections than strings.
+/// Number of requests. All types but streams need one for each key.
+const REQUESTS: u32 = 500_000;
+const REQUESTS_QUICK: u32 = 50_000;
+/// Number of elements per collection.
 const MEMBERS: u32 = 10;
 
 /// Type and size of the values.
@@ -29,9 +30,10 @@ enum Of {
     SortedSet,
     List,
     Set,
+    Stream { entries: u32 },
 }
 
-const SHAPES: [Of; 8] = [
+const SHAPES: [Of; 10] = [
     Of::String { bytes: 8 },
     Of::String { bytes: 32 },
     Of::String { bytes: 100 },
@@ -40,6 +42,8 @@ const SHAPES: [Of; 8] = [
     Of::SortedSet,
     Of::List,
     Of::Set,
+    Of::Stream { entries: MEMBERS },
+    Of::Stream { entries: 1000 },
 ];
 
 /// Memory usage of one server for one type of value.
@@ -69,7 +73,7 @@ pub(crate) async fn compare(peers: &Peers, binary: &Path, within: &Path, quick: 
                 print_progress(&format!("{kind} does not support {}", of.name()));
                 continue;
             }
-            compared.push(measure(&server, of, if quick { KEYS_QUICK } else { KEYS })?);
+            compared.push(measure(&server, of, if quick { REQUESTS_QUICK } else { REQUESTS })?);
         }
     }
     Ok(compared)
@@ -87,10 +91,11 @@ async fn start(kind: Kind, peers: &Peers, binary: &Path, within: &Path) -> Resul
     peers.start(shape, within).await
 }
 
-fn measure(server: &Server, of: Of, keys: u32) -> Result<BytesPerKey> {
+fn measure(server: &Server, of: Of, requests: u32) -> Result<BytesPerKey> {
+    let keys = requests / of.requests_per_key();
     let pid = server.processes.first().context("a server has a process")?.pid;
     let before = (resident_bytes(pid)?, server.info_number("used_memory")?);
-    fill(&server.endpoint, (0..keys).map(|key| of.request(key)))
+    fill(&server.endpoint, (0..requests).map(|number| of.request(number)))
         .with_context(|| format!("{} of {}", of.name(), server.kind))?;
     let stored = server.ask(&["DBSIZE"])?;
     ensure!(
@@ -118,6 +123,7 @@ impl Of {
             Self::SortedSet => format!("sorted set of {MEMBERS} members"),
             Self::List => format!("list of {MEMBERS} elements"),
             Self::Set => format!("set of {MEMBERS} members"),
+            Self::Stream { entries } => format!("stream of {entries} entries"),
         }
     }
 
@@ -128,11 +134,21 @@ impl Of {
             Self::SortedSet => "ZADD",
             Self::List => "RPUSH",
             Self::Set => "SADD",
+            Self::Stream { .. } => "XADD",
         };
         Ok(!server.ask(&["COMMAND", "INFO", command])?.is_empty())
     }
 
-    fn request(self, key: u32) -> Vec<Vec<u8>> {
+    fn requests_per_key(self) -> u32 {
+        if let Self::Stream { entries } = self {
+            entries
+        } else {
+            1
+        }
+    }
+
+    fn request(self, number: u32) -> Vec<Vec<u8>> {
+        let key = number / self.requests_per_key();
         let name = format!("key:{key:012}").into_bytes();
         let mut words = match self {
             Self::String { bytes } => return vec![b"SET".to_vec(), name, vec![b'x'; bytes]],
@@ -140,6 +156,10 @@ impl Of {
             Self::SortedSet => vec![b"ZADD".to_vec(), name],
             Self::List => vec![b"RPUSH".to_vec(), name],
             Self::Set => vec![b"SADD".to_vec(), name],
+            Self::Stream { .. } => {
+                let line = format!("XADD key:{key:012} * event completed job {number}");
+                return line.split(' ').map(Vec::from).collect();
+            }
         };
         for member in 0..MEMBERS {
             let (text, number) = (
@@ -149,7 +169,7 @@ impl Of {
             match self {
                 Self::SortedSet => words.extend([number, text]),
                 Self::List | Self::Set => words.push(text),
-                Self::Hash | Self::String { .. } => words.extend([text, number]),
+                Self::Hash | Self::String { .. } | Self::Stream { .. } => words.extend([text, number]),
             }
         }
         words
