@@ -152,7 +152,7 @@ impl Blocked {
         for (key, type_name, _) in &self.queues.borrow().by_key {
             if previous.replace(*key) != Some(*key) {
                 keys += 1;
-                // It sorts before all types.
+                // `ANY_CHANGE` sorts before all type names, so it is first if the key has it.
                 keys_on_removal += usize::from(*type_name == ANY_CHANGE);
             }
         }
