@@ -1,7 +1,9 @@
-//! Differential fuzzing: compares the replies to random commands, their messages, and the data that they leave with redis-server.
+//! Differential fuzzing: compares the replies to random commands, their messages, and the data that they leave with redis-server 7.0
+//! or valkey-server 9.1.
 //! A difference is reported as a short script. The caller makes sure that no other client writes to its server meanwhile.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -10,7 +12,7 @@ use crate::client::{Client, Outcome, Target};
 use crate::compare::difference;
 use crate::frame::Frame;
 use crate::generator::{Generator, Purpose};
-use crate::reference::Reference;
+use crate::reference::{Mode, Reference};
 use crate::report::{Difference, Protocol};
 use crate::script::{Rule, Script};
 
@@ -20,26 +22,34 @@ const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Version of the protocol in which keyspace events are on. In the other one they are off, as for most users.
 const WITH_EVENTS: Protocol = Protocol::Resp3;
 
-/// Comparison of a server with a redis-server of its own.
+/// Comparison of a server with a reference of its own.
 #[derive(Debug)]
 pub struct Fuzzer {
     ours: Target,
     reference: Reference,
     generator: Generator,
+    /// Keyspace events that are compared, as a value of `notify-keyspace-events`.
+    events: &'static str,
 }
 
 impl Fuzzer {
-    /// Starts a redis-server, and reads the command table of the server under test.
-    pub fn start(ours: Target) -> Result<Self> {
-        let reference = Reference::start()?;
+    /// Starts the reference, and reads the command table of the server under test. With the path of a valkey-server, that is the
+    /// reference, and the commands include those that Redis 7.0 doesn't have.
+    pub fn start(ours: Target, valkey: Option<&Path>) -> Result<Self> {
+        let (reference, purpose, events) = match valkey {
+            // For an EXPIRE with a time in the past, Valkey has the event `expired`. Redis and Tenure have `del`.
+            Some(program) => (Reference::start_program(program, Mode::Alone)?, Purpose::Valkey, "KEh$"),
+            None => (Reference::start()?, Purpose::Redis, "KEA"),
+        };
         let mut theirs = Client::connect(reference.target(), Protocol::Resp2)?;
         // By default, redis-server ends a blocked command up to 100 ms after its timeout.
         theirs.must(&["CONFIG", "SET", "hz", "500"])?;
         let table = Client::connect(&ours, Protocol::Resp2)?.must(&["COMMAND"])?;
         Ok(Self {
-            generator: Generator::new(Purpose::Comparison, &table, &mut theirs)?,
+            generator: Generator::new(purpose, &table)?,
             ours,
             reference,
+            events,
         })
     }
 
@@ -48,11 +58,11 @@ impl Fuzzer {
         let mut actions = Vec::new();
         for action in self.generator.sequence(seed) {
             // Read at once: a later write could hide a difference.
-            let reads = Generator::read_keys(&action);
+            let reads = self.generator.read_keys(&action);
             actions.push(action);
             actions.extend(reads);
         }
-        actions.extend(Generator::read_all());
+        actions.extend(self.generator.read_all());
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             if protocol == WITH_EVENTS {
                 // Redis stores a string with an expiry in the past, with events, and deletes it at a random moment.
@@ -66,7 +76,7 @@ impl Fuzzer {
         Ok(())
     }
 
-    /// Returns the generated commands that have always failed in redis-server. Only their errors were compared.
+    /// Returns the generated commands that have always failed in the reference. Only their errors were compared.
     pub fn never_succeeded(&self) -> Result<BTreeSet<&str>> {
         let mut theirs = Client::connect(self.reference.target(), Protocol::Resp2)?;
         let statistics = theirs.must(&["INFO", "commandstats"])?.text();
@@ -98,8 +108,9 @@ impl Fuzzer {
     /// Runs actions on empty servers. Sends them as one pipeline, so that the writes wait for the log together.
     fn first_difference(&self, actions: &[String], protocol: Protocol) -> Result<Option<Difference>> {
         let script = Script::parse("random", &actions.concat())?;
-        let (ours, our_messages) = run(&script, &self.ours, protocol)?;
-        let (reference, their_messages) = run(&script, self.reference.target(), protocol)?;
+        let events = if protocol == WITH_EVENTS { self.events } else { "" };
+        let (ours, our_messages) = run(&script, &self.ours, protocol, events)?;
+        let (reference, their_messages) = run(&script, self.reference.target(), protocol, events)?;
         let mut steps = script.steps.iter().zip(ours.iter().zip(&reference));
         let of_replies =
             steps.find_map(|(step, (ours, reference))| difference(&script, step, protocol, ours, reference));
@@ -118,9 +129,8 @@ impl Fuzzer {
 }
 
 /// Runs a script on an emptied server. Returns its outcomes, and the messages of all channels.
-fn run(script: &Script, target: &Target, protocol: Protocol) -> Result<(Vec<Outcome>, Vec<Frame>)> {
+fn run(script: &Script, target: &Target, protocol: Protocol, events: &str) -> Result<(Vec<Outcome>, Vec<Frame>)> {
     let mut client = Client::connect(target, protocol)?;
-    let events = if protocol == WITH_EVENTS { "KEA" } else { "" };
     let configure = ["CONFIG", "SET", "notify-keyspace-events", events];
     for command in [
         &["FLUSHALL"][..],

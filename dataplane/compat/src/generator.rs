@@ -29,6 +29,9 @@ const TYPES: [Type; 6] = [
     Type::new("@stream", ["x1", "x2"], "xadd", values::READ_STREAM),
 ];
 
+/// Categories that are compared with Valkey. In the others, Tenure has the texts of Redis 7.0 for scores and for errors of scripts.
+const VALKEY_CATEGORIES: [&str; 3] = ["@hash", "@keyspace", "@string"];
+
 /// Sorted set whose members have the same score. Ranges of members are defined only for such a set.
 const LEX_KEY: &str = "lex";
 
@@ -61,8 +64,10 @@ pub struct Generator {
 /// Use of the sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Two servers must give the same replies. No key expires later, and no command blocks for more than a millisecond.
-    Comparison,
+    /// Redis 7.0 must give the same replies. No key expires later, and no command blocks for more than a millisecond.
+    Redis,
+    /// The same for Valkey 9.1, with the commands of [`VALKEY_CATEGORIES`] and without scripts.
+    Valkey,
     /// One server runs them. Keys expire and commands block within a second, and writes may be random.
     Replay,
 }
@@ -70,17 +75,19 @@ pub(crate) enum Purpose {
 impl Generator {
     /// Creates a generator of sequences for one server, from its reply to `COMMAND` in RESP2. Runs redis-server for a moment.
     pub fn for_replay(mut table: &[u8]) -> Result<Self> {
-        let reference = Reference::start()?;
-        let mut reference = Client::connect(reference.target(), Protocol::Resp2)?;
-        Self::new(Purpose::Replay, &Frame::read(&mut table)?, &mut reference)
+        Self::new(Purpose::Replay, &Frame::read(&mut table)?)
     }
 
-    pub(crate) fn new(purpose: Purpose, table: &Frame, reference: &mut Client) -> Result<Self> {
-        let mut commands = data_commands(table, Some(&reference.must(&["COMMAND", "DOCS"])?))?;
+    pub(crate) fn new(purpose: Purpose, table: &Frame) -> Result<Self> {
+        let redis = Reference::start()?;
+        let mut reference = Client::connect(redis.target(), Protocol::Resp2)?;
+        let mut commands = data_commands(table, Some(&reference.must(&["COMMAND", "DOCS"])?), purpose)?;
         commands.retain(|command| purpose == Purpose::Replay || command.rule.is_some());
         for Type { add, .. } in TYPES {
             ensure!(commands.iter().any(|command| command.name == add), "there is no {add}");
         }
+        let is_for_valkey = |command: &Command| VALKEY_CATEGORIES.iter().any(|name| command.has_category(name));
+        commands.retain(|command| purpose != Purpose::Valkey || is_for_valkey(command));
         let quoted = |reply: Frame| {
             reply
                 .bytes()
@@ -139,20 +146,29 @@ impl Generator {
     }
 
     /// Returns actions that read the keys of an action, each as its usual type.
-    pub(crate) fn read_keys(action: &str) -> Vec<String> {
+    pub(crate) fn read_keys(&self, action: &str) -> Vec<String> {
         let keys = TYPES.iter().flat_map(|kind| kind.keys.map(|key| (kind, key)));
         let named = keys.filter(|(_, key)| action.split_whitespace().any(|word| word == *key));
-        named.map(|(kind, key)| kind.read.replace("key", key) + "\n").collect()
+        named.flat_map(|(kind, key)| self.read(kind, key)).collect()
+    }
+
+    /// Returns actions that read a key as a type.
+    fn read(&self, kind: &Type, key: &str) -> impl Iterator<Item = String> {
+        let has_expiries = kind.category == "@hash" && self.purpose == Purpose::Valkey;
+        let reads = [kind.read]
+            .into_iter()
+            .chain(has_expiries.then_some(values::READ_FIELD_EXPIRIES));
+        reads.map(move |read| format!("{}\n", read.replace(" key", &format!(" {key}"))))
     }
 
     /// Returns actions that read all data that a sequence can leave.
-    pub(crate) fn read_all() -> Vec<String> {
+    pub(crate) fn read_all(&self) -> Vec<String> {
         let mut actions = Vec::new();
         for database in values::DATABASES {
             actions.extend([format!("SELECT {database}\n"), "#unordered\nKEYS *\n".to_owned()]);
             for key in TYPES.iter().flat_map(|kind| kind.keys).chain([LEX_KEY]) {
-                let reads = TYPES.iter().map(|kind| kind.read).chain([values::READ_EXPIRY]);
-                actions.extend(reads.map(|read| read.replace("key", key) + "\n"));
+                actions.extend(TYPES.iter().flat_map(|kind| self.read(kind, key)));
+                actions.push(values::READ_EXPIRY.replace("key", key) + "\n");
             }
         }
         actions.push("#unordered\nFUNCTION LIST WITHCODE\n".to_owned());
@@ -205,9 +221,16 @@ enum Slot<'a> {
     Value(&'a Argument),
 }
 
+impl Slot<'_> {
+    fn is_named(&self, name: &str) -> bool {
+        matches!(self, Self::Value(argument) if argument.name == name)
+    }
+}
+
 impl<'a> Draw<'a> {
     fn action(&mut self) -> String {
         match self.random.random_range(0..100) {
+            14..17 | 29..38 if self.generator.purpose == Purpose::Valkey => self.addition(),
             0..2 => format!("SELECT {}\n", self.pick(&values::DATABASES)),
             2..14 => self.addition(),
             14..17 => {
@@ -222,7 +245,7 @@ impl<'a> Draw<'a> {
                 format!("MULTI\n{queued}{}{end}\n", directive(rule))
             }
             // Without the next two, keys would rarely expire and clients would rarely block.
-            25..29 => self.line_of(|command| command.name == "pexpire") + "\n",
+            25..29 => self.line_of(|command| ["pexpire", "hpexpire"].contains(&command.name.as_str())) + "\n",
             29..32 => {
                 let line = self.line_of(|command| command.has_category("@blocking"));
                 // Among the words of the line are its keys.
@@ -241,8 +264,7 @@ impl<'a> Draw<'a> {
 
     /// Returns an action that adds data. Without these, most commands would find no keys.
     fn addition(&mut self) -> String {
-        let add = self.pick(&TYPES).add;
-        self.line_of(|command| command.name == add) + "\n"
+        self.line_of(|command| TYPES.iter().any(|kind| kind.add == command.name)) + "\n"
     }
 
     /// Returns one of the commands that match, with arguments.
@@ -254,7 +276,7 @@ impl<'a> Draw<'a> {
 
     /// Returns a command, which may be wrapped in a script or a function.
     fn call(&mut self) -> (String, Rule) {
-        let in_script = self.one_in(5);
+        let in_script = self.one_in(5) && self.generator.purpose != Purpose::Valkey;
         let (line, rule) = self.any_command(in_script);
         if in_script {
             let wrapper = self.pick(&WRAPPERS).replace("sha", CALL_SHA);
@@ -266,7 +288,7 @@ impl<'a> Draw<'a> {
     fn any_command(&mut self, in_script: bool) -> (String, Rule) {
         let command = self.pick(&self.generator.commands);
         let is_newer = (in_script && command.is_newer_in_scripts) || command.creates_consumers();
-        let differs = is_newer && self.generator.purpose == Purpose::Comparison;
+        let differs = is_newer && self.generator.purpose == Purpose::Redis;
         // Commands that remove all data would otherwise empty the server several times in a sequence.
         if differs || (command.name.contains("flush") && !self.one_in(5)) {
             return self.any_command(in_script);
@@ -295,6 +317,8 @@ impl<'a> Draw<'a> {
                 (0, _) => words.truncate(at),
                 (1, Slot::Token(token)) => words.push(token.to_owned()),
                 (1, Slot::Value(_)) if !command.has_newer_form => words.push("nosuch".to_owned()),
+                // Valkey accepts any word instead.
+                (_, Slot::Token("FIELDS")) => {}
                 // Other keys would be missing in the final comparison.
                 (_, Slot::Value(argument)) if argument.kind == "key" || argument.name == "consumer" => {}
                 // Redis 7.0 overflows on huge values of these.
@@ -361,10 +385,9 @@ fn has_token(slots: &[Slot<'_>], wanted: &str) -> bool {
 
 /// Returns the number of keys after `numkeys`.
 fn key_count(slots: &[Slot<'_>]) -> usize {
-    let is_count = |slot: &Slot<'_>| matches!(slot, Slot::Value(argument) if argument.name == "numkeys");
     slots
         .iter()
-        .position(is_count)
+        .position(|slot| slot.is_named("numkeys"))
         .map_or(0, |at| keys(&slots[at..]).count())
 }
 

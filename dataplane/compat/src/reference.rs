@@ -1,8 +1,9 @@
-//! A redis-server to compare with, stopped on drop.
+//! A redis-server or valkey-server to compare with, stopped on drop.
 //! Listens on loopback only, and stores nothing on disk.
 
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -47,17 +48,20 @@ impl Reference {
 
     /// Starts a server on a free port and waits until it accepts commands for all keys.
     pub fn start_in(mode: Mode) -> Result<Self> {
+        Self::start_program(Path::new("redis-server"), mode)
+    }
+
+    /// Does the same with another program that has the options of redis-server.
+    pub(crate) fn start_program(program: &Path, mode: Mode) -> Result<Self> {
         for _ in 0..ATTEMPTS {
-            if let Some(reference) = Self::try_start(mode)? {
+            if let Some(reference) = Self::try_start(program, mode)? {
                 if mode == Mode::Cluster {
                     reference.take_all_slots()?;
                 }
                 return Ok(reference);
             }
         }
-        bail!(
-            "redis-server ended {ATTEMPTS} times before it listened\nhint: start redis-server by hand and read its output"
-        )
+        bail!("{program:?} ended {ATTEMPTS} times before it listened\nhint: start it by hand and read its output")
     }
 
     /// Address of the server.
@@ -66,13 +70,13 @@ impl Reference {
     }
 
     /// Starts a server. Returns `None` if it exits at once, for example because its port is taken.
-    fn try_start(mode: Mode) -> Result<Option<Self>> {
+    fn try_start(program: &Path, mode: Mode) -> Result<Option<Self>> {
         let folder = tempfile::tempdir().context("cannot create a folder for redis-server")?;
         // Hold both listeners until both ports are known, so that the ports differ.
         let (clients, bus) = (free_port()?, free_port()?);
         let (address, bus_port) = (clients.local_addr()?, bus.local_addr()?.port());
         drop((clients, bus));
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(program);
         command
             .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
             .args(["--save", "", "--appendonly", "no", "--dir"])
@@ -88,7 +92,7 @@ impl Reference {
         let mut child = match child {
             Ok(child) => child,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                bail!("redis-server is not installed\nhint: apt-get install redis-server")
+                bail!("{program:?} is not installed\nhint: .ci/run installs it")
             }
             Err(error) => return Err(error).context("cannot start redis-server"),
         };

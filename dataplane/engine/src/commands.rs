@@ -13,7 +13,7 @@ mod shape;
 mod timeout;
 
 pub(crate) use combining::{check_keys, check_steps, stored_bytes_max};
-pub(crate) use expiry::{Asked, Measure};
+pub(crate) use expiry::{Asked, Condition, ExpiryOption, Measure};
 pub(crate) use help::{reply_help, shown, unknown_subcommand};
 pub(crate) use multi_pop::MultiPop;
 pub(crate) use picks::{FRAME_BYTES, REPEATED_BYTES_MAX, parse_count, parse_options};

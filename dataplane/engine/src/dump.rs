@@ -1,7 +1,7 @@
 //! DUMP payloads: one value, or libraries of functions, in the format of Redis' snapshot files.
-//! Reads payloads of every version of Redis and Valkey up to 7.4 and 8. Any bytes are read without a panic; the time and memory that this
+//! Reads payloads of every version of Redis and Valkey up to 8.2 and 9.1. Any bytes are read without a panic; the time and memory that this
 //! takes are bounded by the length of the payload, the limit for compressed strings, and [`STRINGS_MAX`]. Writes the oldest format that
-//! holds the value: Redis 4 reads all but streams.
+//! holds the value: Redis 4 reads all but streams and fields that expire.
 //! Leaves to the commands: the key and its expiry, which are not in a payload.
 //!
 //! ```text
@@ -26,7 +26,7 @@ mod zipmap;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 pub(crate) use input::{Input, Prefix};
-pub(crate) use layout::{Layout, Packing, Scores, StreamVersion, unsupported};
+pub(crate) use layout::{FieldExpiries, Layout, Packing, Scores, StreamVersion, unsupported};
 pub(crate) use libraries::put_libraries;
 pub(crate) use lzf::unpack;
 pub(crate) use output::{Output, put_length, put_number, put_plain_string, put_string};
@@ -37,7 +37,9 @@ use crate::{Entry, ValueRef};
 
 /// Checksum of payloads, and of whole files.
 pub(crate) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
-const FOOTER_BYTES: usize = 2 + 8;
+
+/// First version that only Valkey has. Its files begin with `VALKEY`.
+pub(crate) const VALKEY_VERSION: u16 = 80;
 
 /// Maximum number of strings in a payload: as many as a request may have arguments. However short they are, each takes some hundred bytes
 /// while the payload is read, and about a microsecond.
@@ -92,7 +94,9 @@ pub(crate) const fn version_of(format: u8) -> u16 {
         5 => 8,
         // Redis 7.0 and 7.2: streams.
         6..=19 => 10,
-        20.. => 11,
+        20..=21 => 11,
+        // Valkey 9: fields that expire.
+        22.. => VALKEY_VERSION,
     }
 }
 
@@ -112,34 +116,25 @@ pub(crate) fn decode(
     seed: u64,
     unpacked_bytes_max: Option<usize>,
 ) -> Result<Entry, DumpError> {
-    let mut reader = Reader::new(verified(payload)?, unpacked_bytes_max);
+    let (value, version) = verified(payload)?;
+    let mut reader = Reader::new(value, unpacked_bytes_max);
     let format = reader.byte()?;
-    if let Some(kind) = unsupported(format) {
+    if let Some(kind) = unsupported(format, version) {
         return Err(DumpError::UnsupportedType { kind });
     }
     let entry = types::read(format, head, seed, &mut reader)?;
     entry.filter(|_| reader.is_at_end()).ok_or(DumpError::BadFormat)
 }
 
-/// The bytes before version and checksum, if both are right.
-fn verified(payload: &[u8]) -> Result<&[u8], DumpError> {
-    let split = payload.len().checked_sub(FOOTER_BYTES);
-    let (value, footer) = split
-        .and_then(|at| payload.split_at_checked(at))
-        .ok_or(DumpError::VersionOrChecksum)?;
-    let (version, checksum) = footer.split_at_checked(2).ok_or(DumpError::VersionOrChecksum)?;
-    let readable = matches!(version, [low, high] if is_readable(u16::from_le_bytes([*low, *high])));
-    let mut digest = CRC.digest();
-    digest.update(value);
-    digest.update(version);
-    if !readable || digest.finalize().to_le_bytes() != checksum {
+/// Returns the bytes before version and checksum, and the version, if both are right.
+fn verified(payload: &[u8]) -> Result<(&[u8], u16), DumpError> {
+    let (checked, checksum) = payload.split_last_chunk().ok_or(DumpError::VersionOrChecksum)?;
+    let (value, version) = checked.split_last_chunk().ok_or(DumpError::VersionOrChecksum)?;
+    let version = u16::from_le_bytes(*version);
+    // Versions up to 12 are those of Redis. A newer one may have new types, which are refused one by one.
+    let is_readable = matches!(version, 1..=12 | VALKEY_VERSION);
+    if !is_readable || CRC.checksum(checked) != u64::from_le_bytes(*checksum) {
         return Err(DumpError::VersionOrChecksum);
     }
-    Ok(value)
-}
-
-/// Whether a version can be read. Those up to 12 are of Redis (7.4 wrote 12); 80 is the first of Valkey alone. The meaning of a format byte
-/// never changed between them: a newer version at most adds types, and those are refused by name.
-fn is_readable(version: u16) -> bool {
-    matches!(version, 1..=12 | 80)
+    Ok((value, version))
 }

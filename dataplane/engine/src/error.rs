@@ -253,15 +253,15 @@ pub enum CommandError {
     /// Library of functions that can't be stored.
     #[error("ERR {0}")]
     Library(#[from] LibraryError),
-    /// Missing FIELDS before the number of fields.
-    #[error("ERR Mandatory argument FIELDS is missing or not at the right position")]
-    FieldsMissing,
-    /// Number of fields that is not positive.
-    #[error("ERR Number of fields must be a positive integer")]
-    FieldCountNotPositive,
-    /// Number of fields that differs from the number of arguments.
-    #[error("ERR The `numfields` parameter must match the number of arguments")]
+    /// Number of fields that is missing, or differs from the number of arguments.
+    #[error("ERR numfields should be greater than 0 and match the provided number of fields")]
     FieldCountMismatch,
+    /// Field that is to expire, with a name longer than the limit.
+    #[error("ERR a field that expires may have a name of at most {bytes_max} bytes")]
+    FieldTooLongToExpire {
+        /// The limit.
+        bytes_max: usize,
+    },
     /// LSET of an element that doesn't exist.
     #[error("ERR index out of range")]
     IndexOutOfRange,

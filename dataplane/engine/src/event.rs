@@ -9,6 +9,7 @@ use crate::effect::{Decoder, Encoded};
 /// Something that has happened to a key, such as `lpush` or `expired`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Event {
+    /// Classes that select the event. One of them is enough.
     pub(crate) class: EventClasses,
     pub(crate) name: &'static str,
 }
@@ -17,6 +18,9 @@ impl Event {
     pub(crate) const DEL: Self = Self::generic("del");
     pub(crate) const SET: Self = Self::string("set");
     pub(crate) const EXPIRED: Self = Self::new(EventClasses::EXPIRED, "expired");
+    /// Redis has it in the class of hashes, Valkey mostly in that of expired keys.
+    pub(crate) const FIELDS_EXPIRED: Self =
+        Self::new(EventClasses(EventClasses::HASH.0 | EventClasses::EXPIRED.0), "hexpired");
     pub(crate) const EVICTED: Self = Self::new(EventClasses::EVICTED, "evicted");
     pub(crate) const NEW: Self = Self::new(EventClasses::NEW, "new");
     pub(crate) const KEY_MISS: Self = Self::new(EventClasses::KEY_MISS, "keymiss");
@@ -56,7 +60,7 @@ impl Event {
 
     /// Whether this is a change of a value, as opposed to an event of its key.
     pub(crate) const fn changes_value(self) -> bool {
-        EventClasses::VALUES.has(self.class)
+        EventClasses::VALUES.has_any(self.class)
     }
 }
 
@@ -122,6 +126,11 @@ impl EventClasses {
     /// Whether all of `other` are selected.
     pub(crate) const fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
+    }
+
+    /// Whether one of `other` is selected.
+    pub(crate) const fn has_any(self, other: Self) -> bool {
+        self.0 & other.0 != 0
     }
 
     /// Whether any kind of channel is selected. Without one, no event is published.

@@ -11,10 +11,12 @@ mod load;
 mod notify;
 mod undo;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
+pub(crate) use self::expire::Clock;
 use self::undo::Undo;
 use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
@@ -81,6 +83,8 @@ pub struct Stats {
     pub misses: u64,
     /// Keys deleted because they had expired.
     pub expired: u64,
+    /// Fields of hashes deleted because they had expired.
+    pub expired_fields: u64,
     /// Keys deleted because memory was full.
     pub evicted: u64,
 }
@@ -99,6 +103,8 @@ pub struct Image {
     now: WallTime,
     lookups: Lookups,
     written: Lookups,
+    /// Whether this command has treated a stored field as missing because it is expired.
+    has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
     used: Option<Position>,
     effects: Vec<u8>,
@@ -111,7 +117,7 @@ pub struct Image {
     sampler: Sampler,
     /// Kind of the guest that chooses the keys to evict instead of the policy.
     guest: Option<PolicyKind>,
-    /// Decides which accesses count for a frequency. Has no influence on the data.
+    /// Decides which accesses count for a frequency, and which expired fields are deleted first. Replicas needn't agree on it.
     random: Random,
     /// Notes that undo the changes since [`Image::begin_undoable`]. Boxed, because mostly there are none.
     undo: Option<Box<Undo>>,
@@ -154,6 +160,7 @@ impl Image {
             now,
             lookups: Lookups::default(),
             written: Lookups::default(),
+            has_hidden: Cell::new(false),
             used: None,
             effects: Vec::new(),
             effects_database: DatabaseNumber::FIRST,
@@ -251,6 +258,12 @@ impl Image {
 
     /// Returns a key's entry, of any type, and records the access for eviction.
     pub fn entry(&mut self, key: &[u8]) -> Result<Option<&Entry>, CommandError> {
+        Ok(self.entry_with_clock(key)?.0)
+    }
+
+    /// Does the same, and also returns the clock by which fields expire.
+    #[inline]
+    pub(crate) fn entry_with_clock(&mut self, key: &[u8]) -> Result<(Option<&Entry>, Clock<'_>), CommandError> {
         self.used = self.look_up(key)?;
         let usage = Usage {
             tracking: self.tracking(),
@@ -262,7 +275,7 @@ impl Image {
             Some(_) => self.stats.hits += 1,
             None => self.stats.misses += 1,
         }
-        Ok(found)
+        Ok((found, Clock::new(self.now, &self.has_hidden)))
     }
 
     /// Stores the access data of a restored key, if the policy uses it. Access data is not replicated.
@@ -346,7 +359,7 @@ impl Image {
 
     /// Whether an entry is expired.
     pub fn is_expired(&self, entry: &Entry) -> bool {
-        entry.expires_at().is_some_and(|at| at <= self.now)
+        entry.is_expired(self.now)
     }
 
     /// Whether a key at this position is expired but not deleted yet.
@@ -454,6 +467,7 @@ impl Image {
     /// Resets the recorded lookups and changes. Called before each command.
     pub fn forget_lookups(&mut self) {
         self.used = None;
+        self.has_hidden.set(false);
         for notes in [&mut self.lookups, &mut self.written] {
             notes.keys.clear();
             notes.all = false;

@@ -122,7 +122,7 @@ impl Keyspace {
         self.tables.iter().map(SplitTable::volatile).sum()
     }
 
-    /// Lower bound of all expiries. `None` if no key has an expiry.
+    /// Lower bound of the expiries of all keys and fields. `None` if there are none.
     pub fn earliest_expiry(&self) -> Option<WallTime> {
         self.tables.iter().filter_map(SplitTable::earliest).min()
     }
@@ -163,13 +163,14 @@ impl Keyspace {
     pub(crate) fn is_expired(&self, position: Position, key: &[u8], now: WallTime) -> bool {
         let table = self.table(position);
         let found = table.and_then(|table| table.find_due(position.hash(), now, |entry| entry.key() == key));
-        found.is_some()
+        found.is_some_and(|entry| entry.is_expired(now))
     }
 
     /// Whether any key at this position exists and is expired.
     pub(crate) fn is_any_expired(&self, position: Position, now: WallTime) -> bool {
         let table = self.table(position);
-        table.is_some_and(|table| table.find_due(position.hash(), now, |_| true).is_some())
+        let is_expired = |entry: &Entry| entry.is_expired(now);
+        table.is_some_and(|table| table.find_due(position.hash(), now, is_expired).is_some())
     }
 
     pub(crate) fn seed(&self) -> u64 {
@@ -388,19 +389,18 @@ impl Keyspace {
         self.table(position)?.find(position.hash(), is_there)
     }
 
-    /// Passes up to `count_max` expired keys of one database to `see`, from this position on. Returns the position at which to continue, in
-    /// the same database, or `None` if there are none. See [`SplitTable::visit_due`].
+    /// Passes some keys of one database to `take` that are expired or may have expired fields, from this position on. Returns the position
+    /// at which to continue, in the same database, or `None` if there are none. See [`SplitTable::visit_due`].
     pub(crate) fn visit_due(
         &mut self,
         from: Position,
         now: WallTime,
-        count_max: usize,
-        see: &mut dyn FnMut(&Entry),
+        take: &mut dyn FnMut(&Entry) -> bool,
     ) -> Option<Position> {
         let mut first = from.hash();
         for database in DatabaseNumber::all().skip(from.database().index()) {
             let table = self.tables.get_mut(database.index())?;
-            if let Some(next) = table.visit_due(first, now, count_max, see) {
+            if let Some(next) = table.visit_due(first, now, take) {
                 return Some(Position::of(next, database));
             }
             first = 0;

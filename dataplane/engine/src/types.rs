@@ -30,6 +30,7 @@ use crate::eviction::Access;
 use crate::keyspace::{Entry, Stored};
 use crate::{Applied, EffectError, Image};
 
+pub use self::hash::HashField;
 pub use self::list::ListEnd;
 pub use self::sorted_set::{Aggregate, Combination, Operation, Score};
 pub use self::stream::{StreamEntryId, StreamError};

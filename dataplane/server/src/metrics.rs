@@ -170,6 +170,11 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         |shard, to| to.add(shard.stats.expired as f64),
     ),
     counter(
+        "redis_expired_subkeys_total",
+        "Fields of hashes that were deleted because they had expired.",
+        |shard, to| to.add(shard.stats.expired_fields as f64),
+    ),
+    counter(
         "redis_evicted_keys_total",
         "Keys that were evicted because the memory of the shard was full.",
         |shard, to| to.add(shard.stats.evicted as f64),

@@ -4,6 +4,7 @@
 
 use anyhow::{Result, bail, ensure};
 
+use super::Purpose;
 use crate::frame::Frame;
 use crate::script::Rule;
 
@@ -11,10 +12,43 @@ use crate::script::Rule;
 const EXCEPTIONS: &[(&str, Exception)] = &[
     // Redis 7.0 doesn't have these commands or options.
     ("delifeq", Exception::Newer("key value")),
-    ("hgetdel", Exception::Newer("key FIELDS 2 field field")),
-    ("set", Exception::Newer("key value IFEQ value")),
+    (
+        "hexpire",
+        Exception::Newer("key seconds [NX|XX|GT|LT] FIELDS:numfields field..."),
+    ),
+    (
+        "hexpireat",
+        Exception::Newer("key unix-time-seconds [NX|XX|GT|LT] FIELDS:numfields field..."),
+    ),
+    ("hexpiretime", Exception::Newer("key FIELDS:numfields field...")),
+    ("hgetdel", Exception::Newer("key FIELDS:numfields field...")),
+    (
+        "hgetex",
+        Exception::Newer("key [expiry|PERSIST] FIELDS:numfields field..."),
+    ),
+    ("hpersist", Exception::Newer("key FIELDS:numfields field...")),
+    (
+        "hpexpire",
+        Exception::Newer("key milliseconds [NX|XX|GT|LT] FIELDS:numfields field..."),
+    ),
+    (
+        "hpexpireat",
+        Exception::Newer("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS:numfields field..."),
+    ),
+    ("hpexpiretime", Exception::Newer("key FIELDS:numfields field...")),
+    ("hpttl", Exception::Newer("key FIELDS:numfields field...")),
+    (
+        "hsetex",
+        Exception::Newer("key [NX|XX] [FNX|FXX] [expiry|expiry|KEEPTTL] FIELDS:numfields field,value..."),
+    ),
+    ("httl", Exception::Newer("key FIELDS:numfields field...")),
+    ("set", Exception::Newer("key value IFEQ:value")),
     ("zrank", Exception::Newer("key member WITHSCORE")),
     ("zrevrank", Exception::Newer("key member WITHSCORE")),
+    // Valkey has other errors for wrong cursors, and checks the expiry even if the key doesn't exist.
+    ("scan", Exception::OnlyWithRedis),
+    ("hscan", Exception::OnlyWithRedis),
+    ("getex", Exception::OnlyWithRedis),
     // Each server counts its own memory.
     ("memory|usage", Exception::Compared(Rule::SameType)),
     // Redis counts a key that was written with an expiry in the past, until it happens to delete it.
@@ -22,6 +56,10 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
     // The reply depends on the clock if the expiry was relative. The final comparison of the data includes expiries.
     ("expiretime", Exception::Compared(Rule::SameType)),
     ("pexpiretime", Exception::Compared(Rule::SameType)),
+    ("hexpiretime", Exception::Compared(Rule::SameType)),
+    ("hpexpiretime", Exception::Compared(Rule::SameType)),
+    ("hpttl", Exception::Compared(Rule::SameType)),
+    ("httl", Exception::Compared(Rule::SameType)),
     // The generator gives these no argument that depends on the clock.
     ("xadd", Exception::Compared(Rule::Exact)),
     ("xtrim", Exception::Compared(Rule::Exact)),
@@ -36,15 +74,21 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
     ("watch", Exception::NotCompared),
 ];
 
+/// Alternatives for which the word `expiry` stands in [`Exception::Newer`].
+const EXPIRY: &str = "EX:seconds|PX:milliseconds|EXAT:unix-time-seconds|PXAT:unix-time-milliseconds";
+
 /// Special treatment of a command.
 #[derive(Debug, Clone, Copy)]
 enum Exception {
-    /// Additional form that is replayed but not compared. Lower-case words are names of arguments, others are sent as they are.
+    /// Additional form that is compared only with Valkey. Lower-case words are names of arguments, others are sent as they are. Words may
+    /// be `[optional]`, `one|other`, `TOKEN:name` and `repeated,together...`.
     Newer(&'static str),
     /// Compared by this rule, whatever the command's tips say.
     Compared(Rule),
     /// Replayed but not compared.
     NotCompared,
+    /// Not compared with Valkey.
+    OnlyWithRedis,
 }
 
 /// Command that reads or writes data, or publishes a message.
@@ -55,7 +99,7 @@ pub(super) struct Command {
     /// ACL categories, such as `@hash`.
     categories: Vec<String>,
     pub(super) arguments: Vec<Argument>,
-    /// Rule for the comparison with redis-server. `None`: the command must not be sent to it.
+    /// Rule for the comparison with the reference. `None`: the command must not be sent to it.
     pub(super) rule: Option<Rule>,
     /// Whether it takes more arguments here than in Redis 7.0.
     pub(super) has_newer_form: bool,
@@ -77,7 +121,7 @@ pub(super) struct Argument {
 }
 
 /// Returns the data commands in Tenure's reply to `COMMAND`, sorted by name. `docs` is redis-server's reply to `COMMAND DOCS`.
-pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<Command>> {
+pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>, purpose: Purpose) -> Result<Vec<Command>> {
     let mut commands = Vec::new();
     for info in table.children() {
         let [name, _, flags, _, _, _, categories, tips, key_specs, subcommands] = info.children() else {
@@ -89,6 +133,7 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
         commands.extend(data_commands(
             subcommands,
             docs.and_then(|docs| docs.field("subcommands")),
+            purpose,
         )?);
         let is_wanted = match has(&flags, "pubsub") {
             // Only commands that publish. Those that subscribe have no reply.
@@ -111,6 +156,7 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
                 Exception::Newer(form) => newer = Some(form.split(' ').map(Argument::of_word).collect()),
                 Exception::Compared(other) => rule = Some(other),
                 Exception::NotCompared => rule = None,
+                Exception::OnlyWithRedis => rule = rule.filter(|_| purpose != Purpose::Valkey),
             }
         }
         ensure!(
@@ -128,7 +174,7 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>) -> Result<Vec<C
             is_newer_in_scripts: has(&flags, "blocking") && (has(&flags, "noscript") || name.starts_with("xread")),
         };
         commands.extend(docs.map(|docs| command(Argument::all_of(docs), rule)));
-        commands.extend(newer.map(|arguments| command(arguments, None)));
+        commands.extend(newer.map(|arguments| command(arguments, rule.filter(|_| purpose == Purpose::Valkey))));
     }
     commands.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(commands)
@@ -168,13 +214,37 @@ impl Argument {
 
     /// Reads a word of [`Exception::Newer`].
     fn of_word(word: &str) -> Self {
-        let (kind, token) = match word {
-            "key" => ("key", ""),
-            name if name.starts_with(char::is_lowercase) => ("string", ""),
-            token => ("pure-token", token),
+        let group = |kind: &str, words: &str, separator| Self {
+            kind: kind.to_owned(),
+            arguments: words.split(separator).map(Self::of_word).collect(),
+            ..Self::default()
+        };
+        let flagged = |flag: &str, argument| Self {
+            flags: vec![flag.to_owned()],
+            ..argument
+        };
+        if let Some(inner) = word.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            return flagged("optional", Self::of_word(inner));
+        }
+        if let Some(inner) = word.strip_suffix("...") {
+            return flagged("multiple", group("block", inner, ','));
+        }
+        if word.contains('|') || word == "expiry" {
+            return group("oneof", if word == "expiry" { EXPIRY } else { word }, '|');
+        }
+        let (token, name) = match word.split_once(':') {
+            Some(both) => both,
+            None if word.starts_with(char::is_lowercase) => ("", word),
+            None => (word, ""),
+        };
+        let kind = match name {
+            "" => "pure-token",
+            "key" => "key",
+            _ if name.starts_with("unix-time") => "unix-time",
+            _ => "string",
         };
         Self {
-            name: word.to_owned(),
+            name: name.to_owned(),
             kind: kind.to_owned(),
             token: token.to_owned(),
             ..Self::default()

@@ -34,6 +34,10 @@ pub(super) const LIBRARY: &str = "\"#!lua name=calls\\nlocal function call(_, ar
 /// Line that reads the expiry of `key`: an absolute one exactly, a relative one in the units of [`Draw::expiry`].
 pub(super) const READ_EXPIRY: &str = "EVAL \"local at = redis.call('pexpiretime', KEYS[1]) \
     return (at < 0 or at > 5e12) and at % 1e15 or (redis.call('ttl', KEYS[1]) + 500) / 1000\" 1 key";
+/// Line that reads the expiries of all fields of the hash at `key`, in the same way.
+pub(super) const READ_FIELD_EXPIRIES: &str = "EVAL \"local k = KEYS[1] local all = redis.pcall('hkeys', k) table.sort(all) \
+    for i, f in ipairs(all) do local at = redis.call('hpexpiretime', k, 'fields', 1, f)[1] \
+    all[i] = (at < 0 or at > 5e12) and at % 1e15 or (redis.call('httl', k, 'fields', 1, f)[1] + 500) / 1000 end return all\" 1 key";
 /// Line that reads the stream at `key` with its counters, groups and pending entries. Leaves out times and what differs in Redis 7.0.
 pub(super) const READ_STREAM: &str = "EVAL \"local k = KEYS[1] local s = redis.pcall('xinfo', 'stream', k, 'full', 'count', 0) \
     if s.err then return s end local all = {s[2], s[8], s[10], s[12], s[14], s[16]} \
@@ -72,6 +76,7 @@ impl Draw<'_> {
                 return self.stream_word(command, name, slots);
             }
             (_, "numkeys") => return key_count(slots).to_string(),
+            (_, "numfields") => return slots.iter().filter(|slot| slot.is_named("field")).count().to_string(),
             (_, "seconds" | "unix-time-seconds") => return self.expiry(argument.kind == "unix-time", 1),
             (_, "milliseconds" | "unix-time-milliseconds" | "ttl") => {
                 return self.expiry(argument.kind == "unix-time" || has("ABSTTL"), 1000);
@@ -169,11 +174,13 @@ impl Draw<'_> {
             Purpose::Replay if is_absolute => self.random.random_range(1..=3 * units_per_second),
             Purpose::Replay => self.random.random_range(1..=units_per_second.div_ceil(4)),
             // Long ago, or after the year 2200.
-            Purpose::Comparison if is_absolute => {
+            Purpose::Redis | Purpose::Valkey if is_absolute => {
                 *self.pick(&[1, 8_000_000_000, 8_000_000_001, 9_000_000_000]) * units_per_second
             }
             // All differ by multiples of 1000 s, so that GT, LT and the final comparison don't depend on the clocks of the servers.
-            Purpose::Comparison => (self.random.random_range(0..100) * 1000 + self.expiries) * 1000 * units_per_second,
+            Purpose::Redis | Purpose::Valkey => {
+                (self.random.random_range(0..100) * 1000 + self.expiries) * 1000 * units_per_second
+            }
         };
         units.to_string()
     }

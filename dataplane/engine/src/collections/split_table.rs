@@ -23,7 +23,7 @@ mod summary;
 mod tests;
 
 use node::{Kind, Node};
-use summary::Summary;
+use summary::{Expiries, Summary};
 use tenure_types::WallTime;
 
 use crate::Random;
@@ -38,6 +38,11 @@ pub(crate) trait Item {
 
     /// Expiry of the item.
     fn expires_at(&self) -> Option<WallTime> {
+        None
+    }
+
+    /// Lower bound of the expiries of the item's parts, such as the fields of a hash. `None` if no part expires.
+    fn part_expires_at(&self) -> Option<WallTime> {
         None
     }
 }
@@ -87,7 +92,12 @@ impl<T: Item> SplitTable<T> {
         self.summary.volatile
     }
 
-    /// Lower bound of all expiries. `None` if no item has an expiry.
+    /// Number of items with parts that expire.
+    pub(crate) fn partly_volatile(&self) -> usize {
+        self.summary.partly_volatile
+    }
+
+    /// Lower bound of the expiries of all items and their parts. `None` if there are none.
     pub(crate) fn earliest(&self) -> Option<WallTime> {
         self.summary.earliest()
     }
@@ -130,9 +140,9 @@ impl<T: Item> SplitTable<T> {
         change: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
         let item = self.find_mut(hash, is)?;
-        let (bytes_before, before) = (item.heap_bytes(), item.expires_at());
+        let (bytes_before, before) = (item.heap_bytes(), Expiries::of(item));
         let outcome = change(item);
-        let (bytes_after, after) = (item.heap_bytes(), item.expires_at());
+        let (bytes_after, after) = (item.heap_bytes(), Expiries::of(item));
         self.items_bytes = self.items_bytes - bytes_before + bytes_after;
         if before != after {
             self.reschedule(hash, before, after);
@@ -142,7 +152,7 @@ impl<T: Item> SplitTable<T> {
 
     /// Adds an item that is not in the table yet.
     pub(crate) fn insert(&mut self, hash: u64, item: T) {
-        let at = item.expires_at();
+        let at = Expiries::of(&item);
         self.items_bytes += item.heap_bytes();
         self.summary.add(at);
         let (mut node, mut level, mut differing) = (&mut self.root, 0, None);
@@ -165,7 +175,7 @@ impl<T: Item> SplitTable<T> {
     pub(crate) fn remove(&mut self, hash: u64, mut is: impl FnMut(&T) -> bool) -> Option<T> {
         let item = self.root.remove(hash, 0, &mut is, &mut self.costs)?;
         self.items_bytes -= item.heap_bytes();
-        self.summary.subtract(item.expires_at());
+        self.summary.subtract(Expiries::of(&item));
         Some(item)
     }
 
@@ -205,7 +215,7 @@ impl<T: Item> SplitTable<T> {
             .random(|summary| summary.volatile, is_volatile, count, random, see);
     }
 
-    fn reschedule(&mut self, hash: u64, before: Option<WallTime>, after: Option<WallTime>) {
+    fn reschedule(&mut self, hash: u64, before: Expiries, after: Expiries) {
         self.summary.replace(before, after);
         let (mut node, mut level) = (&mut self.root, 0);
         loop {

@@ -1,7 +1,7 @@
 //! Layouts of values in DUMP payloads and RDB files.
 
 use super::packed::PackedEntry;
-use super::{DumpError, Input, intset, listpack, ziplist, zipmap};
+use super::{DumpError, Input, VALKEY_VERSION, intset, listpack, ziplist, zipmap};
 
 /// Capacity that is retained for the next field or member. Longer ones are rare.
 const PART_BYTES_KEPT: usize = 128 << 10;
@@ -23,6 +23,20 @@ pub(crate) enum Layout {
     Listpacks,
     /// Nodes, counters and groups of a stream, see [`crate::Stream`].
     Stream(StreamVersion),
+    /// Fields of a hash with their expiries. Times are in milliseconds; those of 8 bytes are little endian.
+    ExpiringFields(FieldExpiries),
+}
+
+/// Layout of a hash whose fields have expiries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FieldExpiries {
+    /// Valkey 9: the number of fields, then for each its name, its value, and its expiry in 8 bytes (-1: none).
+    Absolute,
+    /// Redis 7.4: the earliest expiry in 8 bytes and the number of fields. Then for each 1 plus the time from the earliest expiry to its own
+    /// (0: none), its name, and its value.
+    Relative,
+    /// Redis 7.4: the earliest expiry in 8 bytes, then a listpack with the name, value and expiry (0: none) of each field.
+    Packed,
 }
 
 /// Version of Redis that introduced a layout of streams.
@@ -89,30 +103,36 @@ impl Layout {
                 }
                 Ok(())
             }
-            Self::Scored(_) | Self::Stream(_) => Err(input.damage("a value has more than strings")),
+            Self::Scored(_) | Self::Stream(_) | Self::ExpiringFields(_) => {
+                Err(input.damage("a value has more than strings"))
+            }
         }
     }
 
-    /// Does the same for elements of two strings each.
-    pub(crate) fn each_pair<I: Input>(
+    /// Does the same for elements of `N` strings each.
+    pub(crate) fn each_tuple<I: Input, const N: usize>(
         self,
         input: &mut I,
-        mut add: impl FnMut(&[u8], &[u8]) -> Result<usize, &'static str>,
+        mut add: impl FnMut([&[u8]; N]) -> Result<usize, &'static str>,
     ) -> Result<(), I::Error> {
-        let (mut first, mut has_first, mut value_bytes) = (Vec::new(), false, 0);
+        let (mut parts, mut at, mut value_bytes) = ([const { Vec::new() }; N], 0, 0);
         self.each_string(input, |string| {
-            has_first = !has_first;
-            if has_first {
-                first.clear();
-                first.extend_from_slice(string);
+            if at + 1 < N {
+                parts[at].extend_from_slice(string);
+                at += 1;
             } else {
-                value_bytes = add(&first, string)?;
-                first.clear();
-                first.shrink_to(PART_BYTES_KEPT);
+                let mut element = parts.each_ref().map(Vec::as_slice);
+                element[at] = string;
+                value_bytes = add(element)?;
+                at = 0;
+                for part in &mut parts {
+                    part.clear();
+                    part.shrink_to(PART_BYTES_KEPT);
+                }
             }
-            Ok(value_bytes + first.capacity())
+            Ok(value_bytes + parts.iter().map(Vec::capacity).sum::<usize>())
         })?;
-        if has_first {
+        if at > 0 {
             return Err(input.damage("a field has no value"));
         }
         Ok(())
@@ -125,6 +145,7 @@ impl Layout {
             Self::Strings(strings) => (input.length()?, strings),
             Self::Scored(_) | Self::Ziplists | Self::Listpacks => (input.length()?, 1),
             Self::Stream(version) => return skip_stream(version, input),
+            Self::ExpiringFields(layout) => return skip_expiring_fields(layout, input),
         };
         for _ in 0..elements {
             if self == Self::Listpacks {
@@ -139,6 +160,26 @@ impl Layout {
         }
         Ok(())
     }
+}
+
+fn skip_expiring_fields<I: Input>(layout: FieldExpiries, input: &mut I) -> Result<(), I::Error> {
+    if layout != FieldExpiries::Absolute {
+        input.array::<8>()?;
+    }
+    if layout == FieldExpiries::Packed {
+        return input.skip_string();
+    }
+    for _field in 0..input.length()? {
+        if layout == FieldExpiries::Relative {
+            input.length()?;
+        }
+        input.skip_string()?;
+        input.skip_string()?;
+        if layout == FieldExpiries::Absolute {
+            input.array::<8>()?;
+        }
+    }
+    Ok(())
 }
 
 fn skip_stream<I: Input>(version: StreamVersion, input: &mut I) -> Result<(), I::Error> {
@@ -212,11 +253,12 @@ impl Packing {
 
 type Strings<'a> = Box<dyn Iterator<Item = PackedEntry<'a>> + 'a>;
 
-/// Name of a kind of value that Redis has and we don't have.
-pub(crate) fn unsupported(format: u8) -> Option<&'static str> {
+/// Name of a kind of value that payloads and files of this version have, and we can't read.
+pub(crate) fn unsupported(format: u8, version: u16) -> Option<&'static str> {
     match format {
         6 | 7 => Some("value of a module"),
-        22..=25 => Some("hash with expiring fields"),
+        // Valkey has given these numbers another meaning.
+        22 | 23 if version < VALKEY_VERSION => Some("hash of a release candidate of Redis 7.4"),
         _ => None,
     }
 }

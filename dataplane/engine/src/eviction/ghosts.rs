@@ -91,8 +91,11 @@ impl Ghosts {
     fn forget(&mut self, now: u64) -> bool {
         let now = WallTime::from_unix_millis(now);
         let mut over = Vec::new();
-        let mut see = |ghost: &Ghost| over.push(ghost.key.get());
-        let next = self.table.visit_due(self.forget_from, now, FORGOTTEN_AT_ONCE, &mut see);
+        let next = self.table.visit_due(self.forget_from, now, &mut |ghost| {
+            let has_room = over.len() < FORGOTTEN_AT_ONCE;
+            over.extend(has_room.then(|| ghost.key.get()));
+            has_room
+        });
         for key in over {
             self.table.remove(key, |ghost| ghost.key.get() == key);
         }

@@ -57,20 +57,25 @@ impl Image {
 
     /// Publishes an event of a key. If a change has left no value, `del` follows.
     pub(crate) fn notify(&mut self, event: Event, key: &[u8]) {
+        self.notify_only(event, key);
+        if self.event_classes.has_channels() && event.changes_value() && !self.stores(self.selected(), key) {
+            self.notify_only(Event::DEL, key);
+        }
+    }
+
+    /// Publishes an event of a key, and no other.
+    pub(crate) fn notify_only(&mut self, event: Event, key: &[u8]) {
         let (classes, database) = (self.event_classes, self.selected());
         let name = event.name.as_bytes();
         for (channels, prefix, subject, payload) in [
             (EventClasses::KEYSPACE, "keyspace", key, name),
             (EventClasses::KEYEVENT, "keyevent", name, key),
         ] {
-            if classes.has(channels) && classes.has(event.class) {
+            if classes.has(channels) && classes.has_any(event.class) {
                 let channel = &[format!("__{prefix}@{}__:", database.get()).as_bytes(), subject].concat();
                 let kind = MessageKind::Event;
                 self.messages.push(Message { kind, channel, payload });
             }
-        }
-        if classes.has_channels() && event.changes_value() && !self.stores(database, key) {
-            self.notify(Event::DEL, key);
         }
     }
 

@@ -91,6 +91,11 @@ impl<'a> Database<'a> {
         self.table.map_or(0, SplitTable::volatile)
     }
 
+    /// Number of hashes with fields that expire.
+    pub fn with_volatile_fields(self) -> usize {
+        self.table.map_or(0, SplitTable::partly_volatile)
+    }
+
     /// Bytes of memory that the keys and their table take.
     pub(crate) fn memory_bytes(self) -> usize {
         self.table.map_or(0, SplitTable::memory_bytes)

@@ -64,6 +64,10 @@ impl Entry {
         }
     }
 
+    pub(crate) fn is_expired(&self, now: WallTime) -> bool {
+        self.expires_at().is_some_and(|at| at <= now)
+    }
+
     /// Bytes of memory that a string takes whose key and value have `bytes` bytes together.
     pub fn memory_bytes_of(bytes: usize) -> usize {
         Self::string(&[], &vec![0; bytes], None, Access::NONE).memory_bytes()
@@ -262,6 +266,11 @@ impl Item for Entry {
 
     fn expires_at(&self) -> Option<WallTime> {
         self.expires_at()
+    }
+
+    fn part_expires_at(&self) -> Option<WallTime> {
+        let Block::Hash(_, object) = &self.0 else { return None };
+        object.value.next_expiry()
     }
 }
 

@@ -96,7 +96,15 @@ fn set_field(keyspace: &mut Keyspace, model: &mut Models, key: &[u8], random: &m
             if removes {
                 hash.remove(&field)
             } else {
-                hash.set(&field, &value, 1)
+                let (name, value, expires_at) = (&field, &value, None);
+                hash.set(
+                    crate::HashField {
+                        name,
+                        value,
+                        expires_at,
+                    },
+                    1,
+                )
             }
         });
         let expected = if removes {
@@ -183,10 +191,10 @@ fn check(keyspace: &Keyspace, model: &Models) {
             ValueRef::String(bytes) => Model::String(bytes.to_vec()),
             ValueRef::Hash(hash) => {
                 assert_eq!(hash.memory_bytes(), hash.recount());
-                assert_eq!(hash.iter().count(), hash.len());
+                assert_eq!(hash.fields().count(), hash.len());
                 Model::Hash(
-                    hash.iter()
-                        .map(|(field, value)| (field.to_vec(), value.to_vec()))
+                    hash.fields()
+                        .map(|field| (field.name.to_vec(), field.value.to_vec()))
                         .collect(),
                 )
             }

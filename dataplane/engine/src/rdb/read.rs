@@ -10,7 +10,7 @@ use tenure_types::WallTime;
 use self::arriving::Arriving;
 use super::source::Source;
 use super::{RdbError, section};
-use crate::dump::{Input, unsupported};
+use crate::dump::{Input, VALKEY_VERSION, unsupported};
 use crate::{DatabaseNumber, EventClasses, Image, types};
 
 /// Last version without a checksum.
@@ -44,7 +44,7 @@ pub struct Read {
 
 impl Read {
     /// Maximum bytes of a key. Data nodes don't let clients write longer ones either: effects that name a key, such as its deletion when it
-    /// expires, must fit into a record. Fields, members and values are logged only as clients send them.
+    /// expires, must fit into a record. Members, values and fields without an expiry are logged only as clients send them.
     pub const KEY_BYTES_MAX: usize = 1 << 20;
 }
 
@@ -74,6 +74,7 @@ pub fn read_within<R: ReadBytes>(
         source: Source::new(from, memory_bytes_max),
         image,
         wanted,
+        version: 0,
         key: Vec::new(),
         key_at: 0,
         database: 0,
@@ -81,9 +82,9 @@ pub fn read_within<R: ReadBytes>(
         done: Read::default(),
         facts_bytes: 0,
     };
-    let version = reader.version()?;
+    reader.version = reader.header()?;
     reader.sections()?;
-    reader.end(version)?;
+    reader.end()?;
     reader.done.bytes = reader.source.at();
     Ok(reader.done)
 }
@@ -92,6 +93,7 @@ struct Reader<'i, R, W> {
     source: Source<R>,
     image: &'i mut Image,
     wanted: W,
+    version: u16,
     /// Key that is being read, and its position.
     key: Vec<u8>,
     key_at: u64,
@@ -102,12 +104,13 @@ struct Reader<'i, R, W> {
 }
 
 impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
-    fn version(&mut self) -> Result<u16, RdbError> {
+    /// Reads the header, and returns the version.
+    fn header(&mut self) -> Result<u16, RdbError> {
         let start: [u8; 9] = self.source.array()?;
         let (digits, known): (_, fn(u16) -> bool) = if let Some(digits) = start.strip_prefix(b"REDIS") {
             (digits, |version| matches!(version, 1..=12))
         } else if let Some(digits) = start.strip_prefix(b"VALKEY") {
-            (digits, |version| version == 80)
+            (digits, |version| version == VALKEY_VERSION)
         } else {
             let start = start.escape_ascii().to_string();
             return Err(RdbError::NoRdbFile { start });
@@ -158,8 +161,8 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
     }
 
     /// Reads what follows the last section: the checksum.
-    fn end(&mut self, version: u16) -> Result<(), RdbError> {
-        if version > VERSION_WITHOUT_CHECKSUM {
+    fn end(&mut self) -> Result<(), RdbError> {
+        if self.version > VERSION_WITHOUT_CHECKSUM {
             let computed = self.source.checksum();
             let written = u64::from_le_bytes(self.source.array()?);
             if written != 0 && written != computed {
@@ -175,7 +178,8 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
 
     fn key(&mut self, kind: u8, expires_at: Option<WallTime>) -> Result<(), RdbError> {
         self.key_name()?;
-        let layout = types::layout(kind).ok_or_else(|| self.refused(kind))?;
+        let layout = types::layout(kind).filter(|_| unsupported(kind, self.version).is_none());
+        let layout = layout.ok_or_else(|| self.refused(kind))?;
         let database = DatabaseNumber::new(self.database).ok_or_else(|| RdbError::NoSuchDatabase {
             key: self.shown_key(),
             at: self.key_at,
@@ -276,7 +280,7 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
 
     fn refused(&mut self, format: u8) -> RdbError {
         let (key, at) = (self.shown_key(), self.key_at);
-        match unsupported(format) {
+        match unsupported(format, self.version) {
             Some(_) if matches!(format, 6 | 7) => match self.source.length() {
                 Ok(id) => RdbError::ModuleValue {
                     key,

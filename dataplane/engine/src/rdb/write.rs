@@ -4,7 +4,7 @@ use std::io::{Result, Write};
 
 use super::section;
 use super::sink::Sink;
-use crate::dump::{Output, put_length, put_libraries, put_string, version_of};
+use crate::dump::{Output, VALKEY_VERSION, put_length, put_libraries, put_string, version_of};
 use crate::{Cursor, Entry, EventClasses, Image};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
@@ -29,7 +29,11 @@ pub struct Written {
 pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
     let (keyspace, libraries) = (image.keyspace(), image.libraries());
     let mut sink = Sink::new(out);
-    sink.put(format!("REDIS{:04}", version(image)).as_bytes());
+    let header = match version(image) {
+        version @ VALKEY_VERSION.. => format!("VALKEY{version:03}"),
+        version => format!("REDIS{version:04}"),
+    };
+    sink.put(header.as_bytes());
     let event_classes = image.event_classes().to_string();
     let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
     for (name, value) in facts.iter().chain(&setting) {

@@ -1,4 +1,4 @@
-//! Hashes: fields with values.
+//! Hashes: fields with values. Each field may have an expiry.
 
 mod change;
 mod commands;
@@ -7,4 +7,4 @@ mod value;
 
 pub use change::HashChange;
 pub(crate) use commands::COMMANDS;
-pub use value::Hash;
+pub use value::{Hash, HashField};

@@ -14,12 +14,13 @@ const KEYS: [&str; 14] = [
 ];
 
 /// Initial data. `n` is missing, and `e` is the only key with an expiry.
-const DATA: [&str; 16] = [
+const DATA: [&str; 17] = [
     "SET s v",
     "SET s2 w",
     "SET i 5",
     "SET e v EX 1000",
     "HSET h f v i 5",
+    "HEXPIRE h 1000 FIELDS 1 i",
     "ZADD z 1 a 2 b",
     "ZADD z2 1 a",
     "RPUSH l a b",
@@ -33,7 +34,7 @@ const DATA: [&str; 16] = [
     "XREADGROUP GROUP g c COUNT 1 STREAMS x >",
 ];
 
-/// Commands and the keys that they change. Each line but those of streams was run on redis 7.0.15; where that reports other
+/// Commands and the keys that they change. Each line but those of streams and expiring fields was run on redis 7.0.15; where that reports other
 /// keys, a comment says so.
 const CASES: &[(&str, &str)] = &[
     ("APPEND s \"\"", ""), // redis: s
@@ -97,6 +98,18 @@ const CASES: &[(&str, &str)] = &[
     ("HDEL h f", "h"),
     ("HGETDEL h FIELDS 1 f", "h"),
     ("HGETDEL h FIELDS 1 x", ""),
+    ("HEXPIRE h 100 FIELDS 1 f", "h"),
+    ("HEXPIRE h 100 XX FIELDS 2 f x", ""),
+    ("HPEXPIRE h 0 FIELDS 1 f", "h"),
+    ("HEXPIREAT n 100 FIELDS 1 f", ""),
+    ("HPEXPIREAT h 1 FIELDS 1 x", ""),
+    ("HPERSIST h FIELDS 1 f", ""),
+    ("HPERSIST h FIELDS 1 i", "h"),
+    ("HGETEX h FIELDS 1 i", ""),
+    ("HGETEX h PERSIST FIELDS 1 f", ""),
+    ("HGETEX h EX 100 FIELDS 1 f", "h"),
+    ("HSETEX h FNX EX 100 FIELDS 1 f v", ""),
+    ("HSETEX n EX 100 FIELDS 1 f v", "n"),
     ("HSET h f v", "h"),
     ("HMSET h f v", "h"),
     ("HSETNX h f w", ""),

@@ -80,6 +80,30 @@ fn stored_bytes_of_every_effect_stay() {
         (
             Effect::change(
                 key,
+                HashChange::SetExpiring {
+                    pairs: vec![(f, v)],
+                    at: at(300),
+                },
+            ),
+            "41016b02030101660176ac02",
+        ),
+        (
+            Effect::change(key, HashChange::SetKeepingExpiries { pairs: vec![(f, v)] }),
+            "41016b02040101660176",
+        ),
+        (
+            Effect::change(
+                key,
+                HashChange::SetExpiry {
+                    fields: vec![f],
+                    at: None,
+                },
+            ),
+            "41016b020501016600",
+        ),
+        (
+            Effect::change(
+                key,
                 SortedSetChange::Add {
                     elements: vec![(score(1.0), f), (score(-0.5), to)],
                 },
@@ -514,7 +538,12 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
     ));
     assert_eq!(applied.added, 1);
     assert_eq!(
-        image.get::<&Hash>(b"k").unwrap().unwrap().get(b"f"),
+        image
+            .get::<&Hash>(b"k")
+            .unwrap()
+            .unwrap()
+            .get(b"f")
+            .map(|field| field.value),
         Some(b"v".as_slice())
     );
     assert_eq!(image.keyspace().volatile(), 0, "the expiry was removed with the string");

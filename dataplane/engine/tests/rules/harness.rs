@@ -179,9 +179,10 @@ fn shown(entry: &Entry) -> String {
     let value = match entry.value() {
         ValueRef::String(bytes) => format!("{:?}", String::from_utf8_lossy(bytes)),
         ValueRef::Hash(hash) => {
+            let text = String::from_utf8_lossy;
             let mut fields: Vec<_> = hash
-                .iter()
-                .map(|(field, value)| (String::from_utf8_lossy(field), String::from_utf8_lossy(value)))
+                .fields()
+                .map(|field| (text(field.name), text(field.value)))
                 .collect();
             fields.sort();
             format!("{fields:?}")

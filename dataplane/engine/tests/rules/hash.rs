@@ -104,18 +104,19 @@ fn a_field_named_twice_is_taken_once() {
 
 #[test]
 fn hgetdel_wants_its_fields_counted() {
-    let missing = "(error) ERR Mandatory argument FIELDS is missing or not at the right position";
-    let not_positive = "(error) ERR Number of fields must be a positive integer";
-    let mismatch = "(error) ERR The `numfields` parameter must match the number of arguments";
+    let mismatch = "(error) ERR numfields should be greater than 0 and match the provided number of fields";
     after(&["HSET h a 1 b 2", "SET s v"]).check(&[
-        ("HGETDEL h FIELD 1 a", missing),
-        ("HGETDEL h FIELDS 0 a", not_positive),
-        ("HGETDEL h FIELDS -1 a", not_positive),
-        ("HGETDEL h FIELDS x a", not_positive),
+        ("HGETDEL h FIELD 1 a", "(error) ERR syntax error"),
+        ("HGETDEL h FIELDS 0 a", mismatch),
+        ("HGETDEL h FIELDS -1 a", mismatch),
+        (
+            "HGETDEL h FIELDS x a",
+            "(error) ERR value is not an integer or out of range",
+        ),
         ("HGETDEL h FIELDS 2 a", mismatch),
         ("HGETDEL h FIELDS 1 a b", mismatch),
         ("HGETDEL h FIELDS 9223372036854775807 a", mismatch),
-        ("HGETDEL s FIELD 1 a", WRONG_TYPE),
+        ("HGETDEL s FIELDS 1 a", WRONG_TYPE),
         ("HLEN h", "(integer) 2"),
     ]);
 }

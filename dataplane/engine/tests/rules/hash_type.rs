@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_engine::{Cursor, Effect, Hash, HashChange, Image, Mode, Random};
+use tenure_engine::{Cursor, Effect, Hash, HashChange, HashField, Image, Mode, Random};
 use tenure_types::WallTime;
 
 use crate::harness::{self, options};
@@ -54,7 +54,7 @@ fn a_hash_is_packed_until_it_has_too_many_fields_or_too_long_ones() {
         assert_eq!(self::encoding(&mut image), encoding);
         let hash = hash(&mut image);
         assert_eq!(hash.len(), fields);
-        assert_eq!(hash.iter().count(), fields);
+        assert_eq!(hash.fields().count(), fields);
     }
 }
 
@@ -64,7 +64,7 @@ fn once_a_table_a_hash_stays_one() {
     set(&mut image, b"f", &[b'v'; 65]);
     set(&mut image, b"f", b"short");
     assert_eq!(encoding(&mut image), "hashtable");
-    assert_eq!(hash(&mut image).get(b"f"), Some(b"short".as_slice()));
+    assert_eq!(hash(&mut image).get(b"f").unwrap().value, b"short");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_packed_hash_keeps_its_fields_in_the_order_they_came() {
     }
     assert_eq!(set(&mut image, b"a", b"longer"), 0);
     assert_eq!(remove(&mut image, b"b"), 1);
-    let fields: Vec<_> = hash(&mut image).iter().map(|(field, _)| field.to_vec()).collect();
+    let fields: Vec<_> = hash(&mut image).fields().map(|field| field.name.to_vec()).collect();
     assert_eq!(fields, [b"a".to_vec(), b"c".to_vec()]);
 }
 
@@ -97,7 +97,7 @@ fn a_packed_hash_gives_memory_back_as_its_fields_go() {
 fn a_hash_without_fields_is_gone() {
     let mut image = image();
     set(&mut image, b"", b"");
-    assert_eq!(hash(&mut image).get(b""), Some(b"".as_slice()));
+    assert_eq!(hash(&mut image).get(b"").unwrap().value, b"");
     assert_eq!(remove(&mut image, b"none"), 0);
     assert_eq!(remove(&mut image, b""), 1);
     assert!(image.get::<&Hash>(b"h").unwrap().is_none());
@@ -123,11 +123,11 @@ fn a_hash_holds_what_a_map_would() {
         }
         assert_eq!(encoding(&mut image), "hashtable");
         let hash = hash(&mut image);
-        let fields: BTreeMap<_, _> = hash.iter().map(|(f, v)| (f.to_vec(), v.to_vec())).collect();
+        let fields: BTreeMap<_, _> = hash.fields().map(|f| (f.name.to_vec(), f.value.to_vec())).collect();
         assert_eq!(fields, model);
-        assert!(model.iter().all(|(f, v)| hash.get(f) == Some(v.as_slice())));
+        assert!(model.iter().all(|(f, v)| hash.get(f).unwrap().value == v));
         for _ in 0..100 {
-            let (field, value) = hash.random(&mut random).unwrap();
+            let HashField { name: field, value, .. } = hash.random(&mut random).unwrap();
             assert_eq!(model.get(field).map(Vec::as_slice), Some(value));
         }
     }
@@ -142,7 +142,7 @@ fn a_scan_sees_fields_that_stay_exactly_once_even_if_the_hash_grows_meanwhile() 
         }
         let (mut seen, mut next, mut others) = (Vec::new(), Some(Cursor::START), 0);
         while let Some(cursor) = next {
-            next = hash(&mut image).scan(cursor, 10, |field, _| seen.push(field.to_vec()));
+            next = hash(&mut image).scan(cursor, 10, |field| seen.push(field.name.to_vec()));
             for _ in 0..30 {
                 set(&mut image, format!("other {others}").as_bytes(), b"v");
                 others += 1;

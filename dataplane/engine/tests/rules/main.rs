@@ -17,6 +17,8 @@ mod harness;
 #[cfg(test)]
 mod hash;
 #[cfg(test)]
+mod hash_expiry;
+#[cfg(test)]
 mod hash_random;
 #[cfg(test)]
 mod hash_scan;

@@ -219,11 +219,8 @@ fn what_cannot_be_held_is_refused_by_name() {
     let in_other = "the key \"k\" at byte 11 of the RDB file is in database 16; a cluster has databases 0 to 15";
     // A value of the type `ReJSON-RL`, version 3.
     let module = b"\x07\x01k\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03";
-    for (section, said) in [
-        (b"\x19\x01k", "holds a hash with expiring fields"),
-        (b"\x16\x01k", "holds a hash with expiring fields"),
-    ] {
-        let expected = format!("the key \"k\" at byte 9 of the RDB file {said}, which is not supported");
+    for section in [b"\x16\x01k", b"\x17\x01k"] {
+        let expected = "the key \"k\" at byte 9 of the RDB file holds a hash of a release candidate of Redis 7.4, which is not supported";
         assert_eq!(refusal("REDIS0012", &[section]), expected);
     }
     assert_eq!(refusal("REDIS0012", &[b"\xfe\x10", KEY]), in_other);

@@ -108,6 +108,33 @@ fn every_stream_that_a_server_saved_is_read_or_skipped() {
     }
 }
 
+/// Hashes in each of the three formats that servers save.
+#[test]
+fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_as_valkey_does() {
+    for ((name, file), fields) in [
+        (golden!("redis-7.4.1-fields"), 2),
+        (golden!("redis-7.4.1-many-fields"), 13),
+        (golden!("valkey-9.1.2-fields"), 2),
+    ] {
+        let mut pairs: Vec<_> = (1..=fields).map(|field| format!(" \"{field}\" \"v\"")).collect();
+        pairs.sort_unstable();
+        let expected = format!(
+            "HMSET \"k\"{}\nHPEXPIREAT \"k\" 2145916800000 FIELDS 1 \"1\"",
+            pairs.concat()
+        );
+        let (image, _) = read(file).unwrap();
+        assert_eq!(commands(&image), [expected], "{name}");
+
+        let mut written = Vec::new();
+        rdb::write(&image, &[], &mut written).unwrap();
+        assert!(written.starts_with(b"VALKEY080"));
+        assert_eq!(read(&written).unwrap().0.digest(), image.digest(), "{name}");
+
+        let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
+        assert_eq!(of_others.skipped, 1, "{name}");
+    }
+}
+
 #[test]
 fn keys_are_read_into_their_databases() {
     let (_, file) = golden!("valkey-9.1.2-database");
@@ -119,21 +146,8 @@ fn keys_are_read_into_their_databases() {
 
 #[test]
 fn what_a_server_saved_and_we_cannot_hold_is_refused_by_name() {
-    let type_of = |kind| format!("holds a {kind}, which is not supported");
     let module = |name| format!("holds a value of the module \"{name}\", which is not supported");
     let files = [
-        (
-            golden!("refused/redis-7.4.1-fields"),
-            type_of("hash with expiring fields"),
-        ),
-        (
-            golden!("refused/redis-7.4.1-many-fields"),
-            type_of("hash with expiring fields"),
-        ),
-        (
-            golden!("refused/valkey-9.1.2-fields"),
-            type_of("hash with expiring fields"),
-        ),
         (golden!("refused/redis-7.4.1-bloom"), module("MBbloom--")),
         (golden!("refused/redis-7.4.1-json"), module("ReJSON-RL")),
         (golden!("refused/redis-7.4.1-series"), module("TSDB-TYPE")),
@@ -167,10 +181,16 @@ fn write_of(entry: &Entry) -> String {
     match entry.value() {
         ValueRef::String(value) => format!("SET {key} {}", quoted(value)),
         ValueRef::Hash(hash) => {
-            let mut fields: Vec<_> = hash.iter().collect();
-            fields.sort_unstable();
-            let pair = |(field, value): (&[u8], &[u8])| format!(" {} {}", quoted(field), quoted(value));
-            format!("HMSET {key}{}", fields.into_iter().map(pair).collect::<String>())
+            let mut fields: Vec<_> = hash.fields().collect();
+            fields.sort_unstable_by_key(|field| field.name);
+            let pairs = fields
+                .iter()
+                .map(|field| format!(" {} {}", quoted(field.name), quoted(field.value)));
+            let expiries = fields.iter().filter_map(|field| {
+                let millis = field.expires_at?.as_unix_millis();
+                Some(format!("\nHPEXPIREAT {key} {millis} FIELDS 1 {}", quoted(field.name)))
+            });
+            format!("HMSET {key}{}", pairs.chain(expiries).collect::<String>())
         }
         ValueRef::SortedSet(set) => {
             let elements = set.iter();

@@ -1,4 +1,4 @@
-//! Maintenance by the owner: deletes expired keys, and writes once that a newer engine version owns the shard.
+//! Maintenance by the owner: deletes expired keys and fields, and writes once that a newer engine version owns the shard.
 //! Guarantees that a shard without keys that expire soon causes no work, and that each pass is bounded. If more keys have expired than
 //! one pass deletes, the next pass follows as soon as the log accepts it, so expired keys don't accumulate.
 
@@ -12,19 +12,21 @@ use crate::layout::ShardLayout;
 /// Minimum pause between passes, unless the last one reached its limit.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Maximum number of keys deleted in one pass.
-const KEYS_MAX: usize = 1000;
+/// Work after which a pass ends: about the number of deleted keys and fields.
+const WORK_MAX: usize = 1000;
 
 /// Runs until it is cancelled.
 pub(super) async fn maintain<T>(replica: &Replica) -> T {
     let mut changes = replica.changes();
-    let mut deleted = 0;
+    let mut work = 0;
     loop {
         replica.note_engine();
         changes.mark_unchanged();
-        if deleted >= KEYS_MAX {
+        if work >= WORK_MAX {
             // Continue after a pause even if the log doesn't answer.
             let _ = tokio::time::timeout(PAUSE, changes.changed()).await;
+            // The runtime polls sockets only when it is idle or a task yields. Otherwise clients would wait for dozens of passes.
+            tokio::task::yield_now().await;
         } else {
             let expires = async {
                 match replica.next_expiry_in() {
@@ -45,28 +47,28 @@ pub(super) async fn maintain<T>(replica: &Replica) -> T {
                 () = changed => {}
             }
         }
-        deleted = replica.delete_expired();
+        work = replica.delete_expired();
     }
 }
 
 impl Replica {
-    /// Returns the time until the next key may expire, or `None` if no key has an expiry.
+    /// Returns the time until the next key or field may expire, or `None` if none has an expiry.
     fn next_expiry_in(&self) -> Option<Duration> {
         let next = self.state.borrow().image.next_expiry()?;
         let left_millis = next.as_unix_millis().saturating_sub(self.clock.wall().as_unix_millis());
         Some(Duration::from_millis(left_millis))
     }
 
-    /// Runs one pass. Returns the number of deleted keys.
+    /// Runs one pass. Returns its work.
     fn delete_expired(&self) -> usize {
         if self.next_expiry_in().is_none_or(|left| !left.is_zero()) {
             return 0;
         }
         let mut turn = self.begin_turn();
-        let deleted = if may_write(&turn) { turn.expire(KEYS_MAX) } else { 0 };
+        let work = if may_write(&turn) { turn.expire(WORK_MAX) } else { 0 };
         // Consumers may be blocked on a stream that has expired.
         self.blocked.wake_if_changed();
-        deleted
+        work
     }
 
     /// Writes a tick if no record shows yet that this engine version owns the shard. Without the control plane, replicas learn engine

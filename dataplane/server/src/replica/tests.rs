@@ -482,6 +482,21 @@ async fn expired_keys_are_deleted_without_being_accessed() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn a_reply_that_hides_an_expired_field_waits_for_a_record_and_the_field_is_deleted_later() {
+    let world = World::serving().await;
+    world.write("HSET h stays v").await;
+    world.write("HSETEX h PX 50 FIELDS 1 brief v").await;
+    world.clock.advance(Duration::from_millis(51));
+    assert_eq!(world.command("HGET h stays").1, None);
+    let (reply, hold) = world.command("HGET h brief");
+    assert_eq!((reply.as_str(), hold.is_some()), ("(nil)", true));
+    world.until_released(hold).await;
+    world
+        .until(|| world.replica.state.borrow().image.stats().expired_fields == 1)
+        .await;
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn expired_keys_are_deleted_while_writes_wait_for_credit() {
     let world = World::with_credit(40 << 10).await;
     world.write("SET brief v PX 50").await;

@@ -471,8 +471,8 @@ impl<'r> Turn<'r> {
         self.mode == Mode::Primary && self.state.script.is_none()
     }
 
-    /// Deletes some of the expired keys. Returns their number.
-    pub(super) fn expire(&mut self, keys_max: usize) -> usize {
+    /// Deletes some of the expired keys and fields. Returns the work, in the unit of [`Image::expire_some`].
+    pub(super) fn expire(&mut self, work_max: usize) -> usize {
         self.begin_change(Flags::WRITE);
         // With little credit the deletions must fit in one record, like those of reads.
         let bytes_max = if self.mode_of_reads == self.mode {
@@ -480,18 +480,18 @@ impl<'r> Turn<'r> {
         } else {
             SLICE_BYTES_MAX / 2
         };
-        let mut expired = 0;
-        while expired < keys_max && self.state.image.effects_bytes() < bytes_max {
-            match self.state.image.expire_some(EXPIRED_AT_ONCE.min(keys_max - expired)) {
+        let mut work = 0;
+        while work < work_max && self.state.image.effects_bytes() < bytes_max {
+            match self.state.image.expire_some(EXPIRED_AT_ONCE.min(work_max - work)) {
                 0 => break,
-                some => expired += some,
+                some => work += some,
             }
         }
         self.note();
         self.deliver_messages(|| None);
         // No client gets a reply for this.
         self.has_written = false;
-        expired
+        work
     }
 
     /// Writes a tick: a record without changes.
@@ -568,10 +568,13 @@ impl<'r> Turn<'r> {
     fn note(&mut self) {
         self.is_changing = false;
         let State { image, role, .. } = &mut *self.state;
-        let written = image.written();
         let Some(pipeline) = role.pipeline_mut() else {
             return;
         };
+        if image.log_time() {
+            self.hold = self.hold.max(Some(pipeline.open_ticket()));
+        }
+        let written = image.written();
         if !written.keys.is_empty() || written.all {
             pipeline.note_written(written);
             self.replica.watches.borrow().touch(written);

@@ -2,7 +2,10 @@
 //! protocols. Intended differences are marked in the scripts. So do random commands. Exporters read the same metrics.
 
 use std::collections::BTreeSet;
+use std::env;
+use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::process::Command;
 
 use tenure_compat::{Fuzzer, Mode, Reference, Report, Script, Target, compare, seeds};
@@ -43,6 +46,22 @@ async fn a_shard_answers_as_redis_does() {
 /// `TENURE_SEED=7 cargo test -p tenure --test all random_commands` repeats a sequence. See [`seeds`] for longer runs.
 #[tokio::test]
 async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_redis() {
+    fuzz(None).await;
+}
+
+#[tokio::test]
+async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_valkey() {
+    let Some(valkey) = env::var_os("TENURE_VALKEY_SERVER") else {
+        let missing = "set TENURE_VALKEY_SERVER to the path of valkey-server 9.1";
+        assert!(!env::var("CI").is_ok_and(|ci| ci == "true"), "{missing}");
+        // `eprintln!` would not be shown for a test that passes.
+        let _ = writeln!(io::stderr(), "not run: {missing}");
+        return;
+    };
+    fuzz(Some(valkey.into())).await;
+}
+
+async fn fuzz(valkey: Option<PathBuf>) {
     let mut seeds = seeds(SEQUENCES).unwrap().peekable();
     while seeds.peek().is_some() {
         // With long leases, so that none expires because this machine is busy.
@@ -54,8 +73,9 @@ async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_red
         })
         .await;
         let ours = Target::open(shards.addresses()[0].1);
+        let valkey = valkey.clone();
         let fuzzed = tokio::task::spawn_blocking(move || {
-            let fuzzer = Fuzzer::start(ours).unwrap();
+            let fuzzer = Fuzzer::start(ours, valkey.as_deref()).unwrap();
             let mut sequences = 0;
             let batch = seeds.by_ref().take(SEQUENCES_PER_SHARD).inspect(|_| sequences += 1);
             let errors = batch.filter_map(|seed| fuzzer.run(seed).err()).take(DIFFERENCES_MAX);

@@ -332,6 +332,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "changes::a_command_that_cannot_tell_what_it_takes_takes_nothing",
     },
     Mutation {
+        name: "hidden-field-waits",
+        file: "dataplane/server/src/replica/turn.rs",
+        text: "if image.log_time() {",
+        without: "if false {",
+        target: "--package tenure-server --lib",
+        test: "replica::tests::a_reply_that_hides_an_expired_field_waits_for_a_record_and_the_field_is_deleted_later",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

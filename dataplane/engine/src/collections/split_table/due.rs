@@ -1,22 +1,16 @@
-//! Search for expired items.
-//! Guarantees that a call reads at most one leaf, and only one that may contain an expired item.
+//! Search for items that are due: expired, or with parts that may be expired.
+//! Guarantees that a call reads at most one leaf, and only one that may contain such an item.
 
 use hashbrown::HashTable;
 use tenure_types::WallTime;
 
 use super::node::{Kind, NODE_BITS, Node};
 use super::scan::last_alike;
-use super::{Item, SplitTable, tag};
-
-/// Parameters of a search for expired items.
-struct Search<'a, T> {
-    now: WallTime,
-    count_max: usize,
-    see: &'a mut dyn FnMut(&T),
-}
+use super::summary::NEVER;
+use super::{Expiries, Item, SplitTable, tag};
 
 impl<T: Item> SplitTable<T> {
-    /// Returns the item with this hash for which `is` returns true, if it is expired.
+    /// Returns the item with this hash for which `is` returns true, if it is due.
     pub(crate) fn find_due(&self, hash: u64, now: WallTime, is: impl FnMut(&T) -> bool) -> Option<&T> {
         if !self.summary.is_due(now) {
             return None;
@@ -30,7 +24,7 @@ impl<T: Item> SplitTable<T> {
             match &branch.kind {
                 Kind::Leaf(leaf) => {
                     let item = leaf.find(tag(hash), is)?;
-                    return Some(item).filter(|item| item.expires_at().is_some_and(|at| at <= now));
+                    return Some(item).filter(|item| Expiries::of(*item).first() <= now);
                 }
                 Kind::Node(inner) => node = inner,
             }
@@ -38,39 +32,30 @@ impl<T: Item> SplitTable<T> {
         }
     }
 
-    /// Passes up to `count_max` expired items to `see`, all from the first leaf at or after the hash `from` that may contain any. Returns
-    /// the hash at which to continue, or `None` if there is no such leaf. The caller must remove these items, because
-    /// [`SplitTable::earliest`] doesn't include them any more.
-    pub(crate) fn visit_due(
-        &mut self,
-        from: u64,
-        now: WallTime,
-        count_max: usize,
-        see: &mut dyn FnMut(&T),
-    ) -> Option<u64> {
-        let mut search = Search { now, count_max, see };
-        let last = self.root.visit_due(from, 0, &mut search)?;
+    /// Passes the due items of one leaf to `take`: of the first leaf at or after the hash `from` that may contain any. Returns the hash at
+    /// which to continue, or `None` if there is no such leaf. `take` returns whether the caller will remove the item. It must do so,
+    /// because [`SplitTable::earliest`] doesn't include the item any more.
+    pub(crate) fn visit_due(&mut self, from: u64, now: WallTime, take: &mut dyn FnMut(&T) -> bool) -> Option<u64> {
+        let last = self.root.visit_due(from, 0, now, take);
         self.summary.tighten(self.root.earliest());
-        Some(last.wrapping_add(1))
+        Some(last?.wrapping_add(1))
     }
 }
 
 impl<T: Item> Node<T> {
-    fn visit_due(&mut self, from: u64, level: u32, search: &mut Search<'_, T>) -> Option<u64> {
+    fn visit_due(&mut self, from: u64, level: u32, now: WallTime, take: &mut dyn FnMut(&T) -> bool) -> Option<u64> {
         let (mut at, last_of_node) = (from, last_alike(from, level * NODE_BITS));
         loop {
             let branch = self.child_mut(at, level);
             let last = last_alike(at, level * NODE_BITS + branch.depth);
-            if branch.summary.is_due(search.now) {
-                let found = match &mut branch.kind {
-                    Kind::Leaf(leaf) => Some((last, show_due(leaf, search))),
-                    Kind::Node(node) => node
-                        .visit_due(at, level + 1, search)
-                        .map(|last| (last, node.earliest())),
+            if branch.summary.is_due(now) {
+                let (visited, earliest) = match &mut branch.kind {
+                    Kind::Leaf(leaf) => (Some(last), take_due(leaf, now, take)),
+                    Kind::Node(node) => (node.visit_due(at, level + 1, now, take), node.earliest()),
                 };
-                if let Some((last, earliest)) = found {
-                    branch.summary.tighten(earliest);
-                    return Some(last);
+                branch.summary.tighten(earliest);
+                if visited.is_some() {
+                    return visited;
                 }
             }
             if last == last_of_node {
@@ -80,25 +65,14 @@ impl<T: Item> Node<T> {
         }
     }
 
-    fn earliest(&self) -> Option<WallTime> {
-        self.children()
-            .iter()
-            .filter_map(|branch| branch.summary.earliest())
-            .min()
+    fn earliest(&self) -> WallTime {
+        let bounds = self.children().iter().filter_map(|branch| branch.summary.earliest());
+        bounds.min().unwrap_or(NEVER)
     }
 }
 
-/// Passes expired items of a leaf to the search. Returns the earliest expiry of the other items.
-fn show_due<T: Item>(leaf: &HashTable<T>, search: &mut Search<'_, T>) -> Option<WallTime> {
-    let mut earliest: Option<WallTime> = None;
-    for item in leaf {
-        let Some(at) = item.expires_at() else { continue };
-        if at <= search.now && search.count_max > 0 {
-            search.count_max -= 1;
-            (search.see)(item);
-        } else {
-            earliest = Some(earliest.map_or(at, |earliest| earliest.min(at)));
-        }
-    }
-    earliest
+/// Passes the due items of a leaf to `take`. Returns the earliest expiry of the items that are not taken.
+fn take_due<T: Item>(leaf: &HashTable<T>, now: WallTime, take: &mut dyn FnMut(&T) -> bool) -> WallTime {
+    let staying = |item| Some(Expiries::of(item).first()).filter(|at| *at > now || !take(item));
+    leaf.iter().filter_map(staying).min().unwrap_or(NEVER)
 }

@@ -4,7 +4,7 @@
 use hashbrown::HashTable;
 
 use super::node::{Kind, LEAF_ITEMS_MAX, Node, leaf_bytes};
-use super::{Costs, Item, tag};
+use super::{Costs, Expiries, Item, tag};
 use crate::collections::memory::class_bytes;
 
 /// Maximum number of items in two neighbours that are joined into one leaf. Far below the size at which a leaf splits, so that one item
@@ -25,7 +25,7 @@ impl<T: Item> Node<T> {
             Kind::Leaf(leaf) => remove_from(leaf, hash, is, costs)?,
             Kind::Node(node) => node.remove(hash, level + 1, is, costs)?,
         };
-        branch.summary.subtract(item.expires_at());
+        branch.summary.subtract(Expiries::of(&item));
         self.join(hash, level, costs);
         Some(item)
     }

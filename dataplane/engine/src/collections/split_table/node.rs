@@ -4,7 +4,7 @@
 
 use hashbrown::HashTable;
 
-use super::{Costs, Item, Summary, tag};
+use super::{Costs, Expiries, Item, Summary, tag};
 use crate::collections::memory::class_bytes;
 
 /// Bits of the hash that a node distinguishes.
@@ -237,7 +237,7 @@ fn all_on_one_side<T: Item>(leaf: HashTable<T>, bit: u64, seed: u64) -> [HashTab
 
 fn summary_of<T: Item>(leaf: &HashTable<T>) -> Summary {
     let mut summary = Summary::default();
-    leaf.iter().for_each(|item| summary.add(item.expires_at()));
+    leaf.iter().for_each(|item| summary.add(Expiries::of(item)));
     summary
 }
 

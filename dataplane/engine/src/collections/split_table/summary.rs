@@ -2,6 +2,8 @@
 
 use tenure_types::WallTime;
 
+use super::Item;
+
 /// Number of items in a part of the table, and their earliest expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Summary {
@@ -9,37 +11,63 @@ pub(super) struct Summary {
     pub(super) len: usize,
     /// Number of items with an expiry.
     pub(super) volatile: usize,
-    /// Lower bound of the expiries. Not exact, because the item that expires first may have been removed.
+    /// Number of items with parts that expire.
+    pub(super) partly_volatile: usize,
+    /// Lower bound of the expiries of items and their parts. Not exact, because the item that expires first may have been removed.
     earliest: WallTime,
 }
 
+/// Expiries of one item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Expiries {
+    whole: Option<WallTime>,
+    part: Option<WallTime>,
+}
+
+impl Expiries {
+    pub(super) fn of(item: &impl Item) -> Self {
+        Self {
+            whole: item.expires_at(),
+            part: item.part_expires_at(),
+        }
+    }
+
+    /// Returns the earlier one, or [`NEVER`].
+    pub(super) fn first(self) -> WallTime {
+        self.whole.unwrap_or(NEVER).min(self.part.unwrap_or(NEVER))
+    }
+}
+
 /// Later than every expiry.
-const NEVER: WallTime = WallTime::from_unix_millis(u64::MAX);
+pub(super) const NEVER: WallTime = WallTime::from_unix_millis(u64::MAX);
 
 impl Default for Summary {
     fn default() -> Self {
         Self {
             len: 0,
             volatile: 0,
+            partly_volatile: 0,
             earliest: NEVER,
         }
     }
 }
 
 impl Summary {
-    pub(super) fn add(&mut self, expires_at: Option<WallTime>) {
+    pub(super) fn add(&mut self, item: Expiries) {
         self.len += 1;
-        self.volatile += usize::from(expires_at.is_some());
-        self.earliest = self.earliest.min(expires_at.unwrap_or(NEVER));
+        self.volatile += usize::from(item.whole.is_some());
+        self.partly_volatile += usize::from(item.part.is_some());
+        self.earliest = self.earliest.min(item.first());
     }
 
-    pub(super) fn subtract(&mut self, expires_at: Option<WallTime>) {
+    pub(super) fn subtract(&mut self, item: Expiries) {
         self.len -= 1;
-        self.volatile -= usize::from(expires_at.is_some());
+        self.volatile -= usize::from(item.whole.is_some());
+        self.partly_volatile -= usize::from(item.part.is_some());
         self.forget_bound();
     }
 
-    pub(super) fn replace(&mut self, before: Option<WallTime>, after: Option<WallTime>) {
+    pub(super) fn replace(&mut self, before: Expiries, after: Expiries) {
         self.subtract(before);
         self.add(after);
     }
@@ -49,27 +77,32 @@ impl Summary {
         Self {
             len: self.len + other.len,
             volatile: self.volatile + other.volatile,
+            partly_volatile: self.partly_volatile + other.partly_volatile,
             earliest: self.earliest.min(other.earliest),
         }
     }
 
     /// Replaces the lower bound with one that was just computed.
-    pub(super) fn tighten(&mut self, earliest: Option<WallTime>) {
-        self.earliest = earliest.unwrap_or(NEVER);
+    pub(super) fn tighten(&mut self, earliest: WallTime) {
+        self.earliest = earliest;
         self.forget_bound();
     }
 
     pub(super) fn earliest(&self) -> Option<WallTime> {
-        Some(self.earliest).filter(|_| self.volatile > 0)
+        Some(self.earliest).filter(|_| self.has_expiries())
     }
 
-    /// Whether an item may be expired.
+    /// Whether an item or one of its parts may be expired.
     pub(super) fn is_due(&self, now: WallTime) -> bool {
         self.earliest <= now
     }
 
+    fn has_expiries(&self) -> bool {
+        self.volatile > 0 || self.partly_volatile > 0
+    }
+
     fn forget_bound(&mut self) {
-        if self.volatile == 0 {
+        if !self.has_expiries() {
             self.earliest = NEVER;
         }
     }

@@ -369,9 +369,11 @@ fn what_is_due_is_found_without_looking_at_the_rest() {
         let (mut found, mut from) = (BTreeSet::new(), 0);
         loop {
             let mut shown = Vec::new();
-            let next = world
-                .table
-                .visit_due(from, now, 7, &mut |item| shown.push((item.hash, item.name)));
+            let next = world.table.visit_due(from, now, &mut |item| {
+                let is_taken = shown.len() < 7;
+                shown.extend(is_taken.then_some((item.hash, item.name)));
+                is_taken
+            });
             for (hash, name) in shown {
                 assert!(found.insert((hash, name)));
                 world.table.remove(hash, |item| item.name == name).unwrap();

@@ -1,12 +1,10 @@
 //! EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT: set the expiry of a key.
 //! The log contains the absolute time of the expiry. A time that has passed removes the key at once.
 
-use tenure_types::WallTime;
-
 use crate::command::{Call, Command, specs};
-use crate::commands::Measure;
+use crate::commands::{Condition, Measure};
 use crate::number::integer;
-use crate::{Args, CommandError, Effect};
+use crate::{CommandError, Effect};
 
 pub(super) const EXPIRE: Command = Command::new(
     specs::EXPIRE.doc("Sets the time to live of a key in seconds.", "O(1)"),
@@ -48,59 +46,4 @@ fn expire(call: &mut Call<'_>, command: &'static str, measure: Measure) -> Resul
     });
     call.reply.integer(1);
     Ok(())
-}
-
-/// Condition on the current expiry for setting a new one. No expiry counts as infinitely late.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    Always,
-    /// NX.
-    IfNone,
-    /// XX.
-    IfAny,
-    /// GT, with or without XX. A key without an expiry doesn't get one.
-    IfLater,
-    /// LT.
-    IfSooner,
-    /// LT and XX.
-    IfAnyAndSooner,
-}
-
-impl Condition {
-    fn parse(options: Args<'_>) -> Result<Self, CommandError> {
-        let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
-        for option in options.iter() {
-            match option.to_ascii_uppercase().as_slice() {
-                b"NX" => nx = true,
-                b"XX" => xx = true,
-                b"GT" => gt = true,
-                b"LT" => lt = true,
-                _ => {
-                    let option = String::from_utf8_lossy(option).into_owned();
-                    return Err(CommandError::UnsupportedOption { option });
-                }
-            }
-        }
-        match (nx, xx, gt, lt) {
-            (true, false, false, false) => Ok(Self::IfNone),
-            (true, ..) => Err(CommandError::ExpireNxWithOthers),
-            (_, _, true, true) => Err(CommandError::ExpireGtWithLt),
-            (_, _, true, _) => Ok(Self::IfLater),
-            (_, true, _, true) => Ok(Self::IfAnyAndSooner),
-            (_, _, _, true) => Ok(Self::IfSooner),
-            (_, true, ..) => Ok(Self::IfAny),
-            _ => Ok(Self::Always),
-        }
-    }
-
-    fn allows(self, current: Option<WallTime>, at: WallTime) -> bool {
-        match self {
-            Self::Always => true,
-            Self::IfNone => current.is_none(),
-            Self::IfAny => current.is_some(),
-            Self::IfLater => current.is_some_and(|current| at > current),
-            Self::IfSooner => current.is_none_or(|current| at < current),
-            Self::IfAnyAndSooner => current.is_some_and(|current| at < current),
-        }
-    }
 }

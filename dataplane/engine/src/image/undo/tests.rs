@@ -25,6 +25,7 @@ enum Change {
     Copy(u8, u8),
     HashSet(u8, u8, u8, usize),
     HashRemove(u8, u8, u8),
+    HashExpire(u8, u8, u8, Option<u64>),
     MembersAdd(u8, u8, u8, i8),
     MembersRemove(u8, u8, u8),
     RanksRemove(u8, u8, u8),
@@ -87,6 +88,8 @@ fn change() -> impl Strategy<Value = Change> {
             .prop_map(|(key, first, count, length)| Change::HashSet(key, first, count, length)),
         4 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(255)])
             .prop_map(|(key, first, count)| Change::HashRemove(key, first, count)),
+        4 => (key(), any::<u8>(), prop_oneof![Just(3_u8), Just(255)], proptest::option::of(at()))
+            .prop_map(|(key, first, count, at)| Change::HashExpire(key, first, count, at)),
         6 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(200)], any::<i8>())
             .prop_map(|(key, first, count, score)| Change::MembersAdd(key, first, count, score)),
         3 => (key(), any::<u8>(), prop_oneof![Just(1_u8), Just(3), Just(255)])
@@ -195,6 +198,11 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
                     fields: fields.iter().map(Vec::as_slice).collect(),
                 },
             ))
+        }
+        Change::HashExpire(number, first, count, at) => {
+            let (names, at) = (fields(*first, *count), at.map(WallTime::from_unix_millis));
+            let fields = names.iter().map(Vec::as_slice).collect();
+            image.write(Effect::change(&key(*number), HashChange::SetExpiry { fields, at }))
         }
         Change::MembersAdd(number, first, count, score) => {
             let members = fields(*first, *count);
@@ -378,8 +386,8 @@ fn content(keyspace: &Keyspace) -> Vec<String> {
             ValueRef::String(bytes) => format!("{} {} {}", entry.is_small(), entry.string_capacity(), digest(bytes)),
             ValueRef::Hash(hash) => {
                 let mut fields: Vec<_> = hash
-                    .iter()
-                    .map(|(field, value)| (field.to_vec(), digest(value)))
+                    .fields()
+                    .map(|field| (field.name.to_vec(), digest(field.value), field.expires_at))
                     .collect();
                 if !hash.is_small() {
                     fields.sort();

@@ -34,7 +34,7 @@ impl FileFormat for SortedSet {
                 input.grow(set.memory_bytes())?;
             }
         } else {
-            layout.each_pair(input, |member, score| {
+            layout.each_tuple(input, |[member, score]| {
                 set.add(member, Score::parse(score).ok_or("a score is not a number")?)?;
                 Ok(set.memory_bytes())
             })?;

@@ -276,6 +276,9 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "total_error_replies", call.replica.statistics.error_replies());
     let stats = call.turn.image().stats();
     line(text, "expired_keys", stats.expired);
+    // The names in Valkey and in Redis.
+    line(text, "expired_fields", stats.expired_fields);
+    line(text, "expired_subkeys", stats.expired_fields);
     line(text, "evicted_keys", stats.evicted);
     line(text, "keyspace_hits", stats.hits);
     line(text, "keyspace_misses", stats.misses);
@@ -374,16 +377,23 @@ fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let image = call.turn.image();
     let databases = image.keyspace().databases();
     let counts: Vec<_> = databases
-        .map(|database| (database.number(), database.len(), database.volatile()))
+        .map(|database| {
+            (
+                database.number(),
+                database.len(),
+                database.volatile(),
+                database.with_volatile_fields(),
+            )
+        })
         .collect();
-    for (number, keys, expires) in counts {
+    for (number, keys, expires, hashes) in counts {
         let avg_ttl = image.average_time_to_live(number).as_millis();
-        let name = format!("db{}", number.get());
-        line(
-            text,
-            &name,
-            format_args!("keys={keys},expires={expires},avg_ttl={avg_ttl}"),
-        );
+        let mut counts = format!("keys={keys},expires={expires},avg_ttl={avg_ttl}");
+        // Not always, because older versions of redis_exporter ignore a line with more parts.
+        if hashes > 0 {
+            counts += &format!(",keys_with_volatile_items={hashes}");
+        }
+        line(text, &format!("db{}", number.get()), counts);
     }
 }
 

@@ -50,7 +50,13 @@ fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
     }
     println!("{totals:?}");
     if totals.sequences >= SEQUENCES {
-        let counts = [totals.expired, totals.evicted, totals.unblocked, totals.snapshots];
+        let counts = [
+            totals.expired,
+            totals.expired_fields,
+            totals.evicted,
+            totals.unblocked,
+            totals.snapshots,
+        ];
         assert!(
             counts.iter().all(|count| *count >= SEQUENCES / 10),
             "too little was tried: {totals:?}"
@@ -63,6 +69,7 @@ fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
 struct Totals {
     sequences: u64,
     expired: u64,
+    expired_fields: u64,
     evicted: u64,
     /// Blocked requests that ended right after a request of another client.
     unblocked: u64,
@@ -136,6 +143,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     let stats = primary.replica.state.borrow().image.stats();
     totals.sequences += 1;
     totals.expired += stats.expired;
+    totals.expired_fields += stats.expired_fields;
     totals.evicted += stats.evicted;
     totals.snapshots += store.given() as u64;
 }

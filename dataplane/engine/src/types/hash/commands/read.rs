@@ -1,22 +1,23 @@
 //! Commands that read hashes.
 
-use crate::Hash;
+use super::live::Live;
 use crate::command::{Command, specs};
+use crate::types::Value;
 
 pub(super) const HGET: Command = Command::new(specs::HGET.doc("Returns the value of a field.", "O(1)"), |call| {
-    let hash = call.image.get::<&Hash>(&call.args[1])?;
-    call.reply.bulk_or_null(hash.and_then(|hash| hash.get(&call.args[2])));
+    let hash = Live::of(call.image, &call.args[1])?;
+    call.reply.bulk_or_null(hash.value(&call.args[2]));
     Ok(())
 });
 
 pub(super) const HMGET: Command = Command::new(
     specs::HMGET.doc("Returns the values of several fields.", "O(N) for N fields"),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
+        let hash = Live::of(call.image, &call.args[1])?;
         let fields = call.args.from(2);
         call.reply.array(fields.len());
         for field in fields.iter() {
-            call.reply.bulk_or_null(hash.and_then(|hash| hash.get(field)));
+            call.reply.bulk_or_null(hash.value(field));
         }
         Ok(())
     },
@@ -24,23 +25,28 @@ pub(super) const HMGET: Command = Command::new(
 
 pub(super) const HEXISTS: Command =
     Command::new(specs::HEXISTS.doc("Returns whether a field exists.", "O(1)"), |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        let there = hash.is_some_and(|hash| hash.get(&call.args[2]).is_some());
-        call.reply.integer(i64::from(there));
+        let hash = Live::of(call.image, &call.args[1])?;
+        call.reply.integer(hash.get(&call.args[2]).is_some().into());
         Ok(())
     });
 
 pub(super) const HLEN: Command = Command::new(specs::HLEN.doc("Returns the number of fields.", "O(1)"), |call| {
-    let hash = call.image.get::<&Hash>(&call.args[1])?;
-    call.reply.integer(hash.map_or(0, Hash::len) as i64);
+    let hash = Live::of(call.image, &call.args[1])?;
+    // As in Redis, a large hash counts expired fields until they are deleted. Finding them all could take long.
+    let len = if hash.stored.is_small() {
+        hash.count()
+    } else {
+        hash.stored.len()
+    };
+    call.reply.integer(len as i64);
     Ok(())
 });
 
 pub(super) const HSTRLEN: Command = Command::new(
     specs::HSTRLEN.doc("Returns the length of a field's value in bytes.", "O(1)"),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        let value = hash.and_then(|hash| hash.get(&call.args[2]));
+        let hash = Live::of(call.image, &call.args[1])?;
+        let value = hash.value(&call.args[2]);
         call.reply.integer(value.map_or(0, <[u8]>::len) as i64);
         Ok(())
     },
@@ -49,11 +55,11 @@ pub(super) const HSTRLEN: Command = Command::new(
 pub(super) const HGETALL: Command = Command::new(
     specs::HGETALL.doc("Returns all fields with their values.", "O(N) for N fields in the hash"),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        call.reply.map(hash.map_or(0, Hash::len));
-        for (field, value) in hash.into_iter().flat_map(Hash::iter) {
-            call.reply.bulk(field);
-            call.reply.bulk(value);
+        let hash = Live::of(call.image, &call.args[1])?;
+        call.reply.map(hash.count());
+        for field in hash.fields() {
+            call.reply.bulk(field.name);
+            call.reply.bulk(field.value);
         }
         Ok(())
     },
@@ -62,10 +68,10 @@ pub(super) const HGETALL: Command = Command::new(
 pub(super) const HKEYS: Command = Command::new(
     specs::HKEYS.doc("Returns all fields.", "O(N) for N fields in the hash"),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        call.reply.array(hash.map_or(0, Hash::len));
-        for (field, _) in hash.into_iter().flat_map(Hash::iter) {
-            call.reply.bulk(field);
+        let hash = Live::of(call.image, &call.args[1])?;
+        call.reply.array(hash.count());
+        for field in hash.fields() {
+            call.reply.bulk(field.name);
         }
         Ok(())
     },
@@ -74,10 +80,10 @@ pub(super) const HKEYS: Command = Command::new(
 pub(super) const HVALS: Command = Command::new(
     specs::HVALS.doc("Returns the values of all fields.", "O(N) for N fields in the hash"),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        call.reply.array(hash.map_or(0, Hash::len));
-        for (_, value) in hash.into_iter().flat_map(Hash::iter) {
-            call.reply.bulk(value);
+        let hash = Live::of(call.image, &call.args[1])?;
+        call.reply.array(hash.count());
+        for field in hash.fields() {
+            call.reply.bulk(field.value);
         }
         Ok(())
     },

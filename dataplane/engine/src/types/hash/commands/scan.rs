@@ -1,9 +1,10 @@
 //! HSCAN: iterates over the fields of a hash.
-//! Leaves to [`Hash::scan`]: to return a field that exists throughout a scan exactly once.
+//! Leaves to [`crate::Hash::scan`]: to return a field that exists throughout a scan exactly once.
 
+use super::live::Live;
 use crate::command::{Call, Command, specs};
 use crate::commands::{ScanOptions, nothing_to_scan, parse_cursor, reply_cursor};
-use crate::{CommandError, Hash};
+use crate::{CommandError, HashField};
 
 pub(super) const HSCAN: Command = Command::new(
     specs::HSCAN.doc(
@@ -15,23 +16,25 @@ pub(super) const HSCAN: Command = Command::new(
 
 fn hscan(call: &mut Call<'_>) -> Result<(), CommandError> {
     let cursor = parse_cursor(&call.args[2])?;
-    let Some(hash) = call.image.get::<&Hash>(&call.args[1])? else {
+    let hash = Live::of(call.image, &call.args[1])?;
+    if hash.stored.is_empty() {
         return nothing_to_scan(call);
-    };
+    }
     let options = ScanOptions::parse(call.args.from(3), "novalues")?;
+    let is_shown = |field: &HashField<'_>| hash.has(field) && options.matches(field.name);
     let mut found = 0;
-    let next = hash.scan(cursor, options.count, |field, _| {
-        found += usize::from(options.matches(field))
-    });
+    let next = hash
+        .stored
+        .scan(cursor, options.count, |field| found += usize::from(is_shown(&field)));
     options.check()?;
     reply_cursor(call.reply, next);
     call.reply.array(if options.values { found * 2 } else { found });
     // Second pass, because the number of matches precedes them in the reply.
-    hash.scan(cursor, options.count, |field, value| {
-        if options.matches(field) {
-            call.reply.bulk(field);
+    hash.stored.scan(cursor, options.count, |field| {
+        if is_shown(&field) {
+            call.reply.bulk(field.name);
             if options.values {
-                call.reply.bulk(value);
+                call.reply.bulk(field.value);
             }
         }
     });

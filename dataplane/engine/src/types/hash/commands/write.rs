@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::fields::{counted_fields, pairs_of};
+use super::live::Live;
 use crate::command::{Call, Command, newer, specs};
-use crate::number::parse_i64;
-use crate::{Args, CommandError, Effect, Hash, HashChange};
+use crate::{CommandError, Effect, HashChange};
 
 pub(super) const HSET: Command = Command::new(
     specs::HSET.doc("Sets fields. Returns how many are new.", "O(N) for N fields"),
@@ -32,10 +33,9 @@ fn set_pairs(call: &mut Call<'_>, command: &str) -> Result<usize, CommandError> 
             command: command.to_owned(),
         });
     }
-    let key = &call.args[1];
-    call.image.get::<&Hash>(key)?;
-    let (fields, values) = (pairs.iter().step_by(2), pairs.from(1).iter().step_by(2));
-    let pairs = fields.zip(values).collect();
+    let (key, pairs) = (&call.args[1], pairs_of(pairs));
+    let expired = Live::of(call.image, key)?.expired(pairs.iter().map(|(name, _)| *name));
+    call.image.remove_expired_fields(key, expired);
     let applied = call.image.write(Effect::change(key, HashChange::Set { pairs }));
     Ok(applied.added)
 }
@@ -43,13 +43,15 @@ fn set_pairs(call: &mut Call<'_>, command: &str) -> Result<usize, CommandError> 
 pub(super) const HSETNX: Command =
     Command::new(specs::HSETNX.doc("Sets a field if it doesn't exist.", "O(1)"), |call| {
         let (key, field) = (&call.args[1], &call.args[2]);
-        let hash = call.image.get::<&Hash>(key)?;
-        let there = hash.is_some_and(|hash| hash.get(field).is_some());
-        if !there {
+        let hash = Live::of(call.image, key)?;
+        let is_new = hash.get(field).is_none();
+        if is_new {
+            let expired = hash.expired([field].into_iter());
+            call.image.remove_expired_fields(key, expired);
             let pairs = vec![(field, &call.args[3])];
             call.image.write(Effect::change(key, HashChange::Set { pairs }));
         }
-        call.reply.integer(i64::from(!there));
+        call.reply.integer(is_new.into());
         Ok(())
     });
 
@@ -59,7 +61,9 @@ pub(super) const HDEL: Command = Command::new(
         "O(N) for N fields",
     ),
     |call| {
-        let fields = present(call, call.args.from(2))?;
+        let hash = Live::of(call.image, &call.args[1])?;
+        let named = call.args.from(2).iter();
+        let fields = named.filter(|field| hash.get(field).is_some()).collect();
         let removed = remove(call, fields);
         call.reply.integer(removed as i64);
         Ok(())
@@ -72,42 +76,20 @@ pub(super) const HGETDEL: Command = Command::new(
         "O(N) for N fields",
     ),
     |call| {
-        let hash = call.image.get::<&Hash>(&call.args[1])?;
-        let fields = counted_fields(call.args)?;
+        let fields = counted_fields(call.args.from(2), 1)?;
+        let hash = Live::of(call.image, &call.args[1])?;
         call.reply.array(fields.len());
         let mut taken = BTreeSet::new();
         for field in fields.iter() {
             // If a field is named twice, it doesn't exist the second time.
-            let value = hash.and_then(|hash| hash.get(field));
-            call.reply.bulk_or_null(value.filter(|_| taken.insert(field)));
+            call.reply
+                .bulk_or_null(hash.value(field).filter(|_| taken.insert(field)));
         }
         call.reply.check_length()?;
         remove(call, taken.into_iter().collect());
         Ok(())
     },
 );
-
-/// Returns the fields after `FIELDS` and their number. The number must be that of the remaining arguments.
-fn counted_fields(args: Args<'_>) -> Result<Args<'_>, CommandError> {
-    if !args[2].eq_ignore_ascii_case(b"fields") {
-        return Err(CommandError::FieldsMissing);
-    }
-    let number = parse_i64(&args[3]).filter(|number| *number > 0);
-    let number = number.ok_or(CommandError::FieldCountNotPositive)?;
-    let fields = args.from(4);
-    if usize::try_from(number) != Ok(fields.len()) {
-        return Err(CommandError::FieldCountMismatch);
-    }
-    Ok(fields)
-}
-
-/// Returns the given fields that the hash has.
-fn present<'a>(call: &mut Call<'a>, fields: Args<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
-    let Some(hash) = call.image.get::<&Hash>(&call.args[1])? else {
-        return Ok(Vec::new());
-    };
-    Ok(fields.iter().filter(|field| hash.get(field).is_some()).collect())
-}
 
 fn remove(call: &mut Call<'_>, fields: Vec<&[u8]>) -> usize {
     if fields.is_empty() {

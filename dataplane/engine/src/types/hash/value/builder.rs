@@ -2,7 +2,7 @@
 //! The result is the same as that of one HSET with all the fields.
 
 use super::packed::Packed;
-use super::{Fields, Hash};
+use super::{Fields, Hash, HashField};
 use crate::collections::repeated::{REPEATED, refuse_repeated};
 use crate::types::Value;
 
@@ -26,21 +26,17 @@ impl HashBuilder {
     }
 
     /// Adds a field. Some repeated fields are found only by [`HashBuilder::finish`].
-    pub(crate) fn add(&mut self, field: &[u8], value: &[u8]) -> Result<(), &'static str> {
-        if self.large.is_none() && self.gathered.push(field, value) {
+    pub(crate) fn add(&mut self, field: HashField<'_>) -> Result<(), &'static str> {
+        if field.expires_at.is_some() && field.name.len() > Hash::VOLATILE_NAME_BYTES_MAX {
+            return Err("a field that expires has a name of more than 1 MiB");
+        }
+        if self.large.is_none() && self.gathered.push(field) {
             return Ok(());
         }
         let large = self.large.get_or_insert_with(|| Hash::new_large(self.seed));
-        let mut set = |field: &[u8], value: &[u8]| {
-            let is_new = large.set(field, value, self.seed);
-            if is_new { Ok(()) } else { Err(REPEATED) }
-        };
-        for (field, value) in self.gathered.iter() {
-            set(field, value)?;
-        }
-        set(field, value)?;
-        self.gathered.clear();
-        Ok(())
+        let gathered = std::mem::take(&mut self.gathered);
+        let are_new = gathered.iter().chain([field]).all(|field| large.set(field, self.seed));
+        if are_new { Ok(()) } else { Err(REPEATED) }
     }
 
     /// Bytes of memory that the hash takes, 0 as long as the fields are few and short.
@@ -53,7 +49,7 @@ impl HashBuilder {
         if let Some(large) = self.large {
             return Ok(large);
         }
-        refuse_repeated(self.gathered.iter().map(|(field, _)| field))?;
-        Ok(Hash(Fields::Packed(self.gathered.without_room())))
+        refuse_repeated(self.gathered.iter().map(|field| field.name))?;
+        Ok(Hash(Fields::Packed(self.gathered)))
     }
 }

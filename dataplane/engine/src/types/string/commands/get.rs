@@ -1,8 +1,8 @@
 //! GET, STRLEN, GETSET, GETDEL, GETEX: return a string or its length; some of them change the key.
 
 use crate::command::{Call, Command, specs};
-use crate::commands::{Asked, Measure};
-use crate::{Args, CommandError, Effect};
+use crate::commands::ExpiryOption;
+use crate::{CommandError, Effect};
 
 pub(super) const GET: Command = Command::new(specs::GET.doc("Returns the string value of a key.", "O(1)"), |call| {
     let value = call.image.string(&call.args[1])?;
@@ -48,7 +48,7 @@ pub(super) const GETEX: Command = Command::new(
 
 fn getex(call: &mut Call<'_>) -> Result<(), CommandError> {
     let (key, now) = (&call.args[1], call.image.now());
-    let change = Change::read(call.args.from(2))?;
+    let change = ExpiryOption::of_get(call.args.from(2))?;
     let Some(entry) = call.image.entry(key)? else {
         call.reply.null();
         return Ok(());
@@ -56,9 +56,9 @@ fn getex(call: &mut Call<'_>) -> Result<(), CommandError> {
     let value = entry.as_string().ok_or(CommandError::WrongType)?;
     // Checked only now, because the number is ignored if the key doesn't exist.
     let effect = match change {
-        Change::Nothing => None,
-        Change::Persist => entry.expires_at().map(|_| Effect::Persist { key }),
-        Change::Expire(asked) => Some(match asked.resolve(now, "getex")? {
+        ExpiryOption::None | ExpiryOption::Keep => None,
+        ExpiryOption::Persist => entry.expires_at().map(|_| Effect::Persist { key }),
+        ExpiryOption::At(asked) => Some(match asked.resolve(now, "getex")? {
             at if at <= now => Effect::Remove { key },
             at => Effect::ExpireAt { key, at },
         }),
@@ -69,35 +69,4 @@ fn getex(call: &mut Call<'_>) -> Result<(), CommandError> {
         call.image.write(effect);
     }
     Ok(())
-}
-
-/// Change of the expiry by GETEX.
-#[derive(Debug, Clone, Copy)]
-enum Change<'a> {
-    /// Keeps the expiry.
-    Nothing,
-    /// Removes the expiry.
-    Persist,
-    /// Sets this expiry.
-    Expire(Asked<'a>),
-}
-
-impl<'a> Change<'a> {
-    fn read(args: Args<'a>) -> Result<Self, CommandError> {
-        let mut change = Self::Nothing;
-        let mut args = args.iter();
-        while let Some(option) = args.next() {
-            change = match (change, Measure::named(option)) {
-                (Self::Nothing, Some(measure)) => Self::Expire(Asked::after(None, measure, args.next())?),
-                (Self::Expire(earlier), Some(measure)) => {
-                    Self::Expire(Asked::after(Some(earlier), measure, args.next())?)
-                }
-                (Self::Nothing | Self::Persist, None) if option.eq_ignore_ascii_case(b"persist") => Self::Persist,
-                (Self::Persist, Some(_)) | (Self::Nothing | Self::Persist | Self::Expire(_), None) => {
-                    return Err(CommandError::Syntax);
-                }
-            };
-        }
-        Ok(change)
-    }
 }

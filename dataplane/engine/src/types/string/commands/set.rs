@@ -3,7 +3,7 @@
 use tenure_types::WallTime;
 
 use crate::command::{Call, Command, specs};
-use crate::commands::{Asked, Measure};
+use crate::commands::{Asked, ExpiryOption, Measure};
 use crate::event::Event;
 use crate::{Args, CommandError, Effect, Entry, Image};
 
@@ -15,9 +15,9 @@ pub(super) const SET: Command = Command::new(
 fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
     let (key, value) = (&call.args[1], &call.args[2]);
     let options = Options::read(call.args.from(3))?;
-    let until = match options.life {
-        Life::Until(asked) => Some(asked.resolve(call.image.now(), "set")?),
-        Life::Forever | Life::Kept => None,
+    let until = match options.expiry {
+        ExpiryOption::At(asked) => Some(asked.resolve(call.image.now(), "set")?),
+        ExpiryOption::None | ExpiryOption::Persist | ExpiryOption::Keep => None,
     };
     if !options.need_old() {
         write(call.image, key, value, until)?;
@@ -26,9 +26,9 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
     }
     let old = call.image.entry(key)?;
     let set = options.allow(old)?;
-    let until = match options.life {
-        Life::Kept => old.and_then(Entry::expires_at),
-        Life::Until(_) | Life::Forever => until,
+    let until = match options.expiry {
+        ExpiryOption::Keep => old.and_then(Entry::expires_at),
+        ExpiryOption::At(_) | ExpiryOption::None | ExpiryOption::Persist => until,
     };
     match (options.get, set) {
         (true, _) => call.reply.bulk_or_null(old.and_then(Entry::as_string)),
@@ -36,10 +36,10 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
         (false, false) => call.reply.null(),
     }
     call.reply.check_length()?;
-    match options.life {
+    match options.expiry {
         _ if !set => {}
         // Without the event `expire`.
-        Life::Kept => drop(call.image.write_as(
+        ExpiryOption::Keep => drop(call.image.write_as(
             Event::SET,
             Effect::Set {
                 key,
@@ -47,7 +47,7 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
                 expires_at: until,
             },
         )),
-        Life::Until(_) | Life::Forever => write(call.image, key, value, until)?,
+        ExpiryOption::At(_) | ExpiryOption::None | ExpiryOption::Persist => write(call.image, key, value, until)?,
     }
     Ok(())
 }
@@ -68,7 +68,7 @@ fn write(image: &mut Image, key: &[u8], value: &[u8], expires_at: Option<WallTim
 /// Options of SET.
 struct Options<'a> {
     condition: Condition<'a>,
-    life: Life<'a>,
+    expiry: ExpiryOption<'a>,
     /// GET: reply with the old value.
     get: bool,
 }
@@ -86,22 +86,11 @@ enum Condition<'a> {
     Equal(&'a [u8]),
 }
 
-/// Expiry of the new string.
-#[derive(Debug, Clone, Copy)]
-enum Life<'a> {
-    /// Never expires.
-    Forever,
-    /// KEEPTTL: keeps the expiry of the key.
-    Kept,
-    /// Expires at this time.
-    Until(Asked<'a>),
-}
-
 impl<'a> Options<'a> {
     fn read(args: Args<'a>) -> Result<Self, CommandError> {
         let mut options = Self {
             condition: Condition::None,
-            life: Life::Forever,
+            expiry: ExpiryOption::None,
             get: false,
         };
         let mut args = args.iter();
@@ -116,13 +105,11 @@ impl<'a> Options<'a> {
             } else if is(b"ifeq") {
                 let comparison = args.next().ok_or(CommandError::Syntax)?;
                 options.set_condition(Condition::Equal(comparison))?;
-            } else if is(b"keepttl") {
-                options.keep_life()?;
             } else {
-                let measure = Measure::named(option).ok_or(CommandError::Syntax)?;
-                options.set_life(measure, args.next())?;
+                options.expiry.read(option, &mut args)?;
             }
         }
+        options.expiry.check_for_set()?;
         Ok(options)
     }
 
@@ -136,27 +123,9 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    fn keep_life(&mut self) -> Result<(), CommandError> {
-        if let Life::Until(_) = self.life {
-            return Err(CommandError::Syntax);
-        }
-        self.life = Life::Kept;
-        Ok(())
-    }
-
-    fn set_life(&mut self, measure: Measure, number: Option<&'a [u8]>) -> Result<(), CommandError> {
-        let earlier = match self.life {
-            Life::Forever => None,
-            Life::Kept => return Err(CommandError::Syntax),
-            Life::Until(asked) => Some(asked),
-        };
-        self.life = Life::Until(Asked::after(earlier, measure, number)?);
-        Ok(())
-    }
-
     /// Whether the old value matters for the new value or the reply. If not, the key is not looked up.
     fn need_old(&self) -> bool {
-        self.get || self.condition != Condition::None || matches!(self.life, Life::Kept)
+        self.get || self.condition != Condition::None || matches!(self.expiry, ExpiryOption::Keep)
     }
 
     /// Whether to write, given the old value. GET and IFEQ work on strings only.
