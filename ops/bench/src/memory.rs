@@ -27,18 +27,20 @@ const MEMBERS: u32 = 10;
 enum Of {
     String { bytes: usize },
     Hash,
+    ExpiringHash,
     SortedSet,
     List,
     Set,
     Stream { entries: u32 },
 }
 
-const SHAPES: [Of; 10] = [
+const SHAPES: [Of; 11] = [
     Of::String { bytes: 8 },
     Of::String { bytes: 32 },
     Of::String { bytes: 100 },
     Of::String { bytes: 512 },
     Of::Hash,
+    Of::ExpiringHash,
     Of::SortedSet,
     Of::List,
     Of::Set,
@@ -120,6 +122,7 @@ impl Of {
         match self {
             Self::String { bytes } => format!("string of {bytes} B"),
             Self::Hash => format!("hash of {MEMBERS} fields"),
+            Self::ExpiringHash => format!("hash of {MEMBERS} expiring fields"),
             Self::SortedSet => format!("sorted set of {MEMBERS} members"),
             Self::List => format!("list of {MEMBERS} elements"),
             Self::Set => format!("set of {MEMBERS} members"),
@@ -131,6 +134,7 @@ impl Of {
         let command = match self {
             Self::String { .. } => "SET",
             Self::Hash => "HSET",
+            Self::ExpiringHash => "HSETEX",
             Self::SortedSet => "ZADD",
             Self::List => "RPUSH",
             Self::Set => "SADD",
@@ -153,6 +157,10 @@ impl Of {
         let mut words = match self {
             Self::String { bytes } => return vec![b"SET".to_vec(), name, vec![b'x'; bytes]],
             Self::Hash => vec![b"HSET".to_vec(), name],
+            Self::ExpiringHash => {
+                let line = format!("HSETEX key:{key:012} EX 3600 FIELDS {MEMBERS}");
+                line.split(' ').map(Vec::from).collect()
+            }
             Self::SortedSet => vec![b"ZADD".to_vec(), name],
             Self::List => vec![b"RPUSH".to_vec(), name],
             Self::Set => vec![b"SADD".to_vec(), name],
@@ -169,7 +177,9 @@ impl Of {
             match self {
                 Self::SortedSet => words.extend([number, text]),
                 Self::List | Self::Set => words.push(text),
-                Self::Hash | Self::String { .. } | Self::Stream { .. } => words.extend([text, number]),
+                Self::Hash | Self::ExpiringHash | Self::String { .. } | Self::Stream { .. } => {
+                    words.extend([text, number])
+                }
             }
         }
         words
