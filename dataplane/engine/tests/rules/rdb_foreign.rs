@@ -215,6 +215,26 @@ fn a_key_that_no_client_could_write_is_refused_with_its_place() {
 }
 
 #[test]
+fn invalid_expiries_of_fields_are_damage() {
+    let (valid, invalid) = (5_i64.to_le_bytes(), (-2_i64).to_le_bytes());
+    let of_valkey = |expiry: &[u8]| [b"\x16\x01k\x01\x01f\x01v", expiry].concat();
+    let of_redis = |earliest: &[u8]| [b"\x18\x01k", earliest, b"\x01\x01\x01f\x01v"].concat();
+    for (header, with_valid, with_invalid) in [
+        ("VALKEY080", of_valkey(&valid), of_valkey(&invalid)),
+        ("REDIS0012", of_redis(&valid), of_redis(&invalid)),
+    ] {
+        assert!(read(header, &[&with_valid]).is_ok(), "{header}");
+        let error = refusal(header, &[&with_invalid]);
+        assert!(error.contains("the expiry of a field is invalid"), "{error}");
+    }
+
+    // A name of 1 MiB and one byte. Its deletion would have to name it in the log.
+    let name = [b"\x80\x00\x10\x00\x01".as_slice(), &vec![b'n'; (1 << 20) + 1]].concat();
+    let error = refusal("VALKEY080", &[b"\x16\x01k\x01", &name, b"\x01v", &valid]);
+    assert!(error.contains("a name of more than 1 MiB"), "{error}");
+}
+
+#[test]
 fn what_cannot_be_held_is_refused_by_name() {
     let in_other = "the key \"k\" at byte 11 of the RDB file is in database 16; a cluster has databases 0 to 15";
     // A value of the type `ReJSON-RL`, version 3.
