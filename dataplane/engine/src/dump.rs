@@ -1,5 +1,5 @@
 //! DUMP payloads: one value, or libraries of functions, in the format of Redis' snapshot files.
-//! Reads payloads of every version of Redis and Valkey up to 8.2 and 9.1. Any bytes are read without a panic; the time and memory that this
+//! Reads payloads of every version of Redis and Valkey up to 8.12 and 9.2. Any bytes are read without a panic; the time and memory that this
 //! takes are bounded by the length of the payload, the limit for compressed strings, and [`STRINGS_MAX`]. Writes the oldest format that
 //! holds the value: Redis 4 reads all but streams and fields that expire.
 //! Leaves to the commands: the key and its expiry, which are not in a payload.
@@ -17,29 +17,33 @@ mod layout;
 mod libraries;
 pub(crate) mod listpack;
 mod lzf;
+mod metadata;
 mod output;
 mod packed;
 mod reader;
+mod template;
+mod version;
 mod ziplist;
 mod zipmap;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 
 pub(crate) use input::{Input, Prefix};
-pub(crate) use layout::{FieldExpiries, Layout, Packing, Scores, StreamVersion, unsupported};
+pub(crate) use layout::{FieldExpiries, Layout, Packing, Scores, StreamVersion};
 pub(crate) use libraries::put_libraries;
 pub(crate) use lzf::unpack;
+pub(crate) use metadata::{skip_key_metadata, skip_module_data};
 pub(crate) use output::{Output, put_length, put_number, put_plain_string, put_string};
 use reader::Reader;
+pub(crate) use template::{Template, Templated};
+pub(crate) use version::version_of;
+pub use version::{Dialect, Target};
 
 use crate::types::{self, Head};
 use crate::{Entry, ValueRef};
 
 /// Checksum of payloads, and of whole files.
 pub(crate) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
-
-/// First version that only Valkey has. Its files begin with `VALKEY`.
-pub(crate) const VALKEY_VERSION: u16 = 80;
 
 /// Maximum number of strings in a payload: as many as a request may have arguments. However short they are, each takes some hundred bytes
 /// while the payload is read, and about a microsecond.
@@ -57,10 +61,10 @@ pub enum DumpError {
     /// FUNCTION RESTORE of something other than libraries.
     #[error("ERR given type is not a function")]
     NotALibrary,
-    /// The value is of a type that Redis has and we don't have.
-    #[error("ERR DUMP payload holds a {kind}, which cannot be restored here")]
+    /// The value is of a type that Redis or Valkey has and we don't have.
+    #[error("ERR DUMP payload holds {kind}, which cannot be restored here")]
     UnsupportedType {
-        /// Name of the type.
+        /// Description of the type.
         kind: &'static str,
     },
     /// Compressed strings, which may be up to 88 times as long as what was sent, are too long.
@@ -79,25 +83,10 @@ pub enum DumpError {
 
 /// Writes the payload of a value.
 pub(crate) fn encode(value: ValueRef<'_>) -> Vec<u8> {
-    let format = value.format();
+    let format = value.format(Dialect::default());
     let mut payload = vec![format];
-    value.write(&mut payload);
+    value.write(Target::default(), &mut payload);
     sealed(payload, version_of(format))
-}
-
-/// Returns the lowest version of payloads and files that has a format which we write, so that old servers read it.
-pub(crate) const fn version_of(format: u8) -> u16 {
-    match format {
-        // Redis 2.6, the first with DUMP.
-        0..=4 => 6,
-        // Redis 4: scores as bits.
-        5 => 8,
-        // Redis 7.0 and 7.2: streams.
-        6..=19 => 10,
-        20..=21 => 11,
-        // Valkey 9: fields that expire.
-        22.. => VALKEY_VERSION,
-    }
 }
 
 /// Appends version and checksum.
@@ -116,25 +105,24 @@ pub(crate) fn decode(
     seed: u64,
     unpacked_bytes_max: Option<usize>,
 ) -> Result<Entry, DumpError> {
-    let (value, version) = verified(payload)?;
+    let (value, dialect) = verified(payload)?;
     let mut reader = Reader::new(value, unpacked_bytes_max);
-    let format = reader.byte()?;
-    if let Some(kind) = unsupported(format, version) {
+    let mut format = reader.byte()?;
+    while skip_key_metadata(format, dialect, &mut reader)? {
+        format = reader.byte()?;
+    }
+    if let Some(kind) = dialect.unsupported(format) {
         return Err(DumpError::UnsupportedType { kind });
     }
     let entry = types::read(format, head, seed, &mut reader)?;
     entry.filter(|_| reader.is_at_end()).ok_or(DumpError::BadFormat)
 }
 
-/// Returns the bytes before version and checksum, and the version, if both are right.
-fn verified(payload: &[u8]) -> Result<(&[u8], u16), DumpError> {
+/// Returns the bytes before version and checksum, and the dialect, if both are right.
+fn verified(payload: &[u8]) -> Result<(&[u8], Dialect), DumpError> {
     let (checked, checksum) = payload.split_last_chunk().ok_or(DumpError::VersionOrChecksum)?;
     let (value, version) = checked.split_last_chunk().ok_or(DumpError::VersionOrChecksum)?;
-    let version = u16::from_le_bytes(*version);
-    // Versions up to 12 are those of Redis. A newer one may have new types, which are refused one by one.
-    let is_readable = matches!(version, 1..=12 | VALKEY_VERSION);
-    if !is_readable || CRC.checksum(checked) != u64::from_le_bytes(*checksum) {
-        return Err(DumpError::VersionOrChecksum);
-    }
-    Ok((value, version))
+    let dialect = Dialect::of(u16::from_le_bytes(*version));
+    let dialect = dialect.filter(|_| CRC.checksum(checked) == u64::from_le_bytes(*checksum));
+    Ok((value, dialect.ok_or(DumpError::VersionOrChecksum)?))
 }

@@ -7,6 +7,7 @@
 mod apply;
 mod evict;
 mod expire;
+mod export;
 mod load;
 mod notify;
 mod undo;
@@ -21,6 +22,7 @@ use self::undo::Undo;
 use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
 use crate::keyspace::{Entry, Keyspace, Position, Usage};
+use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
     Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random,
@@ -123,6 +125,8 @@ pub struct Image {
     undo: Option<Box<Undo>>,
     /// Slices that were replayed of a turn whose last slice has not arrived. The data doesn't contain them yet.
     open: Option<OpenTurn>,
+    /// See [`Image::begin_export`].
+    export: Option<Box<Export>>,
     /// See [`Image::unpacked_bytes`].
     unpacked_bytes: usize,
     /// See [`Image::discard_by`].
@@ -142,6 +146,7 @@ enum Removed {
     Value(Entry),
     All(Keyspace),
     Notes(Box<Undo>),
+    Export(Box<Export>),
 }
 
 impl Image {
@@ -171,6 +176,7 @@ impl Image {
             random: Random::new(options.seed),
             undo: None,
             open: None,
+            export: None,
             unpacked_bytes: 0,
             discard: drop,
         }

@@ -12,6 +12,7 @@
 //! `dump` describes the format of values. Redis calls facts auxiliary fields.
 
 mod error;
+mod export;
 mod read;
 mod sink;
 mod source;
@@ -19,12 +20,18 @@ mod source;
 mod tests;
 mod write;
 
+pub use crate::dump::{Dialect, Target};
 pub use error::RdbError;
-pub use read::{Read, read, read_within};
-pub use write::{Written, write};
+pub(crate) use export::Export;
+pub use export::{Content, ExportError};
+pub use read::{Limits, Read, read, read_within};
+pub use write::{Written, write, write_for};
 
 /// Kinds of sections other than keys.
 pub(crate) mod section {
+    /// Only in files of Redis.
+    pub(super) const TEMPLATE: u8 = 242;
+    /// Only in files of Valkey.
     pub(super) const SLOT_IMPORT: u8 = 243;
     pub(super) const SLOT_INFO: u8 = 244;
     pub(crate) const LIBRARY: u8 = 245;

@@ -23,7 +23,7 @@ use tenure_types::WallTime;
 
 use crate::collections::memory::class_bytes;
 use crate::command::Command;
-use crate::dump::{Input, Layout, Output, put_string};
+use crate::dump::{Dialect, Input, Layout, Output, Target, put_string};
 use crate::effect::{Decoder, Encoded};
 use crate::event::Event;
 use crate::eviction::Access;
@@ -100,12 +100,12 @@ pub(crate) trait FileFormat: Value {
     const FORMATS: &'static [(u8, Layout)];
 
     /// Format in which the value is written. By default the first one.
-    fn format(&self) -> u8 {
+    fn format(&self, _: Dialect) -> u8 {
         first(Self::FORMATS)
     }
 
-    /// Writes the value in that format.
-    fn write(&self, out: &mut impl Output);
+    /// Writes the value in its format for the target's dialect.
+    fn write(&self, target: Target, out: &mut impl Output);
 
     /// Reads a value in any of the layouts. It may turn out to be empty.
     fn read<I: Input>(layout: Layout, seed: u64, input: &mut I) -> Result<Self, I::Error>;
@@ -154,18 +154,18 @@ macro_rules! define {
             }
 
             /// Byte by which files announce the value.
-            pub(crate) fn format(self) -> u8 {
+            pub(crate) fn format(self, dialect: Dialect) -> u8 {
                 match self {
                     Self::String(_) => first(string::FORMATS),
-                    $(Self::$Type(value) => value.format()),*
+                    $(Self::$Type(value) => value.format(dialect)),*
                 }
             }
 
             /// Writes the value as files have it, without the byte that announces it.
-            pub(crate) fn write(self, out: &mut impl Output) {
+            pub(crate) fn write(self, target: Target, out: &mut impl Output) {
                 match self {
                     Self::String(bytes) => put_string(out, bytes),
-                    $(Self::$Type(value) => value.write(out)),*
+                    $(Self::$Type(value) => value.write(target, out)),*
                 }
             }
         }

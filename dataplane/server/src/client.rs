@@ -74,24 +74,35 @@ pub(crate) struct ClientInfo {
 }
 
 /// Reason why the server closes a connection, ordered by ascending priority.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum End {
     /// The client came by the stable address of its cluster, and this replica is no longer the primary. Pending replies are sent first.
+    #[error("the primary has changed")]
     PrimaryChanged,
     /// The node stops. Pending replies are sent first.
+    #[error("the node stops")]
     Stopping,
     /// CLIENT KILL by another client. A client that kills itself receives the reply first, see
     /// [`crate::session::Then::Close`].
+    #[error("another client has sent CLIENT KILL")]
     Killed,
     /// The client reads pushes more slowly than they arrive.
+    #[error("the client has too many unread messages")]
     PushesUnread,
+    /// The client has stopped reading an RDB file.
+    #[error("the client stopped reading")]
+    ExportUnread,
     /// The connections together use too much memory, and this one uses the most.
+    #[error("connections exceed 'maxmemory-clients'")]
     KeepsMostMemory,
     /// The client didn't authenticate in time, or others need its place.
+    #[error("the client did not log in")]
     NoLogin,
     /// Held replies waited too long for the log. The outcome of their writes is unknown.
+    #[error("the log did not answer in time")]
     RepliesOverdue,
     /// A command panicked while it changed data. Held replies may never be committed.
+    #[error("the shard has stopped")]
     ShardBroke,
 }
 

@@ -38,6 +38,7 @@ mod slowlog;
 #[cfg(test)]
 mod specs;
 mod subscribe;
+mod sync;
 #[cfg(test)]
 pub(crate) mod testing;
 mod time;
@@ -103,6 +104,8 @@ const ALL: &[SessionCommand] = &[
     subscribe::SUBSCRIBE,
     subscribe::SUNSUBSCRIBE,
     subscribe::UNSUBSCRIBE,
+    sync::REPLCONF,
+    sync::SYNC,
     time::TIME,
     wait::WAIT,
     wait::WAITAOF,

@@ -38,7 +38,7 @@ use crate::client::{Client, End};
 use crate::layout::limit;
 use crate::output::Output;
 use crate::replica::Replica;
-use crate::session::{Routes, Session, Table};
+use crate::session::{Routes, Session, SyncState, Table};
 
 /// Maximum number of bytes that a poll reads.
 const READ_BYTES_PER_POLL: usize = 64 << 10;
@@ -149,6 +149,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.close();
             stop = Stop::Closing;
         }
+        if stop == Stop::Exporting {
+            stop = self.export(cx)?;
+        }
         self.stop = stop;
         self.release();
         self.send(cx)?;
@@ -182,7 +185,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 Err(Ended::ByServer { reason })
             }
-            Some(reason @ (End::Killed | End::NoLogin | End::RepliesOverdue | End::ShardBroke)) => {
+            Some(reason @ (End::Killed | End::ExportUnread | End::NoLogin | End::RepliesOverdue | End::ShardBroke)) => {
                 Err(Ended::ByServer { reason })
             }
         }
@@ -233,7 +236,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Requests that the latest turn left over run first. The input would grow without limit otherwise.
         let has_leftovers = matches!(
             self.stop,
-            Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull
+            Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
         );
         // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
         let has_read_enough = waits && self.input.len() >= PARKED_BYTES_AHEAD;
@@ -250,6 +253,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let waits_since = self.waits_since.take();
         if self.phase == Phase::Closing {
             return Stop::Closing;
+        }
+        if self.session.is_exporting() {
+            return Stop::Exporting;
         }
         if self.input.is_empty() && self.session.blocked().is_none() && self.session.script.is_none() {
             return Stop::Drained;
@@ -302,6 +308,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::OutputFull
             | Stop::Blocked
             | Stop::Scripting
+            | Stop::Exporting
             | Stop::AwaitsWakeUp => {}
         }
         if !matches!(
@@ -314,6 +321,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.waits_since = since.or_else(|| Some(self.replica.clock().boot()));
         }
         done.stop
+    }
+
+    /// Sends parts of the export, as fast as the client reads them.
+    fn export(&mut self, cx: &mut Context<'_>) -> Result<Stop, Ended> {
+        let (began, slice) = (self.replica.clock().boot(), self.replica.export_slice());
+        let mut now = began;
+        while !self.output.is_full() && now.elapsed_since(began) < slice {
+            let Some(part) = self.replica.export_part()? else {
+                self.close();
+                return Ok(Stop::Closing);
+            };
+            self.output.continue_reply(&part, now);
+            self.send(cx)?;
+            now = self.replica.clock().boot();
+        }
+        Ok(Stop::Exporting)
     }
 
     /// Maximum size of the connection's unread replies at this moment, in bytes.
@@ -438,6 +461,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.parser.memory_bytes(),
             self.session.memory_bytes(),
             self.client.inbox_bytes(),
+            if self.session.is_exporting() {
+                self.replica.export_reserved_bytes()
+            } else {
+                0
+            },
         ]
         .into_iter()
         .fold(0, usize::saturating_add);
@@ -449,7 +477,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn has_more(&self, read: Read, stop: Stop) -> bool {
         let may_execute = !self.output.is_full();
         match stop {
-            Stop::LimitReached | Stop::OutputFull => may_execute,
+            Stop::LimitReached | Stop::OutputFull | Stop::Exporting => may_execute,
             Stop::Scripting => true,
             Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsWakeUp | Stop::AwaitsMemory { .. } => {
                 read == Read::MayHaveMore && self.may_read()
@@ -474,6 +502,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
             }
             Err(ended) => {
                 self.shut_down(cx);
+                self.end_export(&ended);
                 debug!(client = self.client.id, reason = %ended, "connection ended");
                 Poll::Ready(())
             }
@@ -481,8 +510,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
     }
 }
 
+impl<S> Connection<S> {
+    fn end_export(&mut self, ended: &Ended) {
+        if self.session.is_exporting() {
+            self.session.sync = SyncState::Refused;
+            let failure = (!matches!(ended, Ended::Done)).then(|| ended.to_string());
+            self.replica.end_export(failure);
+        }
+    }
+}
+
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
+        self.end_export(&Ended::ByServer { reason: End::Stopping });
         self.session.unblock(&self.replica.blocked);
         if self.session.script.is_some() {
             self.replica.stop_script_of(&self.client);

@@ -257,6 +257,16 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "Subscribers that were disconnected because they had too many unread messages.",
         |shard, to| to.add(shard.tallied.slow_subscribers.get() as f64),
     ),
+    counter(
+        "tenure_exports_total",
+        "RDB files that clients have requested by SYNC. Counted when the transfer ends.",
+        |shard, to| to.add(shard.tallied.exports.get() as f64),
+    ),
+    counter(
+        "tenure_failed_exports_total",
+        "RDB files that clients have requested by SYNC, and did not get completely.",
+        |shard, to| to.add(shard.tallied.failed_exports.get() as f64),
+    ),
     gauge(
         "tenure_pubsub_broken_links",
         "Other replicas of the cluster whose messages do not reach the subscribers of this one.",

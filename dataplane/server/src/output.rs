@@ -117,6 +117,16 @@ impl Output {
         });
         self.bytes.put(bytes);
         self.pushed_bytes += 1 + bytes.len();
+        self.end_untimed(ticket, now);
+    }
+
+    /// Appends bytes that continue the last reply.
+    pub(crate) fn continue_reply(&mut self, bytes: &[u8], now: BootTime) {
+        self.bytes.put(bytes);
+        self.end_untimed(self.newest_ticket(), now);
+    }
+
+    fn end_untimed(&mut self, ticket: Option<Ticket>, now: BootTime) {
         let timed = Timed {
             since: now,
             reads: 0,

@@ -10,6 +10,7 @@
 
 mod blocked;
 mod commit;
+mod export;
 mod follow;
 mod initial_data;
 mod life;
@@ -48,6 +49,7 @@ use tenure_types::{BootTime, Incarnation, LeaseLength, Lsn, NodeId, Owner, Strea
 use tokio::sync::{Notify, watch as channel};
 
 use self::commit::EpochEnd;
+use self::export::Exports;
 use self::loading::Progress;
 use self::measured::{Counters, Tallies};
 use self::owner_change::OwnerChange;
@@ -68,6 +70,8 @@ use crate::statistics::{CommandStatistics, Statistics};
 use crate::topology::Topology;
 
 pub(crate) use self::blocked::{Blocked, BlockedRequest, Outcome};
+#[cfg(test)]
+pub(crate) use self::export::EXPORT_TIMEOUT;
 pub(crate) use self::life::run_replica;
 pub use self::loading::Loading;
 pub(crate) use self::measured::Measured;
@@ -104,6 +108,8 @@ pub(crate) enum Refusal {
     Busy { kill: &'static str },
     #[error("NOTBUSY No scripts in execution right now.")]
     NotBusy,
+    #[error("ERR The shard is being exported to the client with ID {client}. Try again when that has ended")]
+    Exporting { client: u64 },
     #[error(transparent)]
     Command(#[from] CommandError),
     /// Error of a plugin's command, which changed nothing.
@@ -183,6 +189,7 @@ pub(crate) struct Replica {
     pub(crate) scripts: Scripts,
     /// Last reply of TIME, in microseconds since 1970.
     pub(crate) told_micros: Cell<u64>,
+    exports: RefCell<Exports>,
     owner_change: OwnerChange,
     state: RefCell<State>,
     /// Notified when a turn has left effects to commit.
@@ -350,6 +357,7 @@ impl Replica {
             blocked: Blocked::default(),
             channels: Rc::default(),
             links: Links::default(),
+            exports: RefCell::default(),
             told_micros: Cell::new(0),
             owner_change: OwnerChange::default(),
             state: RefCell::new(State {

@@ -12,6 +12,7 @@ mod transaction;
 
 use std::rc::Rc;
 
+use tenure_engine::rdb::Content;
 use tenure_engine::{DatabaseNumber, Protocol};
 use tenure_types::User;
 
@@ -60,10 +61,22 @@ pub(crate) struct Session {
     pub(crate) script: Option<Box<RunningScript>>,
     /// Subscriptions. `None` if there are none.
     pub(crate) subscriber: Option<Box<Subscriber>>,
+    pub(crate) sync: SyncState,
     /// Request that waits for keys. Later requests wait for it.
     blocked: Option<Rc<BlockedRequest>>,
     /// Whether EXEC is running the queued commands.
     runs_queue: bool,
+}
+
+/// State of REPLCONF and SYNC.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SyncState {
+    /// SYNC begins an export of this content.
+    Ready(Content),
+    /// SYNC is refused: the client has asked for more than a file, or its export has ended.
+    Refused,
+    /// An export is running. No further request runs, and the connection ends after the file.
+    Exporting,
 }
 
 /// Handling of replies.
@@ -96,6 +109,7 @@ impl Session {
             transaction: None,
             script: None,
             subscriber: None,
+            sync: SyncState::Ready(Content::All),
             blocked: None,
             runs_queue: false,
         }
@@ -118,6 +132,11 @@ impl Session {
     /// Whether the connection is reserved for messages. In RESP2 a subscriber couldn't tell them from replies.
     pub(crate) fn is_listening(&self) -> bool {
         self.subscriber.is_some() && self.protocol == Protocol::Resp2 && !self.runs_queue
+    }
+
+    /// Whether SYNC has begun an export.
+    pub(crate) fn is_exporting(&self) -> bool {
+        self.sync == SyncState::Exporting
     }
 
     /// Whether EXEC is running the queued commands.

@@ -206,6 +206,7 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
         .clients
         .relieve(limit(replica.cluster().spec.clients_memory_bytes()));
     let mut any_waits = replica.clients.end_overdue_logins(now) | replica.clients.wake_awaiting_memory();
+    any_waits |= replica.end_overdue_export(now);
     for client in replica.clients.list() {
         let Some(since) = client.held_since.get() else {
             continue;

@@ -13,6 +13,7 @@
 mod accepted;
 mod archive;
 mod archiving;
+mod compression;
 mod due;
 mod exchange;
 mod failure;
@@ -36,6 +37,7 @@ mod stream_state;
 #[cfg(test)]
 mod tests;
 
+pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;
 pub use snapshotter::{Snapshotter, SnapshotterOptions};

@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use tenure_engine::rdb::{self, RdbError};
+use tenure_engine::rdb::{self, Limits, RdbError};
 use tenure_engine::{Effect, EventClasses, Image, ImageOptions, Mode, SLOTS, Slot, key_slot};
 use tenure_log::{Description, EngineVersion};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use crate::archive::covered_to;
+use crate::compression::decompressed;
 use crate::history::{Batch, History, HistoryError};
 use crate::names::{SnapshotName, import};
 use crate::objects::ObjectError;
@@ -28,6 +29,10 @@ use crate::store::{Draft, PutError, Snapshot, StreamContents};
 
 /// Pause before an unreadable file is checked again. A file that is still being copied has changed by then.
 const GROWTH_CHECK_PAUSE: Duration = Duration::from_secs(5);
+
+/// Factor by which a compressed file may grow, in addition to the memory of the snapshotter. Other shards wait while the file is read.
+/// No uncompressed file reaches it: its strings unpack to at most 88 times their size.
+const COMPRESSION_RATIO_MAX: u64 = 100;
 
 /// Reason why the initial data cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -312,6 +317,7 @@ impl Rounds {
         let found = self.store.objects.head(&path).await?;
         let importing = Importing {
             file: file.to_owned(),
+            file_bytes: found.size,
             order: order.clone(),
             now,
             options: self.image_options(),
@@ -339,6 +345,7 @@ impl Rounds {
 /// Import of an RDB file into a shard.
 struct Importing {
     file: String,
+    file_bytes: u64,
     order: Order,
     now: WallTime,
     options: ImageOptions,
@@ -354,8 +361,15 @@ impl Importing {
         let wanted = |key: &[u8], expires_at: Option<WallTime>| {
             is_in(&order.slots, key_slot(key)) && expires_at.is_none_or(|at| at > now)
         };
-        let within = usize::try_from(self.memory_bytes_max).unwrap_or(usize::MAX);
-        rdb::read_within(within, from, &mut image, wanted).map_err(|error| self.refused(error))?;
+        let unpacked_bytes = self.file_bytes.saturating_mul(COMPRESSION_RATIO_MAX);
+        let limits = Limits {
+            memory_bytes_max: usize::try_from(self.memory_bytes_max).unwrap_or(usize::MAX),
+            bytes_max: unpacked_bytes.saturating_add(self.memory_bytes_max),
+        };
+        decompressed(from)
+            .map_err(|source| RdbError::Io { at: 0, source })
+            .and_then(|from| rdb::read_within(limits, from, &mut image, wanted))
+            .map_err(|error| self.refused(error))?;
         self.check_memory(&image)?;
         // An import has data only. Older engines must be able to read its snapshot.
         let classes = EventClasses::default();

@@ -31,6 +31,7 @@ pub(crate) fn manifest_of(lsn: Option<Lsn>) -> Manifest {
     }
 }
 
+mod compressed;
 mod crashes;
 mod exchange;
 mod faults;

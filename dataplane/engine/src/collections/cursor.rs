@@ -3,7 +3,7 @@
 //! number, and lose the scan beyond that.
 
 /// Position of a scan: the first 53 bits of a hash. Items with the same 53 bits are returned by one call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor(u64);
 
 impl Cursor {

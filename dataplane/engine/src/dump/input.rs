@@ -2,8 +2,9 @@
 //! Leaves to the implementations: the source of the bytes, the limits, and the errors.
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
-use super::Scores;
+use super::{Scores, Template};
 use crate::Score;
 
 /// First bytes of a string or a count.
@@ -36,6 +37,11 @@ pub(crate) trait Input {
     /// Error for malformed bytes.
     fn damage(&self, what: &'static str) -> Self::Error;
 
+    /// Returns a template that was listed before the value. Payloads have none.
+    fn template(&self, _number: u64) -> Option<Rc<Template>> {
+        None
+    }
+
     /// Reads the next byte.
     fn byte(&mut self) -> Result<u8, Self::Error> {
         let [byte] = self.array()?;
@@ -65,6 +71,11 @@ pub(crate) trait Input {
             Prefix::Length(length) => Ok(length),
             Prefix::Integer(_) | Prefix::Compressed => Err(self.damage("there is a string instead of a length")),
         }
+    }
+
+    /// Reads over some lengths.
+    fn skip_lengths(&mut self, count: usize) -> Result<(), Self::Error> {
+        (0..count).try_for_each(|_| self.length().map(drop))
     }
 
     /// Reads a score.

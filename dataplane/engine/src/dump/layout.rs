@@ -1,7 +1,7 @@
 //! Layouts of values in DUMP payloads and RDB files.
 
 use super::packed::PackedEntry;
-use super::{DumpError, Input, VALKEY_VERSION, intset, listpack, ziplist, zipmap};
+use super::{DumpError, Input, Templated, intset, listpack, ziplist, zipmap};
 
 /// Capacity that is retained for the next field or member. Longer ones are rare.
 const PART_BYTES_KEPT: usize = 128 << 10;
@@ -25,6 +25,8 @@ pub(crate) enum Layout {
     Stream(StreamVersion),
     /// Fields of a hash with their expiries. Times are in milliseconds; those of 8 bytes are little endian.
     ExpiringFields(FieldExpiries),
+    /// Values of a hash whose names are in a template.
+    Templated(Templated),
 }
 
 /// Layout of a hash whose fields have expiries.
@@ -47,6 +49,28 @@ pub(crate) enum StreamVersion {
     Redis7_0,
     /// Adds a second time to consumers.
     Redis7_2,
+    /// Adds the IDs by which XADD recognizes repeated messages.
+    Redis8_6,
+    /// Adds pending entries that XNACK has taken from their consumers.
+    Redis8_8,
+}
+
+impl StreamVersion {
+    /// Skips the end of a stream: the IDs of recent messages, with their settings and counters. XADD has no option IDMP here.
+    pub(crate) fn skip_message_ids<I: Input>(self, input: &mut I) -> Result<(), I::Error> {
+        if self < Self::Redis8_6 {
+            return Ok(());
+        }
+        input.skip_lengths(2)?;
+        for _producer in 0..input.length()? {
+            input.skip_string()?;
+            for _message in 0..input.length()? {
+                input.skip_string()?;
+                input.skip_lengths(2)?;
+            }
+        }
+        input.skip_lengths(2)
+    }
 }
 
 /// Format of scores.
@@ -103,7 +127,7 @@ impl Layout {
                 }
                 Ok(())
             }
-            Self::Scored(_) | Self::Stream(_) | Self::ExpiringFields(_) => {
+            Self::Scored(_) | Self::Stream(_) | Self::ExpiringFields(_) | Self::Templated(_) => {
                 Err(input.damage("a value has more than strings"))
             }
         }
@@ -146,6 +170,7 @@ impl Layout {
             Self::Scored(_) | Self::Ziplists | Self::Listpacks => (input.length()?, 1),
             Self::Stream(version) => return skip_stream(version, input),
             Self::ExpiringFields(layout) => return skip_expiring_fields(layout, input),
+            Self::Templated(layout) => return layout.each_field(input, |_| Ok(0)),
         };
         for _ in 0..elements {
             if self == Self::Listpacks {
@@ -183,17 +208,16 @@ fn skip_expiring_fields<I: Input>(layout: FieldExpiries, input: &mut I) -> Resul
 }
 
 fn skip_stream<I: Input>(version: StreamVersion, input: &mut I) -> Result<(), I::Error> {
-    let skip_numbers = |input: &mut I, count| (0..count).try_for_each(|_| input.length().map(drop));
     let (stream_numbers, group_numbers) = if version == StreamVersion::Redis5 {
         (3, 2)
     } else {
         (8, 3)
     };
     Layout::Strings(2).skip(input)?;
-    skip_numbers(input, stream_numbers)?;
+    input.skip_lengths(stream_numbers)?;
     for _group in 0..input.length()? {
         input.skip_string()?;
-        skip_numbers(input, group_numbers)?;
+        input.skip_lengths(group_numbers)?;
         for _pending in 0..input.length()? {
             input.array::<24>()?;
             input.length()?;
@@ -201,15 +225,20 @@ fn skip_stream<I: Input>(version: StreamVersion, input: &mut I) -> Result<(), I:
         for _consumer in 0..input.length()? {
             input.skip_string()?;
             input.array::<8>()?;
-            if version == StreamVersion::Redis7_2 {
+            if version >= StreamVersion::Redis7_2 {
                 input.array::<8>()?;
             }
             for _pending in 0..input.length()? {
                 input.array::<16>()?;
             }
         }
+        if version >= StreamVersion::Redis8_8 {
+            for _released in 0..input.length()? {
+                input.array::<16>()?;
+            }
+        }
     }
-    Ok(())
+    version.skip_message_ids(input)
 }
 
 fn add_next<I: Input>(
@@ -252,13 +281,3 @@ impl Packing {
 }
 
 type Strings<'a> = Box<dyn Iterator<Item = PackedEntry<'a>> + 'a>;
-
-/// Name of a kind of value that payloads and files of this version have, and we can't read.
-pub(crate) fn unsupported(format: u8, version: u16) -> Option<&'static str> {
-    match format {
-        6 | 7 => Some("value of a module"),
-        // Valkey has given these numbers another meaning.
-        22 | 23 if version < VALKEY_VERSION => Some("hash of a release candidate of Redis 7.4"),
-        _ => None,
-    }
-}

@@ -25,7 +25,7 @@ impl Libraries {
 
     /// Reads a payload of FUNCTION RESTORE. Its codes are bounded as those of a shard are.
     pub fn of_dump(payload: &[u8]) -> Result<Self, CommandError> {
-        let (value, _version) = verified(payload)?;
+        let (value, _dialect) = verified(payload)?;
         let mut reader = Reader::new(value, Some(Self::CODE_BYTES_MAX));
         let mut libraries = Self::default();
         while !reader.is_at_end() {

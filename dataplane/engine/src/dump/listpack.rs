@@ -8,8 +8,8 @@
 
 use std::borrow::Cow;
 
-use super::DumpError;
 use super::packed::{COUNT_UNKNOWN, END, PackedEntry, body, digits, each, take, take_array, take_integer};
+use super::{DumpError, Target};
 use crate::number::parse_i64;
 
 const HEADER_BYTES: usize = 4 + 2;
@@ -19,16 +19,18 @@ const HEADER_BYTES: usize = 4 + 2;
 pub(crate) struct Writer {
     bytes: Vec<u8>,
     len: usize,
-}
-
-impl Default for Writer {
-    fn default() -> Self {
-        let bytes = vec![0; HEADER_BYTES];
-        Self { bytes, len: 0 }
-    }
+    has_short_lengths: bool,
 }
 
 impl Writer {
+    pub(crate) fn new(target: Target) -> Self {
+        Self {
+            bytes: vec![0; HEADER_BYTES],
+            len: 0,
+            has_short_lengths: target.has_short_lengths,
+        }
+    }
+
     /// Number of entries.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -66,7 +68,7 @@ impl Writer {
     }
 
     fn push(&mut self, head: &[u8], body: &[u8]) {
-        let (backwards, used) = backwards_length(head.len() + body.len());
+        let (backwards, used) = backwards_length(head.len() + body.len(), self.has_short_lengths);
         for part in [head, body, &backwards[..used]] {
             self.bytes.extend_from_slice(part);
         }
@@ -94,7 +96,8 @@ pub(crate) fn entries(packed: &[u8]) -> Result<impl Iterator<Item = PackedEntry<
 fn read<'a>(rest: &mut &'a [u8]) -> PackedEntry<'a> {
     let before = rest.len();
     let value = read_value(rest)?;
-    let (backwards, bytes) = backwards_length(before - rest.len());
+    // Only the long form begins with 0.
+    let (backwards, bytes) = backwards_length(before - rest.len(), rest.first() != Some(&0));
     if take(rest, bytes)? != &backwards[..bytes] {
         return Err(DumpError::BadFormat);
     }
@@ -126,14 +129,14 @@ fn read_value<'a>(rest: &mut &'a [u8]) -> PackedEntry<'a> {
     Ok(Cow::Borrowed(take(rest, length)?))
 }
 
-/// Encodes the length that follows an entry. Returns an array and the number of its bytes that are used.
-fn backwards_length(length: usize) -> ([u8; 5], usize) {
-    // The bounds are one lower than 7 bits per byte allow, as in Redis.
-    let bytes: usize = match length {
-        0..=127 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
+/// Encodes the length that follows an entry. Returns an array and the number of its bytes that are used. For `is_short`, see
+/// [`Target::has_short_lengths`].
+fn backwards_length(length: usize, is_short: bool) -> ([u8; 5], usize) {
+    let bytes: usize = match length + usize::from(!is_short) {
+        _ if length < 0x80 => 1,
+        ..0x4000 => 2,
+        0x4000..0x20_0000 => 3,
+        0x20_0000..0x1000_0000 => 4,
         _ => 5,
     };
     let mut backwards = [0; 5];
@@ -156,28 +159,33 @@ mod tests {
         let numbers = edges.chain([i64::MIN, i64::MAX]).map(|number| number.to_string());
         let texts = [0, 63, 64, 4095, 4096, 20_000].map(|length| "x".repeat(length));
         let strings: Vec<_> = numbers.chain(texts).chain(["007".into(), "-0".into()]).collect();
-        let mut writer = Writer::default();
+        let mut writer = Writer::new(Target::default());
         strings.iter().for_each(|string| writer.string(string.as_bytes()));
         let packed = writer.finish();
         let read = entries(&packed).unwrap().map(|entry| entry.unwrap().into_owned());
         assert!(read.eq(strings.into_iter().map(String::into_bytes)));
     }
 
-    /// Lengths as redis 7.0.15 writes them.
+    /// The short forms are those of Redis 8.8.0 and Valkey 9.1.0, the long ones those of Redis 7.0.15.
     #[test]
-    fn lengths_stand_behind_entries_in_as_many_bytes_as_redis_takes() {
-        let cases: [(usize, &[u8]); 7] = [
-            (2, &[2]),
-            (127, &[127]),
-            (128, &[1, 0x80]),
-            (16_382, &[0x7f, 0xfe]),
-            (16_383, &[0, 0xff, 0xff]),
-            (2_097_150, &[0x7f, 0xff, 0xfe]),
-            (2_097_151, &[0, 0xff, 0xff, 0xff]),
+    fn the_length_after_an_entry_is_written_and_read_in_both_forms() {
+        let cases: [(usize, &[u8], &[u8]); 6] = [
+            (127, &[127], &[127]),
+            (128, &[1, 0x80], &[1, 0x80]),
+            (16_382, &[0x7f, 0xfe], &[0x7f, 0xfe]),
+            (16_383, &[0x7f, 0xff], &[0, 0xff, 0xff]),
+            (16_384, &[1, 0x80, 0x80], &[1, 0x80, 0x80]),
+            (2_097_151, &[0x7f, 0xff, 0xff], &[0, 0xff, 0xff, 0xff]),
         ];
-        for (length, expected) in cases {
-            let (backwards, bytes) = backwards_length(length);
-            assert_eq!(&backwards[..bytes], expected, "{length}");
+        for (length, short, long) in cases {
+            for (is_short, expected) in [(true, short), (false, long)] {
+                let (backwards, bytes) = backwards_length(length, is_short);
+                assert_eq!(&backwards[..bytes], expected, "{length}");
+                let header = u32::try_from(length - 5).unwrap().to_le_bytes();
+                let entry = [&[0xf0][..], &header, &vec![b'x'; length - 5], expected].concat();
+                let mut rest = &entry[..];
+                assert!(read(&mut rest).is_ok() && rest.is_empty(), "{expected:?}");
+            }
         }
     }
 }

@@ -35,7 +35,8 @@ impl Input for Reader<'_> {
     }
 
     fn skip_string(&mut self) -> Result<(), DumpError> {
-        self.string().map(drop)
+        self.string()?;
+        self.grow(0)
     }
 
     fn grow(&mut self, _: usize) -> Result<(), DumpError> {

@@ -316,7 +316,7 @@ impl Image {
     }
 
     fn clear(&mut self) -> Applied {
-        self.written.all = true;
+        self.note_replaced(DatabaseNumber::all());
         let removed = self.keyspace.take();
         let count = removed.len();
         self.save_cleared(removed, Note::Keyspace);
@@ -333,7 +333,7 @@ impl Image {
                 self.remove(&key);
             }
         } else {
-            self.written.all = true;
+            self.note_replaced([self.selected()]);
             let mut removed = Keyspace::new(self.keyspace.seed());
             self.keyspace.exchange(&mut removed);
             self.save_cleared(removed, Note::Database);
@@ -342,7 +342,7 @@ impl Image {
     }
 
     fn swap_databases(&mut self, one: DatabaseNumber, other: DatabaseNumber) -> Applied {
-        self.written.all = true;
+        self.note_replaced([one, other]);
         let queues = self.keyspace.swap(one, other);
         self.discard_keys(queues);
         self.note_swapped(one, other);
@@ -371,8 +371,12 @@ impl Image {
         }
     }
 
+    /// Notes that a key is about to change. Returns its position.
     fn note_written(&mut self, key: &[u8]) -> Position {
         let position = self.keyspace.position(key);
+        if let Some(export) = &mut self.export {
+            export.before_change(&self.keyspace, position, key);
+        }
         self.written.keys.push(position);
         position
     }

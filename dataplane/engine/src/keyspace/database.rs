@@ -111,7 +111,7 @@ impl<'a> Database<'a> {
 
     /// Passes about `count` entries to `see`, in the order of their positions. Returns the cursor of the next call, or `None` at the end. A
     /// key that exists throughout a scan is returned exactly once.
-    pub fn scan(self, from: Cursor, count: usize, see: impl FnMut(&Entry)) -> Option<Cursor> {
+    pub fn scan(self, from: Cursor, count: usize, see: impl FnMut(&'a Entry)) -> Option<Cursor> {
         self.table?.scan(from.first_hash(), u64::MAX, count, see)
     }
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{DatabaseNumber, Slot, key_slot};
+use crate::{Cursor, DatabaseNumber, Slot, key_slot};
 
 /// Position of a key: its slot in the upper 14 bits, a hash of the key, and its database in the lowest 4 bits. Two keys may have the same
 /// position.
@@ -46,6 +46,11 @@ impl Position {
     /// Hash in the table of the database.
     pub(super) const fn hash(self) -> u64 {
         self.0 & !DATABASE_BITS
+    }
+
+    /// Cursor at which a scan of its database returns the key.
+    pub(crate) const fn cursor(self) -> Cursor {
+        Cursor::of(self.hash())
     }
 
     /// Database of the key.

@@ -28,7 +28,7 @@ pub enum RdbError {
         start: String,
     },
     /// The version is not supported, probably because the writer is newer.
-    #[error("the RDB file has version {version}; versions 1 to 12 and 80 can be read")]
+    #[error("the RDB file has version {version}; versions 1 to 17 of Redis and 80 to 81 of Valkey can be read")]
     UnknownVersion {
         /// Version as written in the file.
         version: String,
@@ -57,6 +57,12 @@ pub enum RdbError {
         /// The limit.
         memory_bytes_max: usize,
     },
+    /// The file and its compressed strings have more bytes than the caller allows.
+    #[error("the RDB file unpacks to more than {bytes_max} bytes: decompress it first")]
+    TooLong {
+        /// The limit.
+        bytes_max: u64,
+    },
     /// A key is longer than data nodes can write to the log.
     #[error("the key \"{key}\" at byte {at} of the RDB file has {bytes} bytes; the limit is {bytes_max}")]
     KeyTooLong {
@@ -70,13 +76,13 @@ pub enum RdbError {
         bytes_max: usize,
     },
     /// A key has a type that is not supported.
-    #[error("the key \"{key}\" at byte {at} of the RDB file holds a {kind}, which is not supported")]
+    #[error("the key \"{key}\" at byte {at} of the RDB file holds {kind}, which is not supported")]
     UnsupportedType {
         /// Key, or its first bytes.
         key: String,
         /// Position of the key.
         at: u64,
-        /// Name of the type.
+        /// Description of the type.
         kind: &'static str,
     },
     /// A key has a type that is defined by a module.

@@ -10,7 +10,7 @@ use tenure_types::WallTime;
 use self::arriving::Arriving;
 use super::source::Source;
 use super::{RdbError, section};
-use crate::dump::{Input, VALKEY_VERSION, unsupported};
+use crate::dump::{Dialect, Input, skip_key_metadata, skip_module_data};
 use crate::{DatabaseNumber, EventClasses, Image, types};
 
 /// Last version without a checksum.
@@ -19,15 +19,6 @@ const VERSION_WITHOUT_CHECKSUM: u16 = 4;
 const FACTS_BYTES_MAX: usize = 64 << 10;
 /// Maximum bytes of a key in an error.
 const SHOWN_BYTES_MAX: usize = 128;
-/// Kinds of values in the data of a module.
-mod module {
-    pub(super) const END: u64 = 0;
-    pub(super) const SIGNED: u64 = 1;
-    pub(super) const UNSIGNED: u64 = 2;
-    pub(super) const FLOAT: u64 = 3;
-    pub(super) const DOUBLE: u64 = 4;
-    pub(super) const STRING: u64 = 5;
-}
 
 /// Result of reading a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -48,6 +39,23 @@ impl Read {
     pub const KEY_BYTES_MAX: usize = 1 << 20;
 }
 
+/// Limits for a file that is not trusted: a small one may contain very much data.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Memory of the image and of the value that is being read. Only the copy of a field or member that is being added is not counted.
+    pub memory_bytes_max: usize,
+    /// Bytes that are read or decompressed, including those of keys that are not wanted. Bounds the time.
+    pub bytes_max: u64,
+}
+
+impl Limits {
+    /// No limits.
+    pub const NONE: Self = Self {
+        memory_bytes_max: usize::MAX,
+        bytes_max: u64::MAX,
+    };
+}
+
 /// Reads a whole RDB file of Redis or Valkey into an image, without effects. `wanted` returns whether to add a key, given its expiry: all
 /// keys of Tenure's own snapshots are needed, but only those keys of other files that are not expired. Libraries of functions are always
 /// added.
@@ -59,22 +67,21 @@ pub fn read<R: ReadBytes>(
     image: &mut Image,
     wanted: impl FnMut(&[u8], Option<WallTime>) -> bool,
 ) -> Result<Read, RdbError> {
-    read_within(usize::MAX, from, image, wanted)
+    read_within(Limits::NONE, from, image, wanted)
 }
 
-/// Does the same as [`read`], but fails before the image and the value that is being read take more memory than this: a small file may
-/// contain very much data. Only the copy of a field or member that is being added is not counted.
+/// Does the same as [`read`], but fails before it exceeds a limit.
 pub fn read_within<R: ReadBytes>(
-    memory_bytes_max: usize,
+    limits: Limits,
     from: R,
     image: &mut Image,
     wanted: impl FnMut(&[u8], Option<WallTime>) -> bool,
 ) -> Result<Read, RdbError> {
     let mut reader = Reader {
-        source: Source::new(from, memory_bytes_max),
+        source: Source::new(from, limits),
         image,
         wanted,
-        version: 0,
+        dialect: Dialect::Redis,
         key: Vec::new(),
         key_at: 0,
         database: 0,
@@ -82,9 +89,10 @@ pub fn read_within<R: ReadBytes>(
         done: Read::default(),
         facts_bytes: 0,
     };
-    reader.version = reader.header()?;
+    let version;
+    (version, reader.dialect) = reader.header()?;
     reader.sections()?;
-    reader.end()?;
+    reader.end(version)?;
     reader.done.bytes = reader.source.at();
     Ok(reader.done)
 }
@@ -93,7 +101,7 @@ struct Reader<'i, R, W> {
     source: Source<R>,
     image: &'i mut Image,
     wanted: W,
-    version: u16,
+    dialect: Dialect,
     /// Key that is being read, and its position.
     key: Vec<u8>,
     key_at: u64,
@@ -104,23 +112,25 @@ struct Reader<'i, R, W> {
 }
 
 impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
-    /// Reads the header, and returns the version.
-    fn header(&mut self) -> Result<u16, RdbError> {
+    /// Reads the header, and returns the version with its dialect.
+    fn header(&mut self) -> Result<(u16, Dialect), RdbError> {
         let start: [u8; 9] = self.source.array()?;
-        let (digits, known): (_, fn(u16) -> bool) = if let Some(digits) = start.strip_prefix(b"REDIS") {
-            (digits, |version| matches!(version, 1..=12))
+        let (digits, dialect) = if let Some(digits) = start.strip_prefix(b"REDIS") {
+            (digits, Dialect::Redis)
         } else if let Some(digits) = start.strip_prefix(b"VALKEY") {
-            (digits, |version| version == VALKEY_VERSION)
+            (digits, Dialect::Valkey)
         } else {
             let start = start.escape_ascii().to_string();
             return Err(RdbError::NoRdbFile { start });
         };
         let is_number = digits.iter().all(u8::is_ascii_digit);
         let digits = String::from_utf8_lossy(digits);
-        let version = digits.parse().ok().filter(|version| is_number && known(*version));
-        version.ok_or_else(|| RdbError::UnknownVersion {
-            version: digits.escape_debug().to_string(),
-        })
+        match digits.parse() {
+            Ok(version) if is_number && Dialect::of(version) == Some(dialect) => Ok((version, dialect)),
+            Ok(_) | Err(_) => Err(RdbError::UnknownVersion {
+                version: digits.escape_debug().to_string(),
+            }),
+        }
     }
 
     /// Reads all sections up to the end.
@@ -141,17 +151,22 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
                 section::FREQUENCY => drop(self.source.byte()?),
                 section::IDLE_TIME => drop(self.source.length()?),
                 section::DATABASE => self.database = self.source.length()?,
-                section::SIZES => self.skip_lengths(2)?,
-                section::SLOT_INFO => self.skip_lengths(3)?,
-                section::SLOT_IMPORT => self.slots_arriving()?,
+                section::SIZES => self.source.skip_lengths(2)?,
+                section::SLOT_INFO => self.source.skip_lengths(3)?,
+                section::TEMPLATE if self.dialect == Dialect::Redis => self.source.read_template()?,
+                section::SLOT_IMPORT if self.dialect == Dialect::Valkey => self.slots_arriving()?,
                 section::FACT => self.fact()?,
-                section::MODULE_FACTS => self.skip_module_facts()?,
+                section::MODULE_FACTS => {
+                    self.source.length()?;
+                    skip_module_data(&mut self.source)?;
+                }
                 section::LIBRARY => self.library()?,
                 section::LIBRARY_OF_CANDIDATE => {
                     return Err(self
                         .source
                         .damage("it has functions in the format of release candidates of Redis 7.0"));
                 }
+                kind if skip_key_metadata(kind, self.dialect, &mut self.source)? => {}
                 kind => {
                     self.key_at = at;
                     self.key(kind, expires_at.take())?;
@@ -161,8 +176,8 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
     }
 
     /// Reads what follows the last section: the checksum.
-    fn end(&mut self) -> Result<(), RdbError> {
-        if self.version > VERSION_WITHOUT_CHECKSUM {
+    fn end(&mut self, version: u16) -> Result<(), RdbError> {
+        if version > VERSION_WITHOUT_CHECKSUM {
             let computed = self.source.checksum();
             let written = u64::from_le_bytes(self.source.array()?);
             if written != 0 && written != computed {
@@ -178,7 +193,7 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
 
     fn key(&mut self, kind: u8, expires_at: Option<WallTime>) -> Result<(), RdbError> {
         self.key_name()?;
-        let layout = types::layout(kind).filter(|_| unsupported(kind, self.version).is_none());
+        let layout = types::layout(kind).filter(|_| self.dialect.unsupported(kind).is_none());
         let layout = layout.ok_or_else(|| self.refused(kind))?;
         let database = DatabaseNumber::new(self.database).ok_or_else(|| RdbError::NoSuchDatabase {
             key: self.shown_key(),
@@ -227,13 +242,6 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
         Ok(())
     }
 
-    fn skip_lengths(&mut self, lengths: usize) -> Result<(), RdbError> {
-        for _ in 0..lengths {
-            self.source.length()?;
-        }
-        Ok(())
-    }
-
     fn fact(&mut self) -> Result<(), RdbError> {
         let name = self.source.string()?.into_owned();
         self.source.grow(name.capacity())?;
@@ -264,23 +272,9 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
         Ok(())
     }
 
-    fn skip_module_facts(&mut self) -> Result<(), RdbError> {
-        self.source.length()?;
-        loop {
-            match self.source.length()? {
-                module::END => return Ok(()),
-                module::SIGNED | module::UNSIGNED => drop(self.source.length()?),
-                module::FLOAT => self.source.skip(4)?,
-                module::DOUBLE => self.source.skip(8)?,
-                module::STRING => self.source.skip_string()?,
-                _ => return Err(self.source.damage("the data of a module is malformed")),
-            }
-        }
-    }
-
     fn refused(&mut self, format: u8) -> RdbError {
         let (key, at) = (self.shown_key(), self.key_at);
-        match unsupported(format, self.version) {
+        match self.dialect.unsupported(format) {
             Some(_) if matches!(format, 6 | 7) => match self.source.length() {
                 Ok(id) => RdbError::ModuleValue {
                     key,

@@ -2,13 +2,15 @@
 //! Guarantees that no memory is allocated for a length before a similar number of bytes has arrived.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
+use std::rc::Rc;
 
 use crc::{Digest, Table};
 
-use super::RdbError;
+use super::{Limits, RdbError};
 use crate::collections::memory::class_bytes;
-use crate::dump::{CRC, Input, Prefix, unpack};
+use crate::dump::{CRC, Input, Layout, Prefix, Template, unpack};
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// Initial capacity of a long string.
@@ -28,11 +30,15 @@ pub(super) struct Source<R> {
     checksum: Digest<'static, u64, Table<16>>,
     /// Digits of the last number that was read as a string.
     digits: Vec<u8>,
-    /// Limit of the memory that the data may take.
-    memory_bytes_max: usize,
+    /// Templates of hashes by their numbers, and their memory.
+    templates: BTreeMap<u64, Rc<Template>>,
+    templates_bytes: usize,
+    limits: Limits,
+    /// Bytes of all strings that were decompressed.
+    unpacked_bytes: u64,
     /// Memory of the image that the file is read into.
     image_bytes: usize,
-    /// Memory of the image and of the value that is being read.
+    /// Memory of the image, of the templates and of the value that is being read.
     memory_bytes: usize,
 }
 
@@ -68,6 +74,8 @@ impl<R: Read> Input for Source<R> {
                 let bytes = self.string_bytes(bytes)?;
                 // The compressed and the unpacked string are in memory at the same time.
                 self.check_room(self.string_bytes(packed_bytes)?.saturating_add(bytes))?;
+                self.unpacked_bytes += bytes as u64;
+                self.check_length()?;
                 let unpacked = unpack(&self.take(packed_bytes)?, bytes);
                 let unpacked = unpacked.ok_or_else(|| self.damage("a string cannot be decompressed"))?;
                 Ok(Cow::Owned(unpacked))
@@ -87,17 +95,21 @@ impl<R: Read> Input for Source<R> {
     }
 
     fn grow(&mut self, value_bytes: usize) -> Result<(), RdbError> {
-        self.memory_bytes = self.image_bytes.saturating_add(value_bytes);
+        self.memory_bytes = (self.image_bytes + self.templates_bytes).saturating_add(value_bytes);
         self.check_room(0)
     }
 
     fn damage(&self, what: &'static str) -> RdbError {
         RdbError::Damaged { at: self.at(), what }
     }
+
+    fn template(&self, number: u64) -> Option<Rc<Template>> {
+        self.templates.get(&number).cloned()
+    }
 }
 
 impl<R: Read> Source<R> {
-    pub(super) fn new(from: R, memory_bytes_max: usize) -> Self {
+    pub(super) fn new(from: R, limits: Limits) -> Self {
         Self {
             from,
             chunk: vec![0; CHUNK_BYTES].into(),
@@ -106,7 +118,10 @@ impl<R: Read> Source<R> {
             before: 0,
             checksum: CRC.digest(),
             digits: Vec::new(),
-            memory_bytes_max,
+            templates: BTreeMap::new(),
+            templates_bytes: 0,
+            limits,
+            unpacked_bytes: 0,
             image_bytes: 0,
             memory_bytes: 0,
         }
@@ -118,11 +133,29 @@ impl<R: Read> Source<R> {
         self.grow(0)
     }
 
+    /// Reads a template, to which later hashes may refer.
+    pub(super) fn read_template(&mut self) -> Result<(), RdbError> {
+        let (number, template) = (self.length()?, Template::read(Layout::Strings(1), self)?);
+        self.templates_bytes += template.memory_bytes();
+        if self.templates.insert(number, Rc::new(template)).is_some() {
+            return Err(self.damage("two templates of hashes have the same number"));
+        }
+        self.grow(0)
+    }
+
     fn check_room(&self, more_bytes: usize) -> Result<(), RdbError> {
-        let memory_bytes_max = self.memory_bytes_max;
+        let memory_bytes_max = self.limits.memory_bytes_max;
         if self.memory_bytes.saturating_add(more_bytes) > memory_bytes_max {
             let at = self.at();
             return Err(RdbError::TooLarge { at, memory_bytes_max });
+        }
+        Ok(())
+    }
+
+    fn check_length(&self) -> Result<(), RdbError> {
+        let bytes_max = self.limits.bytes_max;
+        if self.at() + self.unpacked_bytes > bytes_max {
+            return Err(RdbError::TooLong { bytes_max });
         }
         Ok(())
     }
@@ -148,7 +181,7 @@ impl<R: Read> Source<R> {
         }
     }
 
-    pub(super) fn skip(&mut self, mut bytes: u64) -> Result<(), RdbError> {
+    fn skip(&mut self, mut bytes: u64) -> Result<(), RdbError> {
         while bytes > 0 {
             let here = self.some()?.len();
             let step = usize::try_from(bytes).unwrap_or(here).min(here);
@@ -205,12 +238,17 @@ impl<R: Read> Source<R> {
         self.checksum.update(&self.chunk[..self.filled]);
         self.before += self.filled as u64;
         (self.taken, self.filled) = (0, 0);
+        self.check_length()?;
         let at = self.before;
         self.filled = loop {
             match self.from.read(&mut self.chunk) {
                 Ok(0) => return Err(RdbError::Cut { at }),
                 Ok(filled) => break filled,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // Only decoders of compressed files report this.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                    return Err(self.damage("the compressed data is cut off"));
+                }
                 Err(source) => return Err(RdbError::Io { at, source }),
             }
         };

@@ -3,8 +3,15 @@
 
 use tenure_types::EvictionPolicy;
 
-use super::{RdbError, Read, read, read_within, write};
+use super::{Limits, RdbError, Read, read, read_within, write};
 use crate::{Effect, HashChange, Image, ImageOptions, ListChange, ListEnd, Random, Score, SetChange, SortedSetChange};
+
+const fn memory(memory_bytes_max: usize) -> Limits {
+    Limits {
+        memory_bytes_max,
+        ..Limits::NONE
+    }
+}
 
 fn new_image() -> Image {
     Image::new(ImageOptions {
@@ -109,10 +116,10 @@ fn a_small_file_takes_no_more_memory_than_it_may() {
         assert!(whole > limit, "{whole}");
 
         let mut loaded = new_image();
-        let error = read_within(limit, &file[..], &mut loaded, |_, _| true).unwrap_err();
+        let error = read_within(memory(limit), &file[..], &mut loaded, |_, _| true).unwrap_err();
         assert!(matches!(error, RdbError::TooLarge { .. }), "{error}");
         assert!(loaded.memory_bytes() <= limit + (limit >> 1));
-        read_within(whole + (whole >> 2), &file[..], &mut new_image(), |_, _| true).unwrap();
+        read_within(memory(whole + (whole >> 2)), &file[..], &mut new_image(), |_, _| true).unwrap();
     }
 }
 
@@ -124,7 +131,7 @@ fn long_string(bytes: u32) -> [Vec<u8>; 2] {
 
 fn read_sections(limit: usize, sections: &[&[u8]]) -> Result<Read, RdbError> {
     let file = [b"REDIS0009", &sections.concat()[..]].concat();
-    read_within(limit, &file[..], &mut new_image(), |_, _| true)
+    read_within(memory(limit), &file[..], &mut new_image(), |_, _| true)
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::io::{Result, Write};
 
 use super::section;
 use super::sink::Sink;
-use crate::dump::{Output, VALKEY_VERSION, put_length, put_libraries, put_string, version_of};
-use crate::{Cursor, Entry, EventClasses, Image};
+use crate::dump::{Dialect, Output, Target, put_length, put_libraries, put_string, version_of};
+use crate::{Cursor, Database, DatabaseNumber, Entry, EventClasses, Image, Libraries};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
 const SCORES_VERSION: u16 = 8;
@@ -27,31 +27,26 @@ pub struct Written {
 /// Writes a whole RDB file. `facts` are names and values that readers skip if they don't know them. Expired keys are written too, because
 /// later effects in the log may refer to them.
 pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
-    let (keyspace, libraries) = (image.keyspace(), image.libraries());
-    let mut sink = Sink::new(out);
-    let header = match version(image) {
-        version @ VALKEY_VERSION.. => format!("VALKEY{version:03}"),
-        version => format!("REDIS{version:04}"),
-    };
-    sink.put(header.as_bytes());
-    let event_classes = image.event_classes().to_string();
-    let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
-    for (name, value) in facts.iter().chain(&setting) {
-        sink.put(&[section::FACT]);
-        put_string(&mut sink, name.as_bytes());
-        put_string(&mut sink, value.as_bytes());
-    }
-    put_libraries(&mut sink, libraries);
-    for database in keyspace.databases() {
-        sink.put(&[section::DATABASE]);
-        put_length(&mut sink, database.number().get().into());
-        sink.put(&[section::SIZES]);
-        put_length(&mut sink, database.len());
-        put_length(&mut sink, database.volatile());
+    write_for(Target::default(), image, facts, out)
+}
 
+/// Does the same as [`write()`], for another server.
+pub fn write_for<W: Write>(target: Target, image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
+    let keyspace = image.keyspace();
+    let mut version = lowest_version(image.libraries());
+    for database in keyspace.databases() {
+        let raise = |entry: &Entry| version = version.max(version_of_entry(entry, target.dialect));
+        database.scan(Cursor::START, usize::MAX, raise);
+    }
+    let mut sink = Sink::new(out);
+    sink.put(header(version).as_bytes());
+    put_metadata(&mut sink, facts, image.libraries(), image.event_classes());
+    for database in keyspace.databases() {
+        put_database(&mut sink, database.number());
+        put_sizes(&mut sink, database);
         let mut from = Some(Cursor::START);
         while let Some(cursor) = from {
-            from = database.scan(cursor, KEYS_AT_ONCE, |entry| put_entry(&mut sink, entry));
+            from = database.scan(cursor, KEYS_AT_ONCE, |entry| put_entry(&mut sink, entry, target));
             sink.check()?;
         }
     }
@@ -62,28 +57,64 @@ pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<
     })
 }
 
-/// Returns the lowest version that can hold the data.
-fn version(image: &Image) -> u16 {
-    let has_libraries = !image.libraries().is_empty();
-    let mut version = if has_libraries {
-        LIBRARIES_VERSION
-    } else {
+/// Returns the version of a file with these libraries and no keys.
+pub(super) fn lowest_version(libraries: &Libraries) -> u16 {
+    if libraries.is_empty() {
         SCORES_VERSION
-    };
-    for database in image.keyspace().databases() {
-        let raise = |entry: &Entry| version = version.max(version_of(entry.value().format()));
-        database.scan(Cursor::START, usize::MAX, raise);
+    } else {
+        LIBRARIES_VERSION
     }
-    version
 }
 
-fn put_entry(out: &mut impl Output, entry: &Entry) {
+/// Returns the lowest version that can hold an entry.
+pub(super) fn version_of_entry(entry: &Entry, dialect: Dialect) -> u16 {
+    version_of(entry.value().format(dialect))
+}
+
+pub(super) fn header(version: u16) -> String {
+    match Dialect::of(version) {
+        Some(Dialect::Valkey) => format!("VALKEY{version:03}"),
+        Some(Dialect::Redis) | None => format!("REDIS{version:04}"),
+    }
+}
+
+/// Writes the sections between the header and the keys.
+pub(super) fn put_metadata(
+    out: &mut impl Output,
+    facts: &[(&str, &str)],
+    libraries: &Libraries,
+    event_classes: EventClasses,
+) {
+    let event_classes = event_classes.to_string();
+    let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
+    for (name, value) in facts.iter().chain(&setting) {
+        out.put(&[section::FACT]);
+        put_string(out, name.as_bytes());
+        put_string(out, value.as_bytes());
+    }
+    put_libraries(out, libraries);
+}
+
+/// Selects the database of the next keys.
+pub(super) fn put_database(out: &mut impl Output, number: DatabaseNumber) {
+    out.put(&[section::DATABASE]);
+    put_length(out, number.get().into());
+}
+
+/// Writes the numbers of keys, by which servers size their tables.
+pub(super) fn put_sizes(out: &mut impl Output, database: Database<'_>) {
+    out.put(&[section::SIZES]);
+    put_length(out, database.len());
+    put_length(out, database.volatile());
+}
+
+pub(super) fn put_entry(out: &mut impl Output, entry: &Entry, target: Target) {
     if let Some(at) = entry.expires_at() {
         out.put(&[section::EXPIRY_MILLIS]);
         out.put(&at.as_unix_millis().to_le_bytes());
     }
     let value = entry.value();
-    out.put(&[value.format()]);
+    out.put(&[value.format(target.dialect)]);
     put_string(out, entry.key());
-    value.write(out);
+    value.write(target, out);
 }

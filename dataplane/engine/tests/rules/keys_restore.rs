@@ -207,9 +207,11 @@ fn only_versions_that_we_know_are_read() {
         (6, true),
         (11, true),
         (12, true),
-        (13, false),
+        (17, true),
+        (18, false),
         (80, true),
-        (81, false),
+        (81, true),
+        (82, false),
     ] {
         let payload = sealed(b"\x00\x01a", version);
         let expected = if readable {
@@ -219,6 +221,17 @@ fn only_versions_that_we_know_are_read() {
         };
         assert_eq!(restored(&payload), expected, "version {version}");
     }
+}
+
+#[test]
+fn a_payload_may_have_metadata_of_modules_and_a_template_of_its_own() {
+    let plain = restored(&sealed(b"\x04\x01\x01f\x01v", 6));
+    assert_eq!(
+        restored(&sealed(b"\xf3\x01ABCD\x02\x07\x00\x04\x01\x01f\x01v", 13)),
+        plain
+    );
+    assert_eq!(restored(&sealed(b"\x1f\x01\x01\x01f\x01v", 15)), plain);
+    assert_eq!(restored(&sealed(b"\x20\x00\x01v", 15)), "(error) ERR Bad data format");
 }
 
 #[test]

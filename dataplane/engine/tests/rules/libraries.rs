@@ -211,7 +211,13 @@ fn a_file_whose_libraries_cannot_be_stored_is_refused() {
 fn a_file_with_libraries_takes_no_more_memory_than_it_may() {
     let (image, mut file) = (with(&[("a", 1 << 20), ("b", 1 << 20)]), Vec::new());
     rdb::write(&image, &[], &mut file).unwrap();
-    let read = |limit| rdb::read_within(limit, &file[..], &mut Image::new(options()), |_, _| true);
+    let read = |memory_bytes_max| {
+        let limits = rdb::Limits {
+            memory_bytes_max,
+            ..rdb::Limits::NONE
+        };
+        rdb::read_within(limits, &file[..], &mut Image::new(options()), |_, _| true)
+    };
     assert!(matches!(read(3 << 19), Err(RdbError::TooLarge { .. })));
     assert!(read(3 << 20).is_ok());
 }

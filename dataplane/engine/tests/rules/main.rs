@@ -55,6 +55,8 @@ mod payload;
 #[cfg(test)]
 mod rdb;
 #[cfg(test)]
+mod rdb_export;
+#[cfg(test)]
 mod rdb_foreign;
 #[cfg(test)]
 mod rdb_golden;

@@ -1,6 +1,6 @@
 //! RDB files in the formats of other servers, made by hand: supported and unsupported content, and damage.
 
-use tenure_engine::rdb::{self, RdbError, Read};
+use tenure_engine::rdb::{self, Limits, RdbError, Read};
 use tenure_engine::{Effect, HashChange, Image, ListChange, ListEnd, Score, SetChange, SortedSetChange};
 use tenure_types::WallTime;
 
@@ -56,6 +56,82 @@ fn what_may_stand_between_keys_is_skipped() {
         [&b"k"[..], b"ms", b"s", b"old"].map(expires),
         [None, Some(256), Some(1_000), Some(1)]
     );
+}
+
+#[test]
+fn metadata_of_a_key_is_skipped_and_the_key_keeps_its_expiry() {
+    let expiry = b"\xfc\x00\x01\x00\x00\x00\x00\x00\x00";
+    let (no_eviction, of_modules) = (b"\xf1", b"\xf3\x02ABCD\x02\x07\x05\x01x\x00EFGH\x00");
+    let (image, _) = read(
+        "REDIS0017",
+        &[b"\x79\x05", expiry, b"\x6b\x41\x00", no_eviction, of_modules, KEY],
+    )
+    .unwrap();
+    assert_eq!(dump(&image), dump(&read("REDIS0009", &[expiry, KEY]).unwrap().0));
+}
+
+/// Template number 5, with the names `a` and `b`.
+const TEMPLATE: &[u8] = b"\xf2\x05\x02\x01a\x01b";
+/// Listpack of that number, and of the values 1 and 2.
+const VALUES: &[u8] = b"\x0d\x0d\0\0\0\x03\0\x05\x01\x01\x01\x02\x01\xff";
+
+#[test]
+fn hashes_with_templates_are_read_as_plain_hashes() {
+    let names = b"\x00\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff";
+    let expected = dump(&read("REDIS0009", &[b"\x04\x01h\x02\x01a\x011\x01b\x012"]).unwrap().0);
+    let hashes: [&[&[u8]]; 5] = [
+        &[b"\x1d\x01h", names, VALUES],
+        &[b"\x1e\x01h", VALUES],
+        &[b"\x1f\x01h", names, b"\xc0\x01\xc0\x02"],
+        &[b"\x1f\x01h\x01\x02\x01a\x01b\xc0\x01\xc0\x02"],
+        &[b"\x20\x01h\x05\xc0\x01\xc0\x02"],
+    ];
+    for hash in hashes.map(<[_]>::concat) {
+        assert_eq!(dump(&read("REDIS0015", &[TEMPLATE, &hash]).unwrap().0), expected);
+        let file = [b"REDIS0015", TEMPLATE, &hash, KEY, b"\xff\0\0\0\0\0\0\0\0"].concat();
+        let read = rdb::read(&file[..], &mut Image::new(options()), |key, _| key == b"k").unwrap();
+        assert_eq!((read.keys, read.skipped), (1, 1));
+    }
+}
+
+#[test]
+fn a_hash_must_match_its_template_and_templates_count_as_memory() {
+    let cases: [(&[u8], &str); 5] = [
+        (b"\xf2\x04\x02\x01a\x01b", "the template of a hash is missing"),
+        (b"\xf2\x05\x01\x01a", "a hash doesn't match its template"),
+        (b"\xf2\x05\x03\x01a\x01b\x01c", "a hash doesn't match its template"),
+        (b"\xf2\x05\x02\x01a\x01a", "a value has a field or a member twice"),
+        (&TEMPLATE.repeat(2), "two templates of hashes have the same number"),
+    ];
+    for (templates, expected) in cases {
+        let error = refusal("REDIS0015", &[templates, b"\x1e\x01h", VALUES]);
+        assert!(error.ends_with(expected), "{error}");
+    }
+    let empty = (0..10_000_u32).flat_map(|number| [&b"\xf2\x80"[..], &number.to_be_bytes(), b"\0"].concat());
+    let file: Vec<u8> = b"REDIS0015".iter().copied().chain(empty).collect();
+    let limits = Limits {
+        memory_bytes_max: 1 << 20,
+        ..Limits::NONE
+    };
+    let read = rdb::read_within(limits, &file[..], &mut Image::new(options()), |_, _| true);
+    assert!(matches!(read, Err(RdbError::TooLarge { .. })), "{read:?}");
+}
+
+#[test]
+fn skipped_and_decompressed_bytes_count_for_the_limit_of_the_length() {
+    // The second key has 265 bytes, compressed into 5.
+    for (key, keys) in [(KEY, 30_000), (b"\x00\xc3\x05\x41\x09\x00a\xe0\xff\x00\x01v", 500)] {
+        let file = [b"REDIS0009".as_slice(), &key.repeat(keys), b"\xff\0\0\0\0\0\0\0\0"].concat();
+        let read = |bytes_max| {
+            let limits = Limits {
+                bytes_max,
+                ..Limits::NONE
+            };
+            rdb::read_within(limits, &file[..], &mut Image::new(options()), |_, _| false)
+        };
+        assert!(read(200_000).is_ok());
+        assert!(matches!(read(100_000), Err(RdbError::TooLong { .. })));
+    }
 }
 
 /// Facts take memory even if they are empty.
@@ -243,6 +319,14 @@ fn what_cannot_be_held_is_refused_by_name() {
         let expected = "the key \"k\" at byte 9 of the RDB file holds a hash of a release candidate of Redis 7.4, which is not supported";
         assert_eq!(refusal("REDIS0012", &[section]), expected);
     }
+    for (header, section, kind) in [
+        ("VALKEY081", b"\x17\x01k", "a path hash"),
+        ("VALKEY081", b"\x18\x01k", "a value of a later version of Valkey"),
+        ("REDIS0017", b"\x21\x01k", "a compressed bitmap"),
+        ("REDIS0017", b"\x23\x01k", "a set whose members expire"),
+    ] {
+        assert!(refusal(header, &[section]).contains(kind), "{kind}");
+    }
     assert_eq!(refusal("REDIS0012", &[b"\xfe\x10", KEY]), in_other);
     assert!(read("REDIS0012", &[b"\xfe\x10\xfe\x0f", KEY]).is_ok());
     assert_eq!(
@@ -257,9 +341,11 @@ fn what_cannot_be_held_is_refused_by_name() {
 
 #[test]
 fn other_files_and_newer_versions_are_refused() {
-    let known = "versions 1 to 12 and 80 can be read";
+    let known = "versions 1 to 17 of Redis and 80 to 81 of Valkey can be read";
     for (start, expected) in [
-        ("REDIS0013", format!("the RDB file has version 0013; {known}")),
+        ("REDIS0018", format!("the RDB file has version 0018; {known}")),
+        ("REDIS0080", format!("the RDB file has version 0080; {known}")),
+        ("VALKEY082", format!("the RDB file has version 082; {known}")),
         ("REDIS0000", format!("the RDB file has version 0000; {known}")),
         ("REDIS+011", format!("the RDB file has version +011; {known}")),
         ("VALKEY011", format!("the RDB file has version 011; {known}")),

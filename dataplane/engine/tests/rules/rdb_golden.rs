@@ -1,11 +1,11 @@
 //! RDB files that real servers saved: each key is read as it was written, and an error names content that is not supported.
 //! `golden/rdb/README.md` describes the servers, and how the files were made.
 
-use tenure_engine::rdb::{self, RdbError, Read};
+use tenure_engine::rdb::{self, Dialect, RdbError, Read, Target};
 use tenure_engine::{Cursor, Entry, Image, ValueRef};
 use tenure_types::WallTime;
 
-use crate::harness::options;
+use crate::harness::{Shard, options};
 
 /// Commands that each server ran.
 const KEYS: &str = include_str!("golden/rdb/keys.txt");
@@ -34,6 +34,7 @@ fn every_key_that_a_server_saved_is_read_as_it_was_written() {
         (golden!("redis-7.2.6"), "REDIS0011", 1),
         (golden!("redis-7.4.1"), "REDIS0012", 1),
         (golden!("redis-8.2.3"), "REDIS0012", 1),
+        (golden!("redis-8.8.0"), "REDIS0014", 1),
         (golden!("valkey-8.0.1"), "REDIS0011", 1),
         (golden!("valkey-9.1.2"), "VALKEY080", 1),
     ];
@@ -108,9 +109,30 @@ fn every_stream_that_a_server_saved_is_read_or_skipped() {
     }
 }
 
+/// Both streams have IDs of recent messages. In the second one, XNACK has taken an entry from its consumer.
+#[test]
+fn streams_of_redis_8_keep_their_entries_and_all_pending_entries() {
+    for ((name, file), owners) in [
+        (golden!("redis-8.6.2-stream"), r#"[["c" "2"]]"#),
+        (golden!("redis-8.8.0-stream"), r#"[["" "1"] ["c" "1"]]"#),
+    ] {
+        let mut shard = Shard::new();
+        (shard.primary, shard.replica) = (read(file).unwrap().0, read(file).unwrap().0);
+        assert_eq!(shard.run("XLEN k"), "(integer) 3", "{name}");
+        assert_eq!(
+            shard.run("XPENDING k g"),
+            format!(r#"[(integer) 2 "1-1" "2-1" {owners}]"#)
+        );
+        let claimed = shard.run("XAUTOCLAIM k g d 1000000000000 0 JUSTID");
+        assert_eq!(claimed.contains("2-1"), name.contains("8.8"), "{claimed}");
+        let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
+        assert_eq!(of_others.skipped, 1, "{name}");
+    }
+}
+
 /// Hashes in each of the three formats that servers save.
 #[test]
-fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_as_valkey_does() {
+fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_in_both_dialects() {
     for ((name, file), fields) in [
         (golden!("redis-7.4.1-fields"), 2),
         (golden!("redis-7.4.1-many-fields"), 13),
@@ -125,10 +147,16 @@ fn every_hash_with_expiring_fields_is_read_or_skipped_and_written_as_valkey_does
         let (image, _) = read(file).unwrap();
         assert_eq!(commands(&image), [expected], "{name}");
 
-        let mut written = Vec::new();
-        rdb::write(&image, &[], &mut written).unwrap();
-        assert!(written.starts_with(b"VALKEY080"));
-        assert_eq!(read(&written).unwrap().0.digest(), image.digest(), "{name}");
+        for (dialect, header) in [(Dialect::Valkey, b"VALKEY080"), (Dialect::Redis, b"REDIS0012")] {
+            let mut written = Vec::new();
+            let target = Target {
+                dialect,
+                ..Target::default()
+            };
+            rdb::write_for(target, &image, &[], &mut written).unwrap();
+            assert!(written.starts_with(header));
+            assert_eq!(read(&written).unwrap().0.digest(), image.digest(), "{name}");
+        }
 
         let of_others = rdb::read(file, &mut Image::new(options()), |_, _| false).unwrap();
         assert_eq!(of_others.skipped, 1, "{name}");
@@ -151,6 +179,10 @@ fn what_a_server_saved_and_we_cannot_hold_is_refused_by_name() {
         (golden!("refused/redis-7.4.1-bloom"), module("MBbloom--")),
         (golden!("refused/redis-7.4.1-json"), module("ReJSON-RL")),
         (golden!("refused/redis-7.4.1-series"), module("TSDB-TYPE")),
+        (
+            golden!("refused/redis-8.8.0-array"),
+            "holds an array, which is not supported".to_owned(),
+        ),
         (golden!("refused/redis-8.2.3-graph"), module("graphdata")),
         (golden!("refused/redis-8.2.3-vectors"), module("vectorset")),
     ];

@@ -1,5 +1,7 @@
 //! Reasons why a connection ended, for the log.
 
+use tenure_engine::rdb::ExportError;
+
 use crate::client::End;
 
 /// Reason why a connection ended.
@@ -13,6 +15,8 @@ pub(super) enum Ended {
     Socket { source: std::io::Error },
     #[error("its epoch ended before the log had acknowledged the writes of its held replies")]
     RepliesLost,
-    #[error("the server closed it: {reason:?}")]
+    #[error(transparent)]
+    Export(#[from] ExportError),
+    #[error("the server closed it: {reason}")]
     ByServer { reason: End },
 }

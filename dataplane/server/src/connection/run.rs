@@ -63,6 +63,8 @@ pub(super) enum Stop {
     Blocked,
     /// A script is paused, so that other connections can be served.
     Scripting,
+    /// The client gets an RDB file.
+    Exporting,
     /// The connection ends.
     Closing,
 }
@@ -102,6 +104,9 @@ impl<'c> Run<'c> {
         let stop = loop {
             if let Some(stop) = stop {
                 break stop;
+            }
+            if self.session.is_exporting() {
+                break Stop::Exporting;
             }
             if self.output.is_full() {
                 break Stop::OutputFull;

@@ -3,6 +3,7 @@
 
 mod blocked;
 mod ends;
+mod export;
 mod garbage;
 mod handover;
 mod held_replies;

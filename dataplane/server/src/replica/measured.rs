@@ -122,6 +122,9 @@ pub(crate) struct Tallies {
     pub(crate) replies_held: Cell<u64>,
     /// Number of clients that were disconnected because of unread messages.
     pub(crate) slow_subscribers: Cell<u64>,
+    /// Number of exports that have ended, and of those that have failed.
+    pub(crate) exports: Cell<u64>,
+    pub(crate) failed_exports: Cell<u64>,
     /// Number of times that all records without a verdict were resent.
     pub(crate) resends: Cell<u64>,
     /// Number of epochs that the replica has seen.

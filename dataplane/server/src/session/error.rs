@@ -175,6 +175,13 @@ pub(crate) enum SessionError {
     NoSuchEvent { event: String },
     #[error("ERR Unknown category '{name}'")]
     UnknownCategory { name: String },
+    #[error(
+        "ERR the file would have only one of this cluster's {shards} shards. Run redis-cli --cluster backup with an address from \
+         CLUSTER NODES"
+    )]
+    ExportOfOneShard { shards: usize },
+    #[error("ERR SYNC is not allowed with subscriptions")]
+    ExportToSubscriber,
     /// Redis command that tenants can't use.
     #[error("ERR {command} is not for tenants: {reason}")]
     NotForTenants { command: String, reason: Reason },

@@ -245,6 +245,18 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
     }
 }
 
+#[tokio::test]
+async fn a_compressed_file_is_imported() {
+    let world = World::new(1);
+    let (name, file) = ("imports/dump.rdb", PutPayload::from_static(super::compressed::LZ4));
+    world.faulty.inner.put(&Path::from(name), file).await.unwrap();
+    let (stream, order) = beginning(2, Origin::RdbFile(name.to_owned()));
+    world.order(&[order]);
+    world.settle().await;
+    let mut begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
+    assert_eq!(begun.image.string(b"foo").unwrap().unwrap().len(), 200_000);
+}
+
 /// Writes an RDB file with these keys, and returns an order to import it. The order has only the slot of the first key.
 async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (StreamId, wire::StreamOrder) {
     let mut image = Image::new(OPTIONS);

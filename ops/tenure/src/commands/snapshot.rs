@@ -1,5 +1,6 @@
 //! `tenure snapshot`: snapshots of clusters.
 
+mod convert;
 mod create;
 mod list;
 
@@ -13,6 +14,8 @@ pub(crate) enum Snapshot {
     Create(create::Arguments),
     /// List the snapshots of a cluster, newest first, and the times to which it can be restored.
     List(list::Arguments),
+    /// Rewrite an RDB file so that Redis or Valkey loads it. Their formats differ for some hashes and streams.
+    Convert(convert::Arguments),
 }
 
 impl Snapshot {
@@ -20,6 +23,7 @@ impl Snapshot {
         match self {
             Self::Create(arguments) => create::run(&arguments),
             Self::List(arguments) => list::run(&arguments),
+            Self::Convert(arguments) => convert::run(&arguments),
         }
     }
 }

@@ -2,8 +2,6 @@
 //! protocols. Intended differences are marked in the scripts. So do random commands. Exporters read the same metrics.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,6 +10,7 @@ use tenure_compat::{Fuzzer, Mode, Purpose, Reference, Report, Script, Target, co
 
 use tenure_devcluster::{LogNodesOptions, Process, Profile};
 
+use crate::support::redis_server::program;
 use crate::support::shard::Shards;
 use crate::support::wait::until_true;
 
@@ -62,18 +61,6 @@ async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_red
         // This comparison has few commands.
         fuzz(Purpose::Redis8, program, SEQUENCES / 3).await;
     }
-}
-
-/// Returns the path in an environment variable. Without it, the test is skipped, and fails in CI.
-fn program(variable: &str, name: &str) -> Option<PathBuf> {
-    let path = env::var_os(variable);
-    if path.is_none() {
-        let missing = format!("set {variable} to the path of {name}");
-        assert!(!env::var("CI").is_ok_and(|ci| ci == "true"), "{missing}");
-        // `eprintln!` would not be shown for a test that passes.
-        let _ = writeln!(io::stderr(), "not run: {missing}");
-    }
-    path.map(PathBuf::from)
 }
 
 async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {

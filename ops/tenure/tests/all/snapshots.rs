@@ -7,9 +7,9 @@ use std::fs;
 use std::process::Command;
 use std::time::SystemTime;
 
-use redis::aio::MultiplexedConnection;
+use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster_async::ClusterConnection;
-use redis::{cmd, pipe};
+use redis::{Value, cmd, pipe};
 use tenure_admin::{List, LogGroups, Snapshot};
 use tenure_devcluster::{Direction, Flow, Profile, Seen};
 use tenure_types::{Lsn, StreamId};
@@ -17,7 +17,7 @@ use tenure_types::{Lsn, StreamId};
 use crate::support::control_plane::cluster::{check_keys, lacks_keys, read_only, write_keys};
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, TENANT};
-use crate::support::redis_server::{Data, RedisServer, data_of};
+use crate::support::redis_server::{Data, RedisServer, data_of, program};
 use crate::support::s3_server::S3Server;
 use crate::support::wait::{until, until_true};
 use crate::support::write_history::{History, IN_FLIGHT, text_of};
@@ -248,6 +248,75 @@ async fn a_cluster_can_be_created_from_a_file_of_redis() {
     let expected = server.data().await;
     let found = data_of(&shop.client().await, expected.keys().cloned()).await;
     assert!(found == expected, "other data was imported");
+}
+
+/// Returns the replies that show the stream and the expiring fields of the next test.
+async fn stream_and_fields(client: &mut impl ConnectionLike) -> Vec<Value> {
+    let mut request = pipe();
+    request.cmd("XRANGE").arg(&["stream", "-", "+"]);
+    request.cmd("XPENDING").arg(&["stream", "group"]);
+    request
+        .cmd("HPEXPIRETIME")
+        .arg(&["{stream}:fields", "FIELDS", "3", "a", "b", "c"]);
+    request.query_async(client).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn data_comes_from_redis_8_and_leaves_for_valkey_9_and_redis_8() {
+    let redis = program("TENURE_REDIS_8_SERVER", "redis-server 8.8");
+    let Some((redis, valkey)) = redis.zip(program("TENURE_VALKEY_SERVER", "valkey-server 9.1")) else {
+        return;
+    };
+    let original = RedisServer::start(&redis, None).await;
+    original.fill(KEYS).await;
+    let expected = original.data().await;
+    let mut connection = original.connection().await;
+    // Servers disagree on the size of the length that follows a string of this size.
+    let long = format!("XADD stream 2-1 long {}", "x".repeat(16_378));
+    for line in [
+        "XADD stream 1-1 field value",
+        &long,
+        "XGROUP CREATE stream group 0",
+        "XREADGROUP GROUP group consumer STREAMS stream >",
+        "HSET {stream}:fields a 1 b 2 c 3",
+        "HPEXPIREAT {stream}:fields 4102444800000 FIELDS 1 a",
+        "HPEXPIREAT {stream}:fields 4102444800123 FIELDS 1 c",
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        cmd(words[0])
+            .arg(&words[1..])
+            .exec_async(&mut connection)
+            .await
+            .unwrap();
+    }
+    let replies = stream_and_fields(&mut connection).await;
+
+    let plane = Plane::start("export", shape()).await;
+    let imports = plane.snapshots().join("imports").join(TENANT);
+    fs::create_dir_all(&imports).unwrap();
+    fs::copy(original.save().await, imports.join("dump.rdb")).unwrap();
+    let shop = plane
+        .shell
+        .restore("shop", &["--rdb-file", "dump.rdb", "--replicas", "0"]);
+    assert!(stream_and_fields(&mut shop.client().await).await == replies);
+
+    let folder = tempfile::tempdir().unwrap();
+    let exported = folder.path().join("exported.rdb");
+    shop.export(&exported);
+    for (program, name) in [(valkey, "valkey"), (redis, "redis")] {
+        let file = folder.path().join(name);
+        let [from, to] = [&exported, &file].map(|path| path.to_str().unwrap());
+        let convert = ["snapshot", "convert", from, to, "--for", name];
+        plane.shell.succeeds(&convert);
+        assert_eq!(plane.shell.run(&convert).code, Some(1), "the file exists");
+        let server = RedisServer::start(&program, Some(&file)).await;
+        let mut connection = server.connection().await;
+        assert!(stream_and_fields(&mut connection).await == replies, "{program:?}");
+        assert!(
+            data_of(&connection, expected.keys().cloned()).await == expected,
+            "{program:?}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

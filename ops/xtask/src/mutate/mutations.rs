@@ -348,6 +348,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::a_sort_waits_for_the_keys_that_its_patterns_name",
     },
     Mutation {
+        name: "export-waits-for-commit",
+        file: "dataplane/server/src/replica/export.rs",
+        text: "image.look_at_all();",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::export::nothing_of_the_file_is_sent_before_its_data_is_committed",
+    },
+    Mutation {
+        name: "export-before-change",
+        file: "dataplane/engine/src/image/apply.rs",
+        text: "export.before_change(&self.keyspace, position, key);",
+        without: "let _ = export;",
+        target: "--package tenure-engine --test rules",
+        test: "rdb_export::the_file_has_the_data_of_the_moment_at_which_the_export_began",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

@@ -11,7 +11,7 @@ use crate::Cursor;
 impl<T: Item> SplitTable<T> {
     /// Passes about `count` items with hashes in `from..=last` to `see`, in the order of their hashes. Returns the cursor of the next call,
     /// or `None` at the end. Reads whole leaves.
-    pub(crate) fn scan(&self, from: u64, last: u64, count: usize, mut see: impl FnMut(&T)) -> Option<Cursor> {
+    pub(crate) fn scan<'a>(&'a self, from: u64, last: u64, count: usize, mut see: impl FnMut(&'a T)) -> Option<Cursor> {
         let (mut from, mut left) = (from, count);
         loop {
             let (leaf, leaf_last) = self.leaf_of(from);

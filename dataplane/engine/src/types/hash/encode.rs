@@ -1,17 +1,23 @@
 //! Hashes in DUMP payloads and RDB files.
-//! Redis and Valkey have different formats for fields that expire, and neither reads those of the other. All are read here, and that of
-//! Valkey is written.
+//! Redis and Valkey have different formats for fields that expire, and neither reads those of the other. All are read here. The dialect
+//! decides which one is written.
 
 use tenure_types::WallTime;
 
 use super::value::HashBuilder;
-use crate::dump::{FieldExpiries, Input, Layout, Output, Packing, put_length, put_string};
+use crate::dump::{
+    Dialect, FieldExpiries, Input, Layout, Output, Packing, Target, Templated, put_length, put_number, put_string,
+};
 use crate::number::parse_i64;
 use crate::types::FileFormat;
 use crate::{Hash, HashField};
 
 const PLAIN: u8 = 4;
-const WITH_EXPIRIES: u8 = 22;
+const VALKEY_EXPIRIES: u8 = 22;
+const REDIS_EXPIRIES: u8 = 24;
+
+/// Latest expiry of a field in Redis, in Unix milliseconds: in the year 4199. Later ones are written as this one.
+const REDIS_EXPIRY_MAX: u64 = (1 << 46) - 1;
 
 /// Expiry that stands for none in the format of Valkey.
 const NO_EXPIRY: i64 = -1;
@@ -24,22 +30,39 @@ impl FileFormat for Hash {
         (9, Layout::Packed(Packing::Zipmap)),
         (13, Layout::Packed(Packing::Ziplist)),
         (16, Layout::Packed(Packing::Listpack)),
-        (WITH_EXPIRIES, Layout::ExpiringFields(FieldExpiries::Absolute)),
-        (24, Layout::ExpiringFields(FieldExpiries::Relative)),
+        (VALKEY_EXPIRIES, Layout::ExpiringFields(FieldExpiries::Absolute)),
+        (REDIS_EXPIRIES, Layout::ExpiringFields(FieldExpiries::Relative)),
         (25, Layout::ExpiringFields(FieldExpiries::Packed)),
+        (29, templated(true, true)),
+        (30, templated(false, true)),
+        (31, templated(true, false)),
+        (32, templated(false, false)),
     ];
 
-    fn format(&self) -> u8 {
-        self.next_expiry().map_or(PLAIN, |_| WITH_EXPIRIES)
+    fn format(&self, dialect: Dialect) -> u8 {
+        match (self.next_expiry(), dialect) {
+            (None, _) => PLAIN,
+            (Some(_), Dialect::Valkey) => VALKEY_EXPIRIES,
+            (Some(_), Dialect::Redis) => REDIS_EXPIRIES,
+        }
     }
 
-    fn write(&self, out: &mut impl Output) {
-        let has_expiries = self.format() == WITH_EXPIRIES;
+    fn write(&self, target: Target, out: &mut impl Output) {
+        let format = self.format(target.dialect);
+        // 0 stands for no expiry in Redis.
+        let in_redis = |at: WallTime| at.as_unix_millis().clamp(1, REDIS_EXPIRY_MAX);
+        let earliest = self.next_expiry().map_or(0, in_redis);
+        if format == REDIS_EXPIRIES {
+            out.put(&earliest.to_le_bytes());
+        }
         put_length(out, self.len());
         for field in self.fields() {
+            if format == REDIS_EXPIRIES {
+                put_number(out, field.expires_at.map_or(0, |at| in_redis(at) - earliest + 1));
+            }
             put_string(out, field.name);
             put_string(out, field.value);
-            if has_expiries {
+            if format == VALKEY_EXPIRIES {
                 let millis = field.expires_at.map(|at| at.as_unix_millis().cast_signed());
                 out.put(&millis.unwrap_or(NO_EXPIRY).to_le_bytes());
             }
@@ -87,6 +110,7 @@ impl FileFormat for Hash {
                     add(name, value, expiry(parse_i64(millis).ok_or(INVALID_EXPIRY)?, 0)?)
                 })?;
             }
+            Layout::Templated(layout) => layout.each_field(input, |[name, value]| add(name, value, None))?,
             Layout::String
             | Layout::Strings(_)
             | Layout::Scored(_)
@@ -97,6 +121,10 @@ impl FileFormat for Hash {
         }
         hash.finish().map_err(|what| input.damage(what))
     }
+}
+
+const fn templated(is_inline: bool, is_packed: bool) -> Layout {
+    Layout::Templated(Templated { is_inline, is_packed })
 }
 
 /// Reads the name and the value of a field, for a hash that takes this much memory so far.

@@ -1,6 +1,6 @@
 //! Lists in DUMP payloads and RDB files.
 
-use crate::dump::{Input, Layout, Output, Packing, put_length, put_string};
+use crate::dump::{Input, Layout, Output, Packing, Target, put_length, put_string};
 use crate::types::{FileFormat, Value};
 use crate::{List, ListEnd};
 
@@ -12,7 +12,7 @@ impl FileFormat for List {
         (18, Layout::Listpacks),
     ];
 
-    fn write(&self, out: &mut impl Output) {
+    fn write(&self, _: Target, out: &mut impl Output) {
         put_length(out, self.len());
         self.iter().for_each(|element| put_string(out, element));
     }

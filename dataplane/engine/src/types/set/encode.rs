@@ -2,7 +2,7 @@
 
 use crate::Set;
 use crate::collections::repeated::REPEATED;
-use crate::dump::{Input, Layout, Output, Packing, put_length, put_string};
+use crate::dump::{Input, Layout, Output, Packing, Target, put_length, put_string};
 use crate::types::{FileFormat, Value};
 
 impl FileFormat for Set {
@@ -12,7 +12,7 @@ impl FileFormat for Set {
         (20, Layout::Packed(Packing::Listpack)),
     ];
 
-    fn write(&self, out: &mut impl Output) {
+    fn write(&self, _: Target, out: &mut impl Output) {
         put_length(out, self.len());
         self.iter().for_each(|member| put_string(out, &member));
     }

@@ -1,7 +1,7 @@
 //! Sorted sets in DUMP payloads and RDB files.
 
 use super::value::SortedSetBuilder;
-use crate::dump::{Input, Layout, Output, Packing, Scores, put_length, put_string};
+use crate::dump::{Input, Layout, Output, Packing, Scores, Target, put_length, put_string};
 use crate::types::FileFormat;
 use crate::{Score, SortedSet};
 
@@ -13,7 +13,7 @@ impl FileFormat for SortedSet {
         (17, Layout::Packed(Packing::Listpack)),
     ];
 
-    fn write(&self, out: &mut impl Output) {
+    fn write(&self, _: Target, out: &mut impl Output) {
         put_length(out, self.len());
         // The greatest first, as Redis does: it inserts them at the front when it reads them.
         for (score, member) in self.iter().rev() {

@@ -1,15 +1,17 @@
 //! Streams in DUMP payloads and RDB files. Reading keeps the nodes of a file, and divides those with too many entries.
 //!
 //! ```text
-//!   stream   = number of nodes, nodes, number of entries, last ID, ²first ID, ²largest deleted ID, ²entries added, number of groups, groups
+//!   stream   = number of nodes, nodes, number of entries, last ID, ²first ID, ²largest deleted ID, ²entries added, number of groups, groups,
+//!              ⁴IDs of recent messages
 //!   node     = base ID (string of 16 bytes), listpack
 //!   listpack = live entries, deleted entries, number of names, names, 0, entries
 //!   entry    = flags, milliseconds and sequence number minus those of the base, values | number of fields and pairs, number of its parts
-//!   group    = name, last ID, ²entries read, number of pending entries, pending entries, number of consumers, consumers
+//!   group    = name, last ID, ²entries read, number of pending entries, pending entries, number of consumers, consumers,
+//!              ⁵number of pending entries without a consumer, their IDs (16 bytes each)
 //!   pending  = ID (16 bytes), time of delivery (8 bytes), deliveries
 //!   consumer = name, time seen (8 bytes), ³time active (8 bytes), number of pending entries, their IDs (16 bytes each)
 //!
-//!   ² since Redis 7.0    ³ since Redis 7.2
+//!   ² since Redis 7.0    ³ since Redis 7.2    ⁴ since Redis 8.6    ⁵ since Redis 8.8
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,7 +24,8 @@ use super::value::{
 };
 use crate::Stream;
 use crate::dump::{
-    Input, Layout, Output, StreamVersion, listpack, put_length, put_number, put_plain_string, put_string,
+    Dialect, Input, Layout, Output, StreamVersion, Target, listpack, put_length, put_number, put_plain_string,
+    put_string,
 };
 use crate::effect::Encoded;
 use crate::number::parse_i64;
@@ -46,20 +49,22 @@ impl FileFormat for Stream {
         (15, Layout::Stream(StreamVersion::Redis5)),
         (FORMAT_7_0, Layout::Stream(StreamVersion::Redis7_0)),
         (FORMAT_7_2, Layout::Stream(StreamVersion::Redis7_2)),
+        (26, Layout::Stream(StreamVersion::Redis8_6)),
+        (27, Layout::Stream(StreamVersion::Redis8_8)),
     ];
 
     /// The older format if it loses nothing: it has one time for each consumer instead of two.
-    fn format(&self) -> u8 {
+    fn format(&self, _: Dialect) -> u8 {
         let mut consumers = self.groups().flat_map(|(_, group)| group.consumers().values());
         let has_one_time = consumers.all(|consumer| consumer.activity.active_at == Some(consumer.activity.seen_at));
         if has_one_time { FORMAT_7_0 } else { FORMAT_7_2 }
     }
 
-    fn write(&self, out: &mut impl Output) {
+    fn write(&self, target: Target, out: &mut impl Output) {
         put_length(out, self.entries.nodes().len());
         for (base, node) in self.entries.nodes() {
             put_plain_string(out, &base.to_bytes());
-            put_plain_string(out, &listpack_of(base, node));
+            put_plain_string(out, &listpack_of(base, node, target));
         }
         let counters = self.counters();
         put_length(out, self.entries.len());
@@ -68,7 +73,7 @@ impl FileFormat for Stream {
         }
         put_number(out, counters.entries_added);
         put_length(out, self.groups().len());
-        let has_active_times = self.format() == FORMAT_7_2;
+        let has_active_times = self.format(target.dialect) == FORMAT_7_2;
         for (name, group) in self.groups() {
             put_string(out, name);
             put_group(out, group, has_active_times);
@@ -105,6 +110,7 @@ impl FileFormat for Stream {
                 return Err(input.damage("a stream has two groups with the same name"));
             }
         }
+        version.skip_message_ids(input)?;
         Ok(stream)
     }
 }
@@ -114,8 +120,8 @@ fn put_id(out: &mut impl Output, id: Id) {
     put_number(out, id.sequence);
 }
 
-fn listpack_of(base: Id, node: &Node) -> Vec<u8> {
-    let mut pack = listpack::Writer::default();
+fn listpack_of(base: Id, node: &Node, target: Target) -> Vec<u8> {
+    let mut pack = listpack::Writer::new(target);
     for number in [node.len(), 0, strings(node.names()).count()] {
         pack.integer(number as i64);
     }
@@ -273,9 +279,10 @@ impl<S: AsRef<[u8]>, P: Iterator<Item = Option<S>>, I: Input> Parts<'_, P, I> {
 fn read_group<I: Input>(stream: &Stream, version: StreamVersion, input: &mut I) -> Result<Box<Group>, I::Error> {
     let known = |number: u64| Some(number).filter(|number| *number <= COUNTER_MAX);
     let last_id = read_id(input)?;
-    let entries_read = match version {
-        StreamVersion::Redis5 => stream.entries_added_up_to(last_id),
-        StreamVersion::Redis7_0 | StreamVersion::Redis7_2 => known(input.length()?),
+    let entries_read = if version >= StreamVersion::Redis7_0 {
+        known(input.length()?)
+    } else {
+        stream.entries_added_up_to(last_id)
     };
     let mut group = Group::new(Progress { last_id, entries_read });
     // Pending entries get their consumers afterwards.
@@ -291,29 +298,59 @@ fn read_group<I: Input>(stream: &Stream, version: StreamVersion, input: &mut I) 
     }
     for _ in 0..input.length()? {
         let (name, seen_at) = (read_name(input)?, u64::from_le_bytes(input.array()?));
-        let active_at = match version {
-            StreamVersion::Redis5 | StreamVersion::Redis7_0 => known(seen_at),
-            StreamVersion::Redis7_2 => known(u64::from_le_bytes(input.array()?)),
+        let active_at = if version >= StreamVersion::Redis7_2 {
+            known(u64::from_le_bytes(input.array()?))
+        } else {
+            known(seen_at)
         };
         let (consumer, None) = group.set_consumer(&name, Activity { seen_at, active_at }) else {
             return Err(input.damage("a group of a stream has two consumers with the same name"));
         };
         for _ in 0..input.length()? {
-            let id = Id::from_bytes(input.array()?);
-            let Some((delivered_at, deliveries)) = unowned.remove(&id) else {
-                return Err(input.damage("a consumer of a stream has an entry that isn't pending in its group"));
-            };
-            let pending = Pending {
-                consumer: Arc::clone(&consumer),
-                delivered_at,
-                deliveries,
-            };
-            group.set_pending(id, Some(pending));
+            read_owned(&mut group, &consumer, &mut unowned, input)?;
         }
         input.grow(bytes(&group, unowned.len()))?;
+    }
+    // Every pending entry needs a consumer here. Redis shows an empty name for those that XNACK has released.
+    let released = if version >= StreamVersion::Redis8_8 {
+        input.length()?
+    } else {
+        0
+    };
+    if released > 0 {
+        let never_seen = Activity {
+            seen_at: 0,
+            active_at: None,
+        };
+        let activity = group
+            .consumers()
+            .get(&b""[..])
+            .map_or(never_seen, |consumer| consumer.activity);
+        let (consumer, _) = group.set_consumer(b"", activity);
+        (0..released).try_for_each(|_| read_owned(&mut group, &consumer, &mut unowned, input))?;
     }
     if !unowned.is_empty() {
         return Err(input.damage("a pending entry of a stream has no consumer"));
     }
     Ok(group)
+}
+
+/// Reads the ID of a pending entry, and gives the entry to a consumer.
+fn read_owned<I: Input>(
+    group: &mut Group,
+    consumer: &Arc<[u8]>,
+    unowned: &mut BTreeMap<Id, (u64, u64)>,
+    input: &mut I,
+) -> Result<(), I::Error> {
+    let id = Id::from_bytes(input.array()?);
+    let Some((delivered_at, deliveries)) = unowned.remove(&id) else {
+        return Err(input.damage("a consumer of a stream has an entry that isn't pending in its group"));
+    };
+    let pending = Pending {
+        consumer: Arc::clone(consumer),
+        delivered_at,
+        deliveries,
+    };
+    group.set_pending(id, Some(pending));
+    Ok(())
 }

@@ -241,6 +241,9 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     ] {
         line(text, name, -1);
     }
+    let (is_exporting, failure) = call.replica.export_status();
+    line(text, "rdb_export_in_progress", u8::from(is_exporting));
+    line(text, "rdb_last_export_error", failure.unwrap_or_default());
     line(text, "aof_enabled", 1);
     line(text, "aof_last_bgrewrite_status", "ok");
     let status = match standing {

@@ -1,5 +1,6 @@
 //! Random commands of the whole table, from several clients: a primary, its replica, and a node that loads a snapshot and the log after
 //! it must have the same data. Keys expire and are evicted, clients block and are served by others, and scripts fail after writes.
+//! An export that begins in between must have the data of that moment.
 //! The log is in memory and the test moves the clocks. Connections, replicas and RDB files are real. Not covered: failovers, plugins.
 //!
 //! `TENURE_SEED=7 cargo test -p tenure-server --lib replay::` repeats a sequence. See [`seeds`] for longer runs.
@@ -8,8 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_compat::{Generator, Script, seeds};
-use tenure_engine::Random;
+use tenure_engine::rdb::{self, Content, ExportError};
 use tenure_engine::slices::SLICE_BYTES_MAX;
+use tenure_engine::{Image, Random};
 use tenure_ownership::Standing;
 use tenure_types::{ClusterSpec, EvictionPolicy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -56,6 +58,7 @@ fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
             totals.evicted,
             totals.unblocked,
             totals.snapshots,
+            totals.exports,
         ];
         assert!(
             counts.iter().all(|count| *count >= SEQUENCES / 10),
@@ -75,6 +78,49 @@ struct Totals {
     unblocked: u64,
     /// Snapshots that were loaded.
     snapshots: u64,
+    /// Exports that were completed and compared.
+    exports: u64,
+}
+
+/// Export of the primary, which is read as slowly as commands run.
+struct Export {
+    /// Digest of the data at its start.
+    digest: u64,
+    file: Vec<u8>,
+}
+
+impl Export {
+    /// Returns `None` while a script is paused.
+    fn begin(primary: &World) -> Option<Self> {
+        let mut state = primary.replica.state.borrow_mut();
+        state.script.is_none().then(|| {
+            state.image.begin_export(Content::All, &[], usize::MAX);
+            let digest = state.image.digest();
+            Self {
+                digest,
+                file: Vec::new(),
+            }
+        })
+    }
+
+    /// Takes a part. Returns `None` after the last one, and when the export has failed.
+    fn advance(mut self, primary: &World, totals: &mut Totals) -> Option<Self> {
+        let image = &mut primary.replica.state.borrow_mut().image;
+        match image.export_part() {
+            Ok(Some(part)) => {
+                self.file.extend(part);
+                return Some(self);
+            }
+            Ok(None) => {
+                let mut loaded = Image::new(*image.options());
+                rdb::read(&self.file[..], &mut loaded, |_, _| true).unwrap();
+                assert_eq!(loaded.digest(), self.digest, "the export has other data");
+                totals.exports += 1;
+            }
+            Err(error) => assert_eq!(error, ExportError::DatabaseChanged),
+        }
+        None
+    }
 }
 
 /// Commands that were sent so far. Printed when the test fails, also by a panic of the server.
@@ -108,7 +154,10 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     let replica = primary.follower().await;
     let mut clients: Vec<_> = (1..=CLIENTS).map(|id| connect(&primary, id)).collect();
     let snapshot_at = random.below(actions.len());
+    let mut export = None;
     for (index, action) in actions.iter().enumerate() {
+        export = export.or_else(|| Export::begin(&primary));
+        export = export.and_then(|export| export.advance(&primary, totals));
         let client = random.below(clients.len());
         sent.script += &format!("#client {client}\n{action}");
         let requests = Script::parse("random", action).unwrap().requests();

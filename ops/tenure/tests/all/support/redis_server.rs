@@ -1,9 +1,10 @@
 //! Standalone redis-server, for comparisons of files and data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::{env, fs};
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{cmd, pipe};
@@ -24,6 +25,18 @@ pub(crate) enum KeyData {
     Set(BTreeSet<String>, i64),
 }
 
+/// Returns the path in an environment variable. Without it, the test is skipped, and fails in CI.
+pub(crate) fn program(variable: &str, name: &str) -> Option<PathBuf> {
+    let path = env::var_os(variable);
+    if path.is_none() {
+        let missing = format!("set {variable} to the path of {name}");
+        assert!(!env::var("CI").is_ok_and(|ci| ci == "true"), "{missing}");
+        // `eprintln!` would not be shown for a test that passes.
+        let _ = writeln!(io::stderr(), "not run: {missing}");
+    }
+    path.map(PathBuf::from)
+}
+
 /// Running redis-server. It ends when this value is dropped.
 pub(crate) struct RedisServer {
     child: Child,
@@ -34,19 +47,22 @@ pub(crate) struct RedisServer {
 impl RedisServer {
     /// Starts a server without data.
     pub(crate) async fn empty() -> Self {
-        Self::start(tempfile::tempdir().unwrap()).await
+        Self::start("redis-server".as_ref(), None).await
     }
 
     /// Starts a server that loads this file.
     pub(crate) async fn with(file: &Path) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::copy(file, folder.path().join("dump.rdb")).unwrap();
-        Self::start(folder).await
+        Self::start("redis-server".as_ref(), Some(file)).await
     }
 
-    async fn start(folder: TempDir) -> Self {
+    /// Starts any server of Redis or Valkey, with the data of a file.
+    pub(crate) async fn start(program: &Path, file: Option<&Path>) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        if let Some(file) = file {
+            fs::copy(file, folder.path().join("dump.rdb")).unwrap();
+        }
         let port = Port::claim().unwrap();
-        let child = Command::new("redis-server")
+        let child = Command::new(program)
             .args([
                 "--port",
                 &port.number().to_string(),

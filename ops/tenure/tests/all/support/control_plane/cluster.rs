@@ -1,6 +1,9 @@
 //! Cluster as its clients know it: addresses, password and authority.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -54,6 +57,20 @@ impl Cluster {
             client.get_async_connection().await.ok()
         })
         .await
+    }
+
+    /// Saves the data to a file, by `redis-cli --rdb` at the stable address.
+    pub(crate) fn export(&self, file: &Path) {
+        let ca = file.with_extension("pem");
+        fs::write(&ca, &self.ca_pem).unwrap();
+        let mut command = Command::new("redis-cli");
+        command
+            .args(["-u", &self.stable_url, "--cacert"])
+            .arg(ca)
+            .arg("--rdb")
+            .arg(file);
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     /// Connects to one node.
