@@ -1,4 +1,4 @@
-//! REPLCONF and SYNC, as far as `redis-cli --rdb` and its relatives use them: the client gets an RDB file, then the connection ends.
+//! REPLCONF and SYNC, as far as `redis-cli --rdb` and `--cluster backup` use them: the client gets an RDB file, then the connection ends.
 //! No stream of commands follows the file, so a Redis server can't be a replica.
 
 use tenure_engine::CommandError;
@@ -36,7 +36,8 @@ fn replconf(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     Ok(Then::GoOn)
 }
 
-/// Always ends the file with a mark instead of announcing its length. `redis-cli --cluster backup` accepts that, though it doesn't say so.
+/// Always ends the file with a mark instead of announcing its length. `redis-cli --cluster backup` accepts that without sending
+/// `REPLCONF capa eof`.
 fn sync(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let SyncState::Ready(content) = call.session.sync else {
         return Err(replication_refused("SYNC by a replica"));

@@ -257,6 +257,18 @@ async fn a_compressed_file_is_imported() {
     assert_eq!(begun.image.string(b"foo").unwrap().unwrap().len(), 200_000);
 }
 
+#[tokio::test]
+async fn a_file_that_unpacks_to_too_much_is_refused_even_if_its_keys_are_of_other_shards() {
+    let world = World::new(1).with_memory(100_000);
+    let (stream, order) = importing(&world, 2, &[("bar", 1)]).await;
+    let (name, file) = ("imports/2.rdb", PutPayload::from_static(super::compressed::LZ4));
+    world.faulty.inner.put(&Path::from(name), file).await.unwrap();
+    world.order(&[order]);
+    world.settle().await;
+    let failure = world.reported(stream).failure.unwrap();
+    assert!(failure.contains("unpacks to more than 191200 bytes"), "{failure}");
+}
+
 /// Writes an RDB file with these keys, and returns an order to import it. The order has only the slot of the first key.
 async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (StreamId, wire::StreamOrder) {
     let mut image = Image::new(OPTIONS);
