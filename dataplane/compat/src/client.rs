@@ -13,7 +13,8 @@ use crate::report::Protocol;
 use crate::script::Rule;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than the deadline of Tenure for a reply, so that a slow disk is reported by the server or not at all.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Address and credentials of a server to compare. Connections don't use TLS.
 #[derive(Debug, Clone)]

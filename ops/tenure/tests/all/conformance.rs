@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::Command;
 
+use tempfile::TempDir;
 use tenure_compat::{Fuzzer, Mode, Purpose, Reference, Report, Script, Target, compare, seeds};
 
 use tenure_devcluster::{LogNodesOptions, Process, Profile};
@@ -67,7 +68,11 @@ async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {
     let mut seeds = seeds(usual_sequences).unwrap().peekable();
     while seeds.peek().is_some() {
         // With long leases, so that none expires because this machine is busy.
-        let adjust_log = |log: &mut LogNodesOptions| log.profile = Profile::Conservative;
+        let folder = log_folder();
+        let adjust_log = |log: &mut LogNodesOptions| {
+            log.profile = Profile::Conservative;
+            log.folder = folder.path().to_owned();
+        };
         let shards = Shards::start_on(adjust_log, 1, 1, 0, |options| {
             options.profile = Profile::Conservative;
             options.clusters[0].tls = false;
@@ -95,6 +100,18 @@ async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {
         });
         seeds = fuzzed.await.unwrap();
     }
+}
+
+/// Returns a folder for the logs of three nodes, in memory if there is space. A disk that stalls for seconds would change replies.
+fn log_folder() -> TempDir {
+    const IN_MEMORY: &str = "/dev/shm";
+    let free_bytes = rustix::fs::statvfs(IN_MEMORY).map_or(0, |space| space.f_bavail * space.f_frsize);
+    let folder = if free_bytes >= 4 << 30 {
+        TempDir::new_in(IN_MEMORY)
+    } else {
+        TempDir::new()
+    };
+    folder.unwrap()
 }
 
 #[tokio::test]
