@@ -45,7 +45,7 @@ fn increment<N: Number>(call: &mut Call<'_>, by: N, options: &Options<'_>) -> Re
         return reply(call.reply, [old, N::ZERO]);
     };
     let applied = new.minus(old);
-    let applied = applied.ok_or(CommandError::invalid("applied increment would overflow"))?;
+    let applied = applied.ok_or(CommandError::invalid(N::TOO_LARGE))?;
     reply(call.reply, [new, applied])?;
     let expires_at = match options.expiry {
         ExpiryOption::At(_) if options.only_first_expiry => old_expiry.or(asked),
@@ -146,6 +146,8 @@ trait Number: Copy {
     /// Description in errors.
     const KIND: &'static str;
     const EVENT: Event;
+    /// Error for an applied increment that is too large.
+    const TOO_LARGE: &'static str;
     const ZERO: Self;
     /// Smallest and largest finite number.
     const MIN: Self;
@@ -163,6 +165,7 @@ trait Number: Copy {
 impl Number for i64 {
     const KIND: &'static str = "an integer or out of range";
     const EVENT: Event = Event::string("incrby");
+    const TOO_LARGE: &'static str = "applied increment would overflow";
     const ZERO: Self = 0;
     const MIN: Self = Self::MIN;
     const MAX: Self = Self::MAX;
@@ -195,6 +198,7 @@ impl Number for i64 {
 impl Number for Float {
     const KIND: &'static str = "a valid float";
     const EVENT: Event = Event::string("incrbyfloat");
+    const TOO_LARGE: &'static str = "applied increment would be Infinity";
     const ZERO: Self = Self::ZERO;
     const MIN: Self = Self::MAX.negated();
     const MAX: Self = Self::MAX;
