@@ -1,4 +1,4 @@
-//! Differential fuzzing: compares the replies to random commands, their messages, and the data that they leave with redis-server 7.0
+//! Differential fuzzing: compares the replies to random commands, their messages, their lines in MONITOR, and the data that they leave with redis-server 7.0
 //! or 8.8, or valkey-server 9.1.
 //! A difference is reported as a short script. The caller makes sure that no other client writes to its server meanwhile.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use crate::client::{Client, Outcome, Target};
 use crate::compare::difference;
@@ -14,13 +14,16 @@ use crate::frame::Frame;
 use crate::generator::{Generator, Purpose};
 use crate::reference::{Mode, Reference};
 use crate::report::{Difference, Protocol};
-use crate::script::{Rule, Script};
+use crate::script::Script;
 
 /// Time after which a sequence is reported without further shrinking. Each attempt takes seconds if a reply is missing.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Version of the protocol in which keyspace events are on. In the other one they are off, as for most users.
+/// Version of the protocol in which keyspace events and a monitor are on. In the other one they are off, as for most users.
 const WITH_EVENTS: Protocol = Protocol::Resp3;
+
+/// Number of compared characters of a command in MONITOR. Tenure truncates long ones.
+const MONITORED_CHARS: usize = 150;
 
 /// Comparison of a server with a reference of its own.
 #[derive(Debug)]
@@ -41,6 +44,17 @@ impl Fuzzer {
         let mut theirs = Client::connect(reference.target(), Protocol::Resp2)?;
         // By default, redis-server ends a blocked command up to 100 ms after its timeout.
         theirs.must(&["CONFIG", "SET", "hz", "500"])?;
+        if purpose == Purpose::Redis8 {
+            // Trimming with ACKED stops at the end of a node in Redis, so its streams get only one.
+            theirs.must(&[
+                "CONFIG",
+                "SET",
+                "stream-node-max-bytes",
+                "0",
+                "stream-node-max-entries",
+                "0",
+            ])?;
+        }
         let table = Client::connect(&ours, Protocol::Resp2)?.must(&["COMMAND"])?;
         Ok(Self {
             generator: Generator::new(purpose, &table)?,
@@ -111,22 +125,25 @@ impl Fuzzer {
         let mut steps = script.steps.iter().zip(ours.iter().zip(&reference));
         let of_replies =
             steps.find_map(|(step, (ours, reference))| difference(&script, step, protocol, ours, reference));
-        // Both lists end with the same confirmation, so a missing message is a difference too.
+        // Both lists end with the same words, so a missing message is a difference too.
         let mut messages = our_messages.iter().zip(&their_messages).enumerate();
-        let of_messages = messages.find(|(_, (ours, reference))| !ours.agrees(reference, Rule::Exact));
+        let of_messages = messages.find(|(_, (ours, reference))| ours != reference);
         Ok(of_replies.or(of_messages.map(|(index, (ours, reference))| Difference {
             script: script.name.clone(),
             line: 0,
-            command: format!("message {} to a subscriber of all channels", index + 1),
+            command: format!(
+                "message {} to a subscriber of all channels, or then to a monitor",
+                index + 1
+            ),
             protocol,
-            ours: ours.to_string(),
-            reference: reference.to_string(),
+            ours: ours.clone(),
+            reference: reference.clone(),
         })))
     }
 }
 
-/// Runs a script on an emptied server. Returns its outcomes, and the messages of all channels.
-fn run(script: &Script, target: &Target, protocol: Protocol, events: &str) -> Result<(Vec<Outcome>, Vec<Frame>)> {
+/// Runs a script on an emptied server. Returns its outcomes, and the messages of all channels followed by the lines of MONITOR.
+fn run(script: &Script, target: &Target, protocol: Protocol, events: &str) -> Result<(Vec<Outcome>, Vec<String>)> {
     let mut client = Client::connect(target, protocol)?;
     let configure = ["CONFIG", "SET", "notify-keyspace-events", events];
     for command in [
@@ -139,6 +156,10 @@ fn run(script: &Script, target: &Target, protocol: Protocol, events: &str) -> Re
     }
     let mut subscriber = Client::connect(target, protocol)?;
     subscriber.must(&["PSUBSCRIBE", "*"])?;
+    let mut monitor = Client::connect(target, protocol)?;
+    if protocol == WITH_EVENTS {
+        monitor.must(&["MONITOR"])?;
+    }
     client.write(&script.requests())?;
     let mut outcomes = Vec::new();
     // After a timeout, each further command would wait as long.
@@ -148,12 +169,28 @@ fn run(script: &Script, target: &Target, protocol: Protocol, events: &str) -> Re
     let mut messages = vec![subscriber.must(&["PUNSUBSCRIBE"])?];
     // The confirmation has three parts.
     while messages.last().is_some_and(|message| message.children().len() == 4) {
-        match subscriber.receive() {
-            Outcome::Reply(message) => messages.push(message),
-            failed @ (Outcome::Sent | Outcome::Closed | Outcome::TimedOut | Outcome::Malformed(_)) => {
-                bail!("the subscriber has failed: {failed}")
-            }
-        }
+        messages.push(next_message(&mut subscriber)?);
+    }
+    let mut messages: Vec<_> = messages.iter().map(Frame::to_string).collect();
+    while protocol == WITH_EVENTS && !messages.last().is_some_and(|line| line.ends_with(r#""PUNSUBSCRIBE""#)) {
+        messages.push(monitored(&next_message(&mut monitor)?.text()).context("MONITOR has another format")?);
     }
     Ok((outcomes, messages))
+}
+
+fn next_message(client: &mut Client) -> Result<Frame> {
+    match client.receive() {
+        Outcome::Reply(message) => Ok(message),
+        failed @ (Outcome::Sent | Outcome::Closed | Outcome::TimedOut | Outcome::Malformed(_)) => {
+            bail!("the subscriber or monitor has failed: {failed}")
+        }
+    }
+}
+
+/// Returns a line of MONITOR without its time and address.
+fn monitored(line: &str) -> Option<String> {
+    let (database, rest) = line.split_once(" [")?.1.split_once(' ')?;
+    let (sender, command) = rest.split_once("] ")?;
+    let sender = if sender == "lua" { sender } else { "client" };
+    Some(format!("{database} {sender} {command:.MONITORED_CHARS$}"))
 }

@@ -228,9 +228,9 @@ impl Flags {
     pub const ALLOW_BUSY: Self = Self(1 << 13);
     /// Works on all keys of the shard, or on keys that are not arguments.
     pub const ALL_KEYS: Self = Self(1 << 14);
-    /// Omitted from the slow log and the monitor, because its arguments contain secrets.
+    /// Shown by MONITOR before the commands that it runs, and not after them.
     pub const SKIP_MONITOR: Self = Self(1 << 15);
-    /// Omitted from the slow log, because the commands that it runs are logged themselves.
+    /// Omitted from the command logs and from HOTKEYS, because the commands that it runs are counted themselves.
     pub const SKIP_SLOWLOG: Self = Self(1 << 16);
 
     // Flags of our own, which COMMAND doesn't show.
@@ -255,6 +255,8 @@ impl Flags {
     pub const PUBLISHES: Self = Self(1 << 25);
     /// Runs while a RESP2 connection has subscriptions.
     pub const ALLOW_SUBSCRIBED: Self = Self(1 << 26);
+    /// Runs while all clients are paused.
+    pub const ALLOW_PAUSED: Self = Self(1 << 27);
 
     /// Combines two sets of flags.
     #[must_use]

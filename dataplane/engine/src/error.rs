@@ -300,7 +300,8 @@ pub enum CommandError {
 }
 
 impl CommandError {
-    pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
+    /// Creates an error with the code `ERR` and this text.
+    pub fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid(text.into())
     }
 }

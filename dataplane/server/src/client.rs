@@ -3,6 +3,7 @@
 //! They leave messages here and wake the connection. Only the connection itself uses its socket.
 
 mod inbox;
+mod monitors;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use tenure_types::BootTime;
 
 use self::inbox::Inbox;
 pub(crate) use self::inbox::{LINK_UNREAD_BYTES_MAX, Push, UNREAD_BYTES_MAX};
+pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
 use crate::budget::{Budget, Connected, MEMORY_BYTES_GUARANTEED};
 use crate::command_name::CommandName;
 use crate::output::OUTPUT_BYTES_AHEAD;
@@ -34,6 +36,12 @@ pub(crate) struct Client {
     pub(crate) last_active: Cell<BootTime>,
     /// Time since which its first held reply or its next request waits for the log. `None` if neither waits.
     pub(crate) held_since: Cell<Option<BootTime>>,
+    /// Bytes that it has sent.
+    pub(crate) input_bytes: Cell<u64>,
+    /// Bytes that were sent to it.
+    pub(crate) output_bytes: Cell<u64>,
+    /// Number of commands that have run for it.
+    pub(crate) commands: Cell<u64>,
     /// Further properties for CLIENT LIST, written by the session.
     pub(crate) info: RefCell<ClientInfo>,
     /// Whether the client has not authenticated yet.
@@ -50,7 +58,9 @@ pub(crate) struct Client {
 /// Properties of a client that other connections can see.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientInfo {
-    pub(crate) name: Vec<u8>,
+    /// Name of the connection, set by CLIENT SETNAME.
+    pub(crate) name: Box<[u8]>,
+    /// Name of the client library, set by CLIENT SETINFO like its version.
     pub(crate) library_name: Box<[u8]>,
     pub(crate) library_version: Box<[u8]>,
     /// Authenticated user. `None` before authentication.
@@ -58,7 +68,11 @@ pub(crate) struct ClientInfo {
     pub(crate) resp3: bool,
     pub(crate) readonly: bool,
     pub(crate) database: DatabaseNumber,
-    /// Whether it waits for keys.
+    /// Whether it has sent CLIENT CAPA REDIRECT.
+    pub(crate) follows_redirects: bool,
+    /// Whether it has sent MONITOR.
+    pub(crate) is_monitor: bool,
+    /// Whether it waits for keys, or for the end of a pause.
     pub(crate) is_blocked: bool,
     /// Number of commands queued since MULTI. `None` outside of a transaction.
     pub(crate) queued: Option<usize>,
@@ -116,6 +130,9 @@ impl Client {
             since: now,
             last_active: Cell::new(now),
             held_since: Cell::new(None),
+            input_bytes: Cell::new(0),
+            output_bytes: Cell::new(0),
+            commands: Cell::new(0),
             info: RefCell::default(),
             is_unauthenticated: Cell::new(false),
             ended_for_others: Cell::new(false),
@@ -203,6 +220,7 @@ pub(crate) struct Clients {
     budget: Rc<Budget>,
     /// Clients that wait until unread replies to others leave enough memory for their own.
     awaiting_memory: RefCell<Vec<Rc<Client>>>,
+    monitors: RefCell<Vec<Rc<Client>>>,
 }
 
 impl Clients {
@@ -214,6 +232,7 @@ impl Clients {
             memory_bytes: Cell::new(0),
             budget,
             awaiting_memory: RefCell::default(),
+            monitors: RefCell::default(),
         }
     }
 
@@ -296,6 +315,7 @@ impl Clients {
         let removed = self.all.borrow_mut().remove(&id);
         if let Some(client) = removed {
             self.note_login(&client);
+            self.remove_monitor(&client);
             self.set_memory(&client, 0);
             if client.ended_for_others.take() {
                 self.ending.set(self.ending.get().saturating_sub(1));

@@ -8,6 +8,7 @@ mod client;
 mod cluster;
 mod clusterscan;
 mod command;
+mod commandlog;
 mod config;
 mod container;
 mod discard;
@@ -19,10 +20,13 @@ mod function;
 #[cfg(test)]
 pub(crate) mod harness;
 mod hello;
+mod hotkeys;
 pub(crate) mod info;
 mod lastsave;
 mod latency;
+mod memory;
 mod module;
+mod monitor;
 mod multi;
 mod ping;
 mod publish;
@@ -34,7 +38,6 @@ mod reset;
 mod role;
 mod script;
 mod select;
-mod slowlog;
 #[cfg(test)]
 mod specs;
 mod subscribe;
@@ -72,6 +75,8 @@ const ALL: &[SessionCommand] = &[
     cluster::CLUSTER,
     clusterscan::CLUSTERSCAN,
     command::COMMAND,
+    commandlog::COMMANDLOG,
+    commandlog::SLOWLOG,
     config::CONFIG,
     echo::ECHO,
     eval::EVAL,
@@ -82,10 +87,13 @@ const ALL: &[SessionCommand] = &[
     fcall::FCALL_RO,
     function::FUNCTION,
     hello::HELLO,
+    hotkeys::HOTKEYS,
     info::INFO,
     lastsave::LASTSAVE,
     latency::LATENCY,
+    memory::MEMORY,
     module::MODULE,
+    monitor::MONITOR,
     ping::PING,
     publish::PUBLISH,
     publish::SPUBLISH,
@@ -97,7 +105,6 @@ const ALL: &[SessionCommand] = &[
     role::ROLE,
     script::SCRIPT,
     select::SELECT,
-    slowlog::SLOWLOG,
     subscribe::PSUBSCRIBE,
     subscribe::PUNSUBSCRIBE,
     subscribe::SSUBSCRIBE,

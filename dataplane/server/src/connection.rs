@@ -145,12 +145,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // lease that was checked before the request arrived.
         let read = self.read(cx)?;
         let mut stop = self.execute();
-        if stop == Stop::Blocked && self.phase == Phase::HalfClosed {
+        if matches!(stop, Stop::Blocked | Stop::AwaitsUnpause { .. }) && self.phase == Phase::HalfClosed {
             self.close();
             stop = Stop::Closing;
         }
         if stop == Stop::Exporting {
             stop = self.export(cx)?;
+        }
+        if stop.is_paused() || self.stop.is_paused() {
+            self.replica.set_awaits_unpause(&self.client, stop.is_paused());
         }
         self.stop = stop;
         self.release();
@@ -180,7 +183,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(())
             }
             Some(reason @ (End::PushesUnread | End::KeepsMostMemory)) => {
-                if self.session.subscriber.is_some() {
+                if self.session.subscriber.is_some() || self.client.info.borrow().is_monitor {
                     self.replica.tallies.slow_subscribers.update(|count| count + 1);
                 }
                 Err(Ended::ByServer { reason })
@@ -199,7 +202,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.buffers.lend_output(self.output.bytes().buffer());
         let now = self.replica.clock().boot();
         for push in pushes {
-            self.output.push(&push.bytes, self.session.protocol, push.ticket, now);
+            self.output.push(&push, self.session.protocol, now);
         }
     }
 
@@ -223,6 +226,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Poll::Ready(Ok(0)) => self.phase = Phase::HalfClosed,
                 Poll::Ready(Ok(bytes)) => {
                     add(&self.replica.counters.input_bytes, bytes);
+                    add(&self.client.input_bytes, bytes);
                     add(&self.replica.counters.reads, 1);
                 }
                 Poll::Ready(Err(source)) => return Err(Ended::Socket { source }),
@@ -239,13 +243,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
         );
         // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
-        let has_read_enough = waits && self.input.len() >= PARKED_BYTES_AHEAD;
+        let parked_bytes = if let Stop::AwaitsUnpause { request_bytes } = self.stop {
+            request_bytes
+        } else {
+            0
+        };
+        let has_read_enough = waits && self.input.len() >= parked_bytes + PARKED_BYTES_AHEAD;
         self.phase == Phase::Serving && !self.output.is_full() && !has_leftovers && !has_read_enough
     }
 
     /// Whether the next request waits for the shard. It is dropped if the client disconnects.
     fn is_parked(&self) -> bool {
-        matches!(self.stop, Stop::AwaitsShard | Stop::AwaitsMemory { .. })
+        matches!(
+            self.stop,
+            Stop::AwaitsShard | Stop::AwaitsUnpause { .. } | Stop::AwaitsMemory { .. }
+        )
     }
 
     /// Runs requests in one turn.
@@ -309,11 +321,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::Blocked
             | Stop::Scripting
             | Stop::Exporting
+            | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp => {}
         }
+        // These waits don't count as latency of the platform.
         if !matches!(
             done.stop,
-            Stop::Drained | Stop::Blocked | Stop::Scripting | Stop::Closing
+            Stop::Drained | Stop::Blocked | Stop::AwaitsUnpause { .. } | Stop::Scripting | Stop::Closing
         ) {
             // The wait restarts with another request or another reason.
             let goes_on = done.input_bytes == 0 && discriminant(&done.stop) == discriminant(&self.stop);
@@ -397,6 +411,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     self.output.advance(bytes);
                     self.unflushed = true;
                     add(&self.replica.counters.output_bytes, bytes);
+                    add(&self.client.output_bytes, bytes);
                     add(&self.replica.counters.writes, 1);
                 }
                 Poll::Ready(Err(source)) => return Err(Ended::Socket { source }),
@@ -427,6 +442,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.input = BytesMut::new();
         self.session.unblock(&self.replica.blocked);
         self.session.subscriber = None;
+        self.replica.clients.remove_monitor(&self.client);
     }
 
     /// Shuts the socket down, which sends `close_notify` over TLS. Tried only once: a client that doesn't read could
@@ -440,7 +456,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (input_bytes, output_bytes) = (self.input.len(), self.output.len());
         let mut info = self.client.info.borrow_mut();
         (info.input_bytes, info.output_bytes) = (input_bytes, output_bytes);
-        info.is_blocked = self.session.blocked().is_some();
+        info.is_blocked = self.session.blocked().is_some() || self.stop.is_paused();
         drop(info);
         if self.input.is_empty() {
             self.buffers.take_input(&mut self.input);
@@ -479,9 +495,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match stop {
             Stop::LimitReached | Stop::OutputFull | Stop::Exporting => may_execute,
             Stop::Scripting => true,
-            Stop::Drained | Stop::Blocked | Stop::AwaitsShard | Stop::AwaitsWakeUp | Stop::AwaitsMemory { .. } => {
-                read == Read::MayHaveMore && self.may_read()
-            }
+            Stop::Drained
+            | Stop::Blocked
+            | Stop::AwaitsShard
+            | Stop::AwaitsUnpause { .. }
+            | Stop::AwaitsWakeUp
+            | Stop::AwaitsMemory { .. } => read == Read::MayHaveMore && self.may_read(),
             Stop::Backlogged { .. } | Stop::Closing => false,
         }
     }
@@ -527,6 +546,7 @@ impl<S> Drop for Connection<S> {
         if self.session.script.is_some() {
             self.replica.stop_script_of(&self.client);
         }
+        self.replica.set_awaits_unpause(&self.client, false);
         self.client.held_since.set(None);
         self.replica.clients.remove(self.client.id);
     }

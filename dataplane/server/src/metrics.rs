@@ -69,8 +69,13 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     }),
     gauge(
         "redis_blocked_clients",
-        "Clients that wait for keys, as in BLPOP.",
+        "Clients that wait for keys, as in BLPOP, or for the end of CLIENT PAUSE.",
         |shard, to| to.add(shard.blocked_clients as f64),
+    ),
+    gauge(
+        "tenure_client_pause_seconds",
+        "Remaining time of CLIENT PAUSE.",
+        |shard, to| to.add(shard.pause_left.as_secs_f64()),
     ),
     gauge("redis_pubsub_clients", "Clients with a subscription.", |shard, to| {
         to.add(shard.subscribers as f64)

@@ -11,6 +11,8 @@ use tenure_engine::Protocol;
 use tenure_ownership::Ticket;
 use tenure_types::BootTime;
 
+use crate::client::Push;
+
 pub(crate) use chunks::Chunks;
 pub(crate) use writer::Writer;
 
@@ -109,15 +111,16 @@ impl Output {
         false
     }
 
-    /// Appends a message that isn't a reply: an encoded array without its first byte.
-    pub(crate) fn push(&mut self, bytes: &[u8], protocol: Protocol, ticket: Option<Ticket>, now: BootTime) {
+    /// Appends a message that isn't a reply.
+    pub(crate) fn push(&mut self, push: &Push, protocol: Protocol, now: BootTime) {
         self.bytes.put(match protocol {
+            _ if push.is_line => b"+",
             Protocol::Resp2 => b"*",
             Protocol::Resp3 => b">",
         });
-        self.bytes.put(bytes);
-        self.pushed_bytes += 1 + bytes.len();
-        self.end_untimed(ticket, now);
+        self.bytes.put(&push.bytes);
+        self.pushed_bytes += 1 + push.bytes.len();
+        self.end_untimed(push.ticket, now);
     }
 
     /// Appends bytes that continue the last reply.

@@ -21,6 +21,7 @@ mod measured;
 mod observe;
 mod own;
 mod owner_change;
+mod pause;
 mod renew;
 mod replicas;
 mod report;
@@ -53,6 +54,7 @@ use self::export::Exports;
 use self::loading::Progress;
 use self::measured::{Counters, Tallies};
 use self::owner_change::OwnerChange;
+use self::pause::Pause;
 use self::role::Role;
 use self::watch::Watches;
 use crate::budget::Budget;
@@ -76,6 +78,7 @@ pub(crate) use self::life::run_replica;
 pub use self::loading::Loading;
 pub(crate) use self::measured::Measured;
 pub(crate) use self::observe::apply_observations;
+pub(crate) use self::pause::Paused;
 #[cfg(test)]
 pub(crate) use self::renew::renew_now;
 pub(crate) use self::replicas::Replicas;
@@ -191,6 +194,7 @@ pub(crate) struct Replica {
     pub(crate) told_micros: Cell<u64>,
     exports: RefCell<Exports>,
     owner_change: OwnerChange,
+    pause: Pause,
     state: RefCell<State>,
     /// Notified when a turn has left effects to commit.
     new_effects: Notify,
@@ -360,6 +364,7 @@ impl Replica {
             exports: RefCell::default(),
             told_micros: Cell::new(0),
             owner_change: OwnerChange::default(),
+            pause: Pause::default(),
             state: RefCell::new(State {
                 image,
                 script: None,
@@ -600,7 +605,8 @@ impl Replica {
         let state = self.state.borrow();
         let open_bytes = state.image.effects_bytes();
         Measured {
-            blocked_clients: self.blocked.len(),
+            blocked_clients: self.blocked_clients(),
+            pause_left: self.pause_left(),
             subscribers: self.channels.subscribers(),
             channels: self.channels.len(Topic::Channel),
             patterns: self.channels.len(Topic::Pattern),
@@ -696,6 +702,8 @@ impl Replica {
         };
         if owned && !owns {
             self.end_forwarded();
+            // CLIENT UNPAUSE now reaches another node. The pause would return if this one became the primary again.
+            self.unpause();
         }
         self.epoch_end.set(None);
         self.watches.borrow().touch_all();

@@ -1,4 +1,4 @@
-//! State of a connection between its requests: user, protocol, name, watched keys, queued commands and subscriptions.
+//! State of a connection between its requests: user, protocol, watched keys, queued commands and subscriptions.
 //! Holds plain state. `dispatch` decides what a request does with it. Leaves bytes and sockets to the connection.
 
 mod command;
@@ -44,11 +44,6 @@ pub(crate) struct Session {
     pub(crate) protocol: Protocol,
     /// Database of the next command, set by SELECT.
     pub(crate) database: DatabaseNumber,
-    /// Name of the connection, set by CLIENT SETNAME.
-    pub(crate) name: Vec<u8>,
-    /// Name of the client library, set by CLIENT SETINFO like its version.
-    pub(crate) library_name: Box<[u8]>,
-    pub(crate) library_version: Box<[u8]>,
     /// Whether replicas may serve reads, set by READONLY.
     pub(crate) readonly: bool,
     /// Handling of replies, set by CLIENT REPLY.
@@ -100,9 +95,6 @@ impl Session {
             user: initial_user(cluster),
             protocol: Protocol::default(),
             database: DatabaseNumber::FIRST,
-            name: Vec::new(),
-            library_name: Box::default(),
-            library_version: Box::default(),
             readonly: false,
             replies: Replies::default(),
             watch: None,
@@ -113,15 +105,6 @@ impl Session {
             blocked: None,
             runs_queue: false,
         }
-    }
-
-    /// Returns to the state of a new connection, for RESET. The name and version of the client library stay.
-    pub(crate) fn reset(&mut self, cluster: &ClusterLayout) {
-        *self = Self {
-            library_name: std::mem::take(&mut self.library_name),
-            library_version: std::mem::take(&mut self.library_version),
-            ..Self::new(cluster)
-        };
     }
 
     /// Returns the number of subscriptions of a topic.
@@ -166,26 +149,14 @@ impl Session {
             .saturating_mul(WATCHED_KEY_BYTES);
         let blocked = self.blocked.as_ref().map_or(0, |request| request.memory_bytes());
         let subscribed = self.subscriber.as_deref().map_or(0, Subscriber::memory_bytes);
-        [watched, blocked, subscribed]
+        let script = self.script.as_deref().map_or(0, RunningScript::memory_bytes);
+        [watched, blocked, subscribed, script]
             .into_iter()
             .fold(transaction, usize::saturating_add)
     }
 
     /// Updates the information that other connections can see.
     pub(crate) fn update_info(&self, info: &mut ClientInfo) {
-        // Not by `memcmp`: with AVX-512 it is very slow for the dangling pointers of empty names. That took a quarter of a PUBLISH.
-        let differs = |copy: &[u8], own: &[u8]| !copy.iter().eq(own);
-        if differs(&info.name, &self.name) {
-            info.name.clone_from(&self.name);
-        }
-        for (copy, own) in [
-            (&mut info.library_name, &self.library_name),
-            (&mut info.library_version, &self.library_version),
-        ] {
-            if differs(copy, own) {
-                copy.clone_from(own);
-            }
-        }
         if info.user != self.user {
             info.user.clone_from(&self.user);
         }

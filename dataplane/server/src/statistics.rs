@@ -1,9 +1,11 @@
-//! Statistics of a shard's commands: calls, times and errors, for INFO, SLOWLOG, LATENCY and the metrics.
-//! Guarantees that recording a command allocates nothing once it has run before, and that no client can make the
-//! statistics grow without bound.
+//! Statistics of a shard's commands: calls, times and errors, for INFO, COMMANDLOG, HOTKEYS, LATENCY and the metrics.
+//! Guarantees that no client can make the statistics grow without bound. Recording a command that has run before allocates nothing,
+//! unless it is logged or hot keys are tracked.
 
+mod command_log;
 mod durations;
-mod slow_log;
+mod excerpt;
+mod hot_keys;
 mod spikes;
 mod stopwatch;
 
@@ -12,11 +14,18 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
+use tenure_engine::Args;
+use tenure_engine::command::{BorrowedSpec, Flags};
+use tenure_types::{BootTime, WallTime};
 
+use self::command_log::LogEntry;
+pub(crate) use self::command_log::{CommandLog, LogKind};
 pub(crate) use self::durations::Durations;
-pub(crate) use self::slow_log::{SlowCommand, SlowLog, cut};
+pub(crate) use self::excerpt::Excerpt;
+pub(crate) use self::hot_keys::{HotKeys, HotKeysOptions};
 pub(crate) use self::spikes::{Spike, Spikes};
 pub(crate) use self::stopwatch::Stopwatch;
+use crate::client::Client;
 
 /// Maximum number of commands with statistics. Applications use some dozens. Plugins add others, and can be replaced
 /// any number of times.
@@ -29,13 +38,36 @@ const CODES_MAX: usize = 128;
 const CODE_BYTES_MAX: usize = 32;
 
 /// Statistics of a shard's commands, since its replica was started on this node or CONFIG RESETSTAT.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Statistics {
     commands: RefCell<HashMap<Box<str>, CommandStatistics, FixedState>>,
     errors: RefCell<BTreeMap<String, u64>>,
     error_replies: Cell<u64>,
-    pub(crate) slow_log: RefCell<SlowLog>,
+    /// Command logs, by [`LogKind`].
+    logs: [RefCell<CommandLog>; 3],
     pub(crate) spikes: RefCell<Spikes>,
+    /// Latest tracking of hot keys. `None` before HOTKEYS START.
+    pub(crate) hot_keys: RefCell<Option<Box<HotKeys>>>,
+}
+
+/// Command that has run for a client.
+pub(crate) struct Execution<'a> {
+    pub(crate) spec: &'a BorrowedSpec<'a>,
+    pub(crate) args: Args<'a>,
+    pub(crate) client: &'a Client,
+    pub(crate) ended_at: BootTime,
+    pub(crate) took: Duration,
+    pub(crate) reply_bytes: usize,
+    pub(crate) has_failed: bool,
+}
+
+/// Returns the size of a request as an array of bulk strings, in bytes.
+fn request_bytes(args: Args<'_>) -> usize {
+    let header_bytes = |len: usize| "$0\r\n".len() + len.checked_ilog10().unwrap_or(0) as usize;
+    let encoded = args
+        .iter()
+        .map(|arg| header_bytes(arg.len()) + arg.len() + "\r\n".len());
+    header_bytes(args.len()) + encoded.sum::<usize>()
 }
 
 /// Statistics of one command.
@@ -69,9 +101,70 @@ impl CommandStatistics {
     }
 }
 
+impl Default for Statistics {
+    fn default() -> Self {
+        Self {
+            commands: RefCell::default(),
+            errors: RefCell::default(),
+            error_replies: Cell::new(0),
+            logs: [LogKind::Slow, LogKind::LargeRequest, LogKind::LargeReply].map(|kind| CommandLog::new(kind).into()),
+            spikes: RefCell::default(),
+            hot_keys: RefCell::default(),
+        }
+    }
+}
+
 impl Statistics {
-    /// Records a call that ended after `took`.
-    pub(crate) fn record(&self, command: &str, took: Duration, has_failed: bool) {
+    /// Records a command in all statistics. `wall` returns the time of day.
+    pub(crate) fn record(&self, execution: &Execution<'_>, wall: impl Fn() -> WallTime) {
+        let Execution { spec, client, took, .. } = *execution;
+        self.count(spec.name, took, execution.has_failed);
+        client.commands.update(|count| count + 1);
+        let event = match spec.flags.has(Flags::FAST) {
+            true => "fast-command",
+            false => "command",
+        };
+        self.spikes.borrow_mut().note(event, took, &wall);
+        if spec.flags.has(Flags::SKIP_SLOWLOG) {
+            return;
+        }
+        for (kind, value) in [
+            (LogKind::Slow, u64::try_from(took.as_micros()).unwrap_or(u64::MAX)),
+            (LogKind::LargeRequest, request_bytes(execution.args) as u64),
+            (LogKind::LargeReply, execution.reply_bytes as u64),
+        ] {
+            let mut log = self.log(kind).borrow_mut();
+            if log.wants(value) {
+                log.add(LogEntry {
+                    id: 0,
+                    ended_at_seconds: wall().as_unix_millis() / 1000,
+                    value,
+                    args: Excerpt::LOGGED.of(spec, execution.args),
+                    client: client.address,
+                    client_name: client.info.borrow().name.to_vec(),
+                });
+            }
+        }
+        if let Some(hot_keys) = self.hot_keys.borrow_mut().as_mut()
+            && hot_keys.is_active(execution.ended_at)
+        {
+            hot_keys.record(execution);
+        }
+    }
+
+    pub(crate) fn log(&self, kind: LogKind) -> &RefCell<CommandLog> {
+        &self.logs[kind as usize]
+    }
+
+    pub(crate) fn is_tracking_hot_keys(&self, now: BootTime) -> bool {
+        self.hot_keys
+            .borrow()
+            .as_ref()
+            .is_some_and(|hot_keys| hot_keys.is_active(now))
+    }
+
+    /// Counts a call that ended after `took`, only in the statistics of its command.
+    pub(crate) fn count(&self, command: &str, took: Duration, has_failed: bool) {
         self.change(command, |statistics| {
             statistics.calls.add(took, 1);
             statistics.failed += u64::from(has_failed);
@@ -120,7 +213,7 @@ impl Statistics {
         self.error_replies.get()
     }
 
-    /// Restarts all counts at zero. The slow log and the latency spikes have commands of their own for that.
+    /// Restarts all counts at zero. The command logs, hot keys and latency spikes have commands of their own for that.
     pub(crate) fn reset(&self) {
         self.commands.borrow_mut().clear();
         self.errors.borrow_mut().clear();
@@ -145,10 +238,10 @@ mod tests {
     fn the_number_of_commands_and_error_codes_is_limited() {
         let statistics = Statistics::default();
         for number in 0..2 * COMMANDS_MAX {
-            statistics.record(&format!("plugin.{number}"), Duration::ZERO, false);
+            statistics.count(&format!("plugin.{number}"), Duration::ZERO, false);
             statistics.record_error(format!("CODE{number} text").as_bytes());
         }
-        statistics.record("plugin.0", Duration::ZERO, false);
+        statistics.count("plugin.0", Duration::ZERO, false);
         let commands = statistics.commands(CommandStatistics::totals);
         assert_eq!(commands.len(), COMMANDS_MAX);
         assert_eq!(commands["plugin.0"].calls, 2);

@@ -87,6 +87,10 @@ impl Draw<'_> {
                     .filter(|slot| slot.is_named("id") || slot.is_named("latitude"));
                 return counted.count().to_string();
             }
+            // Valkey misses places in a polygon whose centroid is beyond the edge of the map.
+            (_, "latitude") if has("BYPOLYGON") && !is_replay => {
+                return self.random.random_range(38.0..40.0_f64).to_string();
+            }
             (_, "longitude" | "latitude") => return self.degrees(argument.name == "latitude"),
             (_, "radius" | "width" | "height") if self.one_in(6) => "0 3000 20000 9000000 -1",
             (_, "radius" | "width" | "height") if has("KM") || has("MI") => "30 60 100 150",

@@ -155,13 +155,10 @@ fn subcommands_are_counted_and_named_as_a_whole() {
 
 #[test]
 fn help_has_a_line_for_each_subcommand() {
-    for name in ["OBJECT", "MEMORY"] {
-        let reply = Shard::new().run(&format!("{name} HELP"));
-        let command = harness::find(&[name.into()]).unwrap();
-        for subcommand in command.subcommands {
-            let word = subcommand.spec.name.split('|').next_back().unwrap().to_uppercase();
-            assert!(reply.contains(&word), "{word} in {reply}");
-        }
+    let reply = Shard::new().run("OBJECT HELP");
+    for subcommand in harness::find(&["OBJECT".into()]).unwrap().subcommands {
+        let word = subcommand.spec.name.split('|').next_back().unwrap().to_uppercase();
+        assert!(reply.contains(&word), "{word} in {reply}");
     }
 }
 

@@ -17,6 +17,9 @@ pub(crate) const UNREAD_BYTES_MAX: usize = 32 << 20;
 /// The same for the link of another replica. It carries all channels, and one script may publish 48 MiB.
 pub(crate) const LINK_UNREAD_BYTES_MAX: usize = 2 * UNREAD_BYTES_MAX;
 
+/// The same for a monitor. All monitors together must leave most of the memory to other connections.
+const MONITOR_UNREAD_BYTES_MAX: usize = 8 << 20;
+
 /// Size of an inbox, in bytes, up to which a push is accepted whatever other connections use.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
@@ -26,8 +29,10 @@ const WORD_BYTES_MAX: usize = 16;
 /// Message for a client that isn't a reply. Clones share their bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Push {
-    /// Encoded array without its first byte, which depends on the client's protocol.
+    /// Encoded message without its first byte, which may depend on the client's protocol.
     pub(crate) bytes: Bytes,
+    /// Whether it is a simple string. Otherwise it is an array.
+    pub(crate) is_line: bool,
     /// Ticket after which it may be sent. `None`: it may be sent at once.
     pub(crate) ticket: Option<Ticket>,
 }
@@ -40,6 +45,15 @@ impl Push {
             writer.array(words.clone().count());
             words.for_each(|word| writer.bulk(word));
         })
+    }
+
+    /// Creates a push of a text without line breaks.
+    pub(super) fn of_line(text: String) -> Self {
+        Self {
+            bytes: (text + "\r\n").into_boxed_str().into_boxed_bytes().into(),
+            is_line: true,
+            ticket: None,
+        }
     }
 
     /// Creates the confirmation of a change of subscriptions: the command, the name, and the number of subscriptions.
@@ -73,8 +87,11 @@ impl Push {
         let mut bytes = BytesMut::with_capacity(bytes);
         write(&mut ReplyWriter::new(&mut bytes, version));
         bytes.advance(1);
-        let bytes = bytes.freeze();
-        Self { bytes, ticket }
+        Self {
+            bytes: bytes.freeze(),
+            is_line: false,
+            ticket,
+        }
     }
 }
 
@@ -105,9 +122,10 @@ impl Clients {
         // The list of pushes may have twice the capacity that it needs.
         let bytes = 2 * size_of::<Push>() + push.bytes.len();
         for client in to.filter(|client| client.must_end().is_none()) {
-            let unread_bytes_max = match client.info.borrow().is_link {
-                true => LINK_UNREAD_BYTES_MAX,
-                false => UNREAD_BYTES_MAX,
+            let unread_bytes_max = match &*client.info.borrow() {
+                info if info.is_link => LINK_UNREAD_BYTES_MAX,
+                info if info.is_monitor => MONITOR_UNREAD_BYTES_MAX,
+                _ => UNREAD_BYTES_MAX,
             };
             let is_slow = client.inbox_bytes() + client.info.borrow().output_bytes >= unread_bytes_max;
             self.account_reply(client, bytes);

@@ -1,24 +1,25 @@
 //! CLIENT: shows and changes the connections to this replica.
 
+mod filter;
 mod hints;
 mod kill;
 mod list;
 pub(super) mod name;
+mod pause;
 mod replies;
 mod tracking;
 mod unblock;
 
 use tenure_engine::command::specs;
 
-use super::argument::{is, to_text};
 use super::container::help;
-use crate::client::Client;
-use crate::session::{SessionCommand, SessionError, Then};
+use crate::session::{SessionCommand, Then};
 
 pub(super) const CLIENT: SessionCommand = SessionCommand::container(
     specs::CLIENT.doc("Commands about connections.", "O(1)"),
     &[
         tracking::CACHING,
+        hints::CAPA,
         name::GETNAME,
         tracking::GETREDIR,
         ID,
@@ -27,12 +28,14 @@ pub(super) const CLIENT: SessionCommand = SessionCommand::container(
         list::LIST,
         hints::NO_EVICT,
         hints::NO_TOUCH,
+        pause::PAUSE,
         replies::REPLY,
         name::SETINFO,
         name::SETNAME,
         tracking::TRACKING,
         tracking::TRACKINGINFO,
         unblock::UNBLOCK,
+        pause::UNPAUSE,
         help(specs::CLIENT_HELP),
     ],
 );
@@ -44,42 +47,6 @@ const ID: SessionCommand = SessionCommand::new(
         Ok(Then::GoOn)
     },
 );
-
-/// Type of a connection, for CLIENT LIST and CLIENT KILL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Type {
-    /// Connection of no other type.
-    Normal,
-    /// Client with a subscription.
-    PubSub,
-    /// Link of another replica.
-    Replica,
-    /// No connection has this type, because replicas read the log.
-    Master,
-}
-
-impl Type {
-    fn of(client: &Client) -> Self {
-        match &*client.info.borrow() {
-            info if info.is_link => Self::Replica,
-            info if info.subscriptions != [0; 3] => Self::PubSub,
-            _ => Self::Normal,
-        }
-    }
-}
-
-fn parse_type(name: &[u8]) -> Result<Type, SessionError> {
-    let types = [
-        ("normal", Type::Normal),
-        ("pubsub", Type::PubSub),
-        ("replica", Type::Replica),
-        ("slave", Type::Replica),
-        ("master", Type::Master),
-    ];
-    let found = types.into_iter().find(|(known, _)| is(name, known));
-    let (_, found) = found.ok_or_else(|| SessionError::UnknownClientType { name: to_text(name) })?;
-    Ok(found)
-}
 
 #[cfg(test)]
 mod tests {

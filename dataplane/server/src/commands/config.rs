@@ -1,7 +1,7 @@
 //! CONFIG: the settings that libraries and tools ask for.
 //!
 //! Settings of the cluster have their real values. The others are those of a Redis server that would behave like this
-//! one. Few can be changed: the thresholds of the slow log and of latency spikes, which belong to this replica, and
+//! one. Few can be changed: the thresholds of the command logs and of latency spikes, which belong to this replica, and
 //! `notify-keyspace-events`, which is part of the shard's data.
 
 mod settings;
@@ -74,7 +74,7 @@ const RESETSTAT: SessionCommand = SessionCommand::new(
 
 const SET: SessionCommand = SessionCommand::new(
     specs::CONFIG_SET.doc(
-        "Changes the keyspace events of the shard, or the thresholds for slow commands on this node.",
+        "Changes the keyspace events of the shard, or the thresholds of the command logs on this node.",
         "O(N) for N settings",
     ),
     set,
@@ -95,8 +95,8 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             event_classes = Some(EventClasses::parse(value).ok_or(SessionError::EventClasses)?);
             continue;
         }
-        let own = OWN_SETTINGS.iter().find(|own| own.name == name);
-        let Some(own) = own else {
+        let own = OWN_SETTINGS.iter().find(|(known, _)| *known == name);
+        let Some((_, own)) = own else {
             let is_known = settings(call.replica, call.turn.image().event_classes())
                 .iter()
                 .any(|(known, _)| *known == name);
@@ -108,9 +108,9 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
                 false => SessionError::UnknownSetting { name },
             });
         };
-        let value = integer(value).ok().filter(|value| own.range.contains(value));
+        let value = integer(value).ok().filter(|value| own.range().contains(value));
         let Some(value) = value else {
-            let (min, max) = (*own.range.start(), *own.range.end());
+            let (min, max) = own.range().into_inner();
             return Err(SessionError::SettingRange { name, min, max });
         };
         changes.push((own, value));
@@ -126,7 +126,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         None => {}
     }
     for (own, value) in changes {
-        (own.set)(&call.replica.statistics, value);
+        own.set(&call.replica.statistics, value);
     }
     call.reply.ok();
     Ok(Then::GoOn)

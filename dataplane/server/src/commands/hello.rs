@@ -39,7 +39,7 @@ fn hello(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.session.user = user;
     if let Some(name) = options.name {
-        call.session.name = name.to_vec();
+        call.client.info.borrow_mut().name = name.into();
     }
     if let Some(protocol) = options.protocol {
         call.session.protocol = protocol;
@@ -152,7 +152,7 @@ mod tests {
             "HELLO 3 AUTH alice wrong SETNAME me",
             "(error) WRONGPASS invalid username-password pair or user is disabled.",
         )]);
-        assert!(server.session.name.is_empty());
+        assert!(server.client.info.borrow().name.is_empty());
         server.check(&[
             ("HELLO 3 AUTH alice secret SETNAME me", "*"),
             ("CLIENT GETNAME", "\"me\""),

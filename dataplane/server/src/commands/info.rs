@@ -11,6 +11,7 @@ use tenure_engine::command::specs;
 use super::argument::{is, names};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 use sections::SECTIONS;
+pub(super) use sections::human;
 
 /// Redis version that clients are told: the one whose commands are supported.
 pub(crate) const VERSION: &str = "7.2.4";
@@ -85,7 +86,7 @@ mod tests {
         let mut server = Server::new();
         assert_eq!(titles(&server.run("INFO")), DEFAULT);
         assert_eq!(titles(&server.run("INFO default")), DEFAULT);
-        assert_eq!(titles(&server.run("INFO everything")).len(), 13);
+        assert_eq!(titles(&server.run("INFO everything")).len(), 14);
         assert!(titles(&server.run("INFO ALL")).contains(&"Commandstats"));
         assert_eq!(titles(&server.run("INFO keyspace nope SERVER")), ["Server", "Keyspace"]);
         server.check(&[

@@ -222,7 +222,7 @@ mod tests {
         let mut server = Server::new();
         for (command, micros) in [("get", 3), ("get", 3), ("get", 100), ("config|get", 1)] {
             let took = Duration::from_micros(micros);
-            server.replica.statistics.record(command, took, false);
+            server.replica.statistics.count(command, took, false);
         }
         let config = r#"["config|get" ["calls" (integer) 1 "histogram_usec" [(integer) 2 (integer) 1]]]"#;
         server.check(&[

@@ -95,7 +95,7 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
         name: "pubsub|relay",
         arity: Arity::Exactly(4),
         ..specs::PUBSUB_NUMPAT
-            .with(Flags::NO_AUTH.and(Flags::NO_MULTI))
+            .with(Flags::NO_AUTH.and(Flags::NO_MULTI).and(Flags::ADMIN))
             .doc("Subscribes another replica to all messages.", "O(1)")
     },
     |call| {

@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Session, SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const RESET: SessionCommand = SessionCommand::new(
     specs::RESET
@@ -12,7 +12,10 @@ pub(super) const RESET: SessionCommand = SessionCommand::new(
 );
 
 fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
-    call.session.reset(&call.replica.cluster());
+    *call.session = Session::new(&call.replica.cluster());
+    // The name and version of the client library stay.
+    call.client.info.borrow_mut().name = Box::default();
+    call.replica.clients.remove_monitor(call.client);
     call.reply.simple("RESET");
     Ok(Then::GoOn)
 }
@@ -26,7 +29,7 @@ mod tests {
         let mut server = Server::new();
         server.check(&[("HELLO 3 AUTH alice secret SETNAME me", "*"), ("RESET", "RESET")]);
         assert_eq!(server.session.user.as_deref(), Some("default"));
-        assert!(server.session.name.is_empty());
+        assert!(server.client.info.borrow().name.is_empty());
         assert_eq!(server.session.protocol, tenure_engine::Protocol::Resp2);
     }
 

@@ -42,7 +42,7 @@ fn sync(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let SyncState::Ready(content) = call.session.sync else {
         return Err(replication_refused("SYNC by a replica"));
     };
-    if call.session.subscriber.is_some() {
+    if call.session.subscriber.is_some() || call.client.info.borrow().is_monitor {
         // Messages would end up within the file.
         return Err(SessionError::ExportToSubscriber);
     }

@@ -6,10 +6,9 @@
 //! the disk of the primary, the others as replicas. There are never more copies, whatever number is requested, so the
 //! timeout has no effect.
 
-use tenure_engine::CommandError;
 use tenure_engine::command::{Flags, Spec, newer, specs};
 
-use super::argument::integer;
+use super::argument::{integer, timeout};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const WAIT: SessionCommand = SessionCommand::new(
@@ -35,7 +34,7 @@ pub(super) const WAITAOF: SessionCommand = SessionCommand::new(
 
 fn wait(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     integer(&call.args[1])?;
-    check_timeout(&call.args[2])?;
+    timeout(&call.args[2])?;
     call.turn.look_at_all();
     call.reply.integer(replica_copies(call));
     Ok(Then::GoOn)
@@ -46,20 +45,12 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         return Err(SessionError::LocalCopies);
     }
     integer(&call.args[2])?;
-    check_timeout(&call.args[3])?;
+    timeout(&call.args[3])?;
     call.turn.look_at_all();
     call.reply.array(2);
     call.reply.integer(1);
     call.reply.integer(replica_copies(call));
     Ok(Then::GoOn)
-}
-
-fn check_timeout(text: &[u8]) -> Result<(), SessionError> {
-    match integer(text) {
-        Ok(0..) => Ok(()),
-        Ok(_) => Err(CommandError::TimeoutNegative.into()),
-        Err(_) => Err(SessionError::TimeoutNotAnInteger),
-    }
 }
 
 fn replica_copies(call: &SessionCall<'_, '_>) -> i64 {

@@ -57,6 +57,8 @@ pub(super) enum Stop {
     AwaitsShard,
     /// The next request waits for something that will wake the client: the end of another client's script, or links to other replicas.
     AwaitsWakeUp,
+    /// The next request, which has this size, waits for the end of CLIENT PAUSE.
+    AwaitsUnpause { request_bytes: usize },
     /// The next request waits for memory for its reply, which has at least this many bytes.
     AwaitsMemory { bytes: usize },
     /// A request waits for keys.
@@ -67,6 +69,12 @@ pub(super) enum Stop {
     Exporting,
     /// The connection ends.
     Closing,
+}
+
+impl Stop {
+    pub(super) fn is_paused(self) -> bool {
+        matches!(self, Self::AwaitsUnpause { .. })
+    }
 }
 
 /// Result of a turn.
@@ -134,6 +142,11 @@ impl<'c> Run<'c> {
                     match then {
                         Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
                         Then::AwaitWakeUp => break Stop::AwaitsWakeUp,
+                        Then::AwaitUnpause => {
+                            break Stop::AwaitsUnpause {
+                                request_bytes: consumed,
+                            };
+                        }
                         Then::AwaitShard => break Stop::AwaitsShard,
                         Then::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
                         Then::GoOn | Then::Close | Then::Block | Then::Pause | Then::RunQueue | Then::RunScript => {}
@@ -202,8 +215,7 @@ impl<'c> Run<'c> {
         turn.deliver_messages(|| self.output.newest_ticket());
         // Messages to this client precede its next reply.
         for push in self.client.take_pushes() {
-            self.output
-                .push(&push.bytes, self.session.protocol, push.ticket, turn.now());
+            self.output.push(&push, self.session.protocol, turn.now());
         }
         match then {
             Then::Block => Some(Stop::Blocked),
@@ -213,6 +225,7 @@ impl<'c> Run<'c> {
             | Then::RunQueue
             | Then::RunScript
             | Then::AwaitShard
+            | Then::AwaitUnpause
             | Then::AwaitWakeUp
             | Then::AwaitMemory { .. } => None,
         }

@@ -8,6 +8,8 @@ mod garbage;
 mod handover;
 mod held_replies;
 mod limits;
+mod monitor;
+mod pause;
 mod pubsub;
 mod requests;
 mod routing;

@@ -11,6 +11,7 @@ use super::blocked::time_out_blocked;
 use super::follow::follow;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
+use super::pause::end_pauses;
 use super::renew::receive_renewals;
 use super::report::error_chain;
 use super::role::{Broken, Role};
@@ -25,7 +26,9 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
         never = time_out_blocked(&replica) => match never {},
+        never = end_pauses(&replica) => match never {},
     };
+    replica.unpause();
     if let Err(broken) = lived {
         let why = error_chain(&broken);
         error!(?replica, error = why, "the shard can't continue");

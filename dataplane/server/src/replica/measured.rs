@@ -29,6 +29,8 @@ pub(crate) struct Measured {
     pub(crate) stats: Stats,
     pub(crate) volatile_keys: usize,
     pub(crate) blocked_clients: usize,
+    /// Remaining time of CLIENT PAUSE.
+    pub(crate) pause_left: Duration,
     /// Number of clients with a subscription.
     pub(crate) subscribers: usize,
     /// Number of channels with subscribers.
@@ -120,7 +122,7 @@ impl Counters {
 pub(crate) struct Tallies {
     /// Number of replies that waited for a record.
     pub(crate) replies_held: Cell<u64>,
-    /// Number of clients that were disconnected because of unread messages.
+    /// Number of clients that were disconnected because of unread messages or lines of MONITOR.
     pub(crate) slow_subscribers: Cell<u64>,
     /// Number of exports that have ended, and of those that have failed.
     pub(crate) exports: Cell<u64>,

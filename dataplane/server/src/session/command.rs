@@ -69,6 +69,8 @@ pub(crate) enum Then {
     AwaitShard,
     /// Keep the request in the input, and retry it when the client is woken. The command has arranged for that.
     AwaitWakeUp,
+    /// Keep the request in the input, and retry it at the end of CLIENT PAUSE.
+    AwaitUnpause,
     /// Retry the request later: unread replies to other clients leave too little memory for its reply, which has at
     /// least this many bytes.
     AwaitMemory { bytes: usize },
@@ -78,4 +80,14 @@ pub(crate) enum Then {
     RunScript,
     /// Run no further request until the script has ended: it is paused. There is no reply yet.
     Pause,
+}
+
+impl Then {
+    /// Whether the request stays in the input, as if it hadn't arrived yet.
+    pub(crate) fn retries(self) -> bool {
+        match self {
+            Self::AwaitShard | Self::AwaitWakeUp | Self::AwaitUnpause | Self::AwaitMemory { .. } => true,
+            Self::GoOn | Self::Close | Self::Block | Self::RunQueue | Self::RunScript | Self::Pause => false,
+        }
+    }
 }

@@ -4,10 +4,11 @@
 //! that a rejected command has changed nothing. The checks have the order of Redis, so a request with two errors gets
 //! the same reply. Leaves to the connection when replies are sent, and how many requests a turn has.
 
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tenure_engine::command::Flags;
+use tenure_engine::command::{BorrowedSpec, Flags};
 use tenure_engine::{Args, CommandError, Position, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
 use tracing::debug;
@@ -16,12 +17,12 @@ use super::{
     Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, SessionError, Table, Then,
     Transaction,
 };
-use crate::client::{Client, End, replies_bytes_max};
+use crate::client::{Client, End, MonitorLine, replies_bytes_max};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
-use crate::replica::{BlockedRequest, Outcome, Refusal, Replica, ReplyTo, TRANSACTION_BYTES_MAX, Turn};
-use crate::statistics::{SlowCommand, cut};
+use crate::replica::{BlockedRequest, Outcome, Paused, Refusal, Replica, ReplyTo, TRANSACTION_BYTES_MAX, Turn};
+use crate::statistics::{Excerpt, Execution};
 
 /// Maximum size of a reply that a command writes after its change, in bytes. INCRBYFLOAT returns up to 5 KB.
 const SHORT_REPLY_BYTES: usize = 8 << 10;
@@ -56,7 +57,7 @@ impl Dispatch<'_, '_> {
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
         let then = self.finish(start, outcome);
-        if !matches!(then, Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }) {
+        if !then.retries() {
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
@@ -86,7 +87,8 @@ impl Dispatch<'_, '_> {
             }
             Outcome::TimedOut => {
                 let name = request.command.spec.name;
-                self.replica.statistics.record(name, Duration::ZERO, false);
+                self.replica.statistics.count(name, Duration::ZERO, false);
+                self.client.commands.update(|count| count + 1);
                 Writer::new(self.output, request.protocol, usize::MAX).null_array();
                 Ok(Then::GoOn)
             }
@@ -128,9 +130,12 @@ impl Dispatch<'_, '_> {
         Some(entry.value().type_name())
     }
 
-    /// Runs a blocked request again, and keeps its reply for the connection. Returns false if it has to wait for the log, or
-    /// for memory for its reply.
+    /// Runs a blocked request again, and keeps its reply for the connection. Returns false if it has to wait: for the log, for memory for
+    /// its reply, or for the end of a pause.
     fn serve(&mut self, request: &BlockedRequest) -> bool {
+        if self.replica.paused().is_some() && request.command.spec.flags.may_write() {
+            return false;
+        }
         self.turn.image().select(request.database());
         let (behind, all_bytes_max) = (self.turn.backlog(true), self.all_bytes_max());
         let clients = &self.replica.clients;
@@ -171,8 +176,12 @@ impl Dispatch<'_, '_> {
                 reply.put_error(&text);
             }
         }
-        let name = request.command.spec.name;
-        self.replica.statistics.record(name, took, has_failed);
+        let args = request.args.as_args();
+        self.record(&Execution {
+            client: &request.client,
+            has_failed,
+            ..self.execution(&request.command.spec, args, took, reply.len())
+        });
         clients.account_reply(&request.client, reply.len());
         let hold = hold_of_reply;
         self.replica.blocked.finish(request, Outcome::Served { reply, hold });
@@ -247,6 +256,13 @@ impl Dispatch<'_, '_> {
             Ok(slots) => slots,
             Err(rejection) => return Err(self.reject(Some(&command), rejection)),
         };
+        if self
+            .replica
+            .paused()
+            .is_some_and(|paused| self.is_paused(&command, paused))
+        {
+            return Ok(Then::AwaitUnpause);
+        }
         if self.session.transaction.is_some() && !command.spec().flags.has(Flags::NOT_QUEUED) {
             return match self.queue(command.clone(), slots, args) {
                 Ok(()) => Ok(Then::GoOn),
@@ -254,6 +270,20 @@ impl Dispatch<'_, '_> {
             };
         }
         self.run_timed(&command, args)
+    }
+
+    /// Whether a command waits for the end of a pause. A script waits when it begins, if it may write.
+    fn is_paused(&self, command: &Registered, paused: Paused) -> bool {
+        let writes = |flags: Flags| flags.may_write() || flags.has(Flags::PUBLISHES);
+        let flags = command.spec().flags;
+        match (paused, &self.session.transaction) {
+            (Paused::All, _) => !flags.has(Flags::NO_AUTH) && !flags.has(Flags::ALLOW_PAUSED),
+            (Paused::Writes, Some(transaction)) if flags.has(Flags::RUNS_QUEUE) => transaction
+                .queue()
+                .iter()
+                .any(|queued| writes(queued.command.spec().flags)),
+            (Paused::Writes, _) => writes(flags) && !flags.has(Flags::RUNS_SCRIPT),
+        }
     }
 
     /// Returns the wait before a rejected request is retried, or `None` if it fails. A request whose reply was too long has
@@ -393,58 +423,85 @@ impl Dispatch<'_, '_> {
         Ok(())
     }
 
-    /// Runs a command, and for EXEC the queued commands. Records the execution time.
+    /// Runs a command, and for EXEC the queued commands. Records it, and shows it to monitors.
     fn run_timed(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
         let (began, before) = (self.turn.looked_at(), self.output.len());
-        let flags = command.spec().flags;
-        self.has_run_write |= flags.may_write();
+        let spec = command.spec();
+        self.has_run_write |= spec.flags.may_write();
         let mut outcome = self.run(command, args);
-        let runs_others = matches!(outcome, Ok(Then::RunQueue | Then::RunScript));
-        match outcome {
-            Ok(Then::RunQueue) => outcome = self.run_queue(),
-            Ok(Then::RunScript) => outcome = self.run_script(command, args),
-            _ => {}
+        let (runs_queue, runs_script) = (
+            matches!(outcome, Ok(Then::RunQueue)),
+            matches!(outcome, Ok(Then::RunScript)),
+        );
+        if runs_queue {
+            outcome = self.run_queue();
+        } else if runs_script {
+            self.show_to_monitors(&spec, args, &self.client.address);
+            outcome = self.run_script(command, args);
         }
-        let bytes = args.bytes() + self.output.len().saturating_sub(before);
-        let is_quick = flags.has(Flags::FAST.and(Flags::READONLY)) && bytes <= QUICK_BYTES_MAX;
+        let reply_bytes = self.output.len().saturating_sub(before);
+        let is_quick =
+            spec.flags.has(Flags::FAST.and(Flags::READONLY)) && args.bytes() + reply_bytes <= QUICK_BYTES_MAX;
         let mut took = self.turn.lap(is_quick);
-        if runs_others {
+        if runs_queue || runs_script {
             took = self.turn.looked_at().elapsed_since(began);
         }
         match &outcome {
-            Ok(Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }) => {}
-            Ok(Then::GoOn | Then::Close | Then::RunQueue | Then::RunScript) => self.record(command, args, took, false),
-            Err(rejection) if self.retry(rejection).is_some() => {}
-            Err(rejection) if rejection.is_failure() => self.record(command, args, took, true),
-            Err(_) => self.replica.statistics.record_rejection(command.name().as_str()),
+            Ok(then) if then.retries() => return outcome,
+            // Recorded when it ends.
+            Ok(Then::Block | Then::Pause) => {}
+            Ok(_) => self.record(&self.execution(&spec, args, took, reply_bytes)),
+            Err(rejection) if self.retry(rejection).is_some() => return outcome,
+            Err(rejection) if rejection.is_failure() => self.record(&Execution {
+                has_failed: true,
+                ..self.execution(&spec, args, took, reply_bytes)
+            }),
+            Err(_) => {
+                self.replica.statistics.record_rejection(spec.name);
+                return outcome;
+            }
+        }
+        if !runs_script {
+            self.show_to_monitors(&spec, args, &self.client.address);
         }
         outcome
     }
 
-    /// Records a command that has run, in the statistics, the latency spikes and the slow log.
-    pub(super) fn record(&self, command: &Registered, args: Args<'_>, took: Duration, has_failed: bool) {
-        let (name, flags, statistics) = (command.name(), command.spec().flags, &self.replica.statistics);
-        statistics.record(name.as_str(), took, has_failed);
-        let event = match flags.has(Flags::FAST) {
-            true => "fast-command",
-            false => "command",
-        };
-        let clock = self.replica.clock();
-        statistics.spikes.borrow_mut().note(event, took, || clock.wall());
-        let mut slow_log = statistics.slow_log.borrow_mut();
-        if slow_log.wants(took) && !flags.has(Flags::SKIP_SLOWLOG) {
-            // Commands that authenticate or change settings may have passwords among their arguments.
-            let is_secret = flags.has(Flags::NO_AUTH) || flags.has(Flags::ADMIN);
-            let words = name.as_str().split('|').count();
-            let args = if is_secret { args.up_to(words) } else { args };
-            slow_log.add(SlowCommand {
-                id: 0,
-                ended_at_seconds: clock.wall().as_unix_millis() / 1000,
-                took,
-                args: cut(args),
-                client: self.client.address,
-                client_name: self.session.name.clone(),
-            });
+    /// Describes a command of this client that has just succeeded.
+    pub(super) fn execution<'e>(
+        &'e self,
+        spec: &'e BorrowedSpec<'e>,
+        args: Args<'e>,
+        took: Duration,
+        reply_bytes: usize,
+    ) -> Execution<'e> {
+        Execution {
+            spec,
+            args,
+            client: self.client,
+            ended_at: self.turn.looked_at(),
+            took,
+            reply_bytes,
+            has_failed: false,
+        }
+    }
+
+    pub(super) fn record(&self, execution: &Execution<'_>) {
+        self.replica
+            .statistics
+            .record(execution, || self.replica.clock().wall());
+    }
+
+    /// Sends a line about a command to the monitors. As in Redis, administrative commands are left out.
+    pub(super) fn show_to_monitors(&self, spec: &BorrowedSpec<'_>, args: Args<'_>, sender: &dyn Display) {
+        if self.replica.clients.has_monitors() && !spec.flags.has(Flags::ADMIN) {
+            let line = MonitorLine {
+                at: self.replica.clock().wall(),
+                database: self.session.database,
+                sender,
+                args: Excerpt::MONITORED.of(spec, args),
+            };
+            self.replica.clients.push_to_monitors(&line, self.all_bytes_max());
         }
     }
 
@@ -568,10 +625,7 @@ impl Dispatch<'_, '_> {
             self.write_error(&rejection.text());
             Then::GoOn
         });
-        let runs_again = matches!(
-            then,
-            Then::Block | Then::Pause | Then::AwaitShard | Then::AwaitWakeUp | Then::AwaitMemory { .. }
-        );
+        let runs_again = then.retries() || matches!(then, Then::Block | Then::Pause);
         match self.session.replies {
             Replies::On | Replies::SkipNext => {}
             Replies::Off => self.output.truncate(start),

@@ -111,10 +111,6 @@ pub(crate) enum SessionError {
     UnknownAttribute { option: String },
     #[error("ERR Unknown client type '{name}'")]
     UnknownClientType { name: String },
-    #[error("ERR Invalid client ID")]
-    InvalidClientId,
-    #[error("ERR client-id should be greater than 0")]
-    ClientIdNotPositive,
     #[error("ERR No such user '{name}'")]
     NoSuchUser { name: String },
     #[error("ERR No such client")]
@@ -147,12 +143,8 @@ pub(crate) enum SessionError {
     UnknownNode { id: String },
     #[error("ERR The specified node is not a master")]
     NotAMaster,
-    #[error("ERR timeout is not an integer or out of range")]
-    TimeoutNotAnInteger,
     #[error("ERR value is out of range, must be between 0 and 1")]
     LocalCopies,
-    #[error("ERR count should be greater than or equal to -1")]
-    SlowlogCount,
     #[error("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")]
     SubcommandArguments { command: &'static str, subcommand: String },
     #[error("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")]
@@ -180,7 +172,7 @@ pub(crate) enum SessionError {
          CLUSTER NODES"
     )]
     ExportOfOneShard { shards: usize },
-    #[error("ERR SYNC is not allowed with subscriptions")]
+    #[error("ERR SYNC is not allowed with subscriptions or after MONITOR")]
     ExportToSubscriber,
     /// Redis command that tenants can't use.
     #[error("ERR {command} is not for tenants: {reason}")]
@@ -202,7 +194,7 @@ pub(crate) enum Reason {
     Users,
     /// The command loads code into the process.
     Modules,
-    /// The command stops, pauses or inspects the process, which other tenants share.
+    /// The command stops or inspects the process, which other tenants share.
     Shared,
     /// The command moves keys without the log.
     Keys,

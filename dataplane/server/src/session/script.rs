@@ -16,7 +16,7 @@ use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, Sessi
 use crate::layout::limit;
 use crate::output::Writer;
 use crate::replica::{MemoryNeed, Refusal, ScriptInfo};
-use crate::statistics::cut;
+use crate::statistics::{self, Excerpt};
 
 /// Time after which a script pauses.
 const SLICE: Duration = Duration::from_millis(5);
@@ -57,6 +57,11 @@ impl RunningScript {
             request: None,
             took: Duration::ZERO,
         })
+    }
+
+    /// Memory of its request, in bytes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.request.as_ref().map_or(0, |(_, args)| args.as_args().bytes())
     }
 
     fn memory_need(&self) -> MemoryNeed {
@@ -169,7 +174,9 @@ impl ScriptHost<'_, '_, '_> {
         let outcome = self.dispatch.run_for_script(&command, args, reply);
         let took = self.dispatch.turn.lap(true);
         let statistics = &self.dispatch.replica.statistics;
-        statistics.record(command.name().as_str(), took, outcome.is_err());
+        statistics.count(spec.name, took, outcome.is_err());
+        self.dispatch.client.commands.update(|count| count + 1);
+        self.dispatch.show_to_monitors(&spec, args, &"lua");
         outcome
     }
 }
@@ -218,11 +225,13 @@ impl Dispatch<'_, '_> {
         // Replicas apply records between two turns, and other commands of a transaction follow in this one.
         let may_pause = !in_transaction && self.turn.standing() == Standing::Primary;
         let Some(outcome) = self.run_slice(&mut script, may_pause) else {
-            let cut = || (command.clone(), Rc::new(cut(args).into_iter().collect()));
+            script
+                .request
+                .get_or_insert_with(|| (command.clone(), Rc::new(args.to_owned())));
             let info = ScriptInfo {
                 name: Rc::clone(&script.script.name),
                 is_function: script.script.is_function,
-                args: Rc::clone(&script.request.get_or_insert_with(cut).1),
+                args: Rc::new(Excerpt::LOGGED.of(&command.spec(), args).into_iter().collect()),
             };
             self.turn.pause_script(self.client, &info);
             self.session.script = Some(script);
@@ -298,11 +307,20 @@ impl Dispatch<'_, '_> {
         };
         self.has_run_write |= command.spec().flags.may_write();
         let before = script.map_or(Duration::ZERO, |script| script.took);
+        let start = self.output.len();
         let outcome = self.run_script(&command, args.as_args());
         let took = before + self.turn.lap(false);
         match &mut self.session.script {
             Some(script) => script.took = took,
-            None => self.record(&command, args.as_args(), took, outcome.is_err()),
+            None => self.record(&statistics::Execution {
+                has_failed: outcome.is_err(),
+                ..self.execution(
+                    &command.spec(),
+                    args.as_args(),
+                    took,
+                    self.output.len().saturating_sub(start),
+                )
+            }),
         }
         outcome
     }

@@ -42,10 +42,15 @@ impl Registered {
         }
     }
 
+    /// Returns the subcommands. If the engine and the session both have a command, it has the subcommands of both.
     pub(crate) fn subcommands(&self) -> Vec<Self> {
         match self {
             Self::Engine(command) => command.subcommands.iter().map(Self::Engine).collect(),
-            Self::Session(command) => command.subcommands.iter().map(Self::Session).collect(),
+            Self::Session(command) => {
+                let namesakes = tenure_engine::commands::all().filter(|other| other.spec.name == command.spec.name);
+                let of_engine = namesakes.flat_map(|other| other.subcommands).map(Self::Engine);
+                of_engine.chain(command.subcommands.iter().map(Self::Session)).collect()
+            }
             Self::Plugin(_) => Vec::new(),
         }
     }

@@ -1,91 +1,206 @@
-//! Checks ops/docs/compatibility.md against a running node: the listed commands are those of `COMMAND LIST`, and
-//! refused commands are refused for the listed reason.
+//! Generates the tables of ops/docs/compatibility.md, and checks that the page has them: the commands of a running shard, those of
+//! redis-server that it refuses or lacks, and the results of Valkey's tests.
+//!
+//! `TENURE_WRITE_PAGE=1 cargo test -p tenure --test all compatibility_page` updates the page. With `TENURE_VALKEY_RESULTS`, it first reads
+//! a new run of Valkey's tests: see ops/docs/testing.md.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
-use redis::aio::MultiplexedConnection;
+use redis::Connection;
+use serde::{Deserialize, Serialize};
+use tenure_compat::Reference;
 
 use crate::support::shard::Shards;
 
-const PAGE: &str = include_str!("../../../docs/compatibility.md");
 /// Maximum number of arguments to try. No refused command needs more.
 const ARGUMENTS_MAX: usize = 8;
 
 #[tokio::test]
-async fn the_page_lists_the_commands_that_a_shard_has() {
+async fn the_page_has_the_commands_of_a_shard_and_the_results_of_the_tests() {
     let shards = Shards::start_plain().await;
     let (_, address) = shards.addresses()[0];
-    let client = redis::Client::open(format!("redis://{address}")).unwrap();
-    let mut connection = client.get_multiplexed_async_connection().await.unwrap();
-
-    let listed: Vec<String> = redis::cmd("COMMAND")
-        .arg("LIST")
-        .query_async(&mut connection)
+    let commands = tokio::task::spawn_blocking(move || command_sections(address));
+    let sections = commands
         .await
-        .unwrap();
-    let there: BTreeSet<String> = listed.iter().map(|name| page_spelling(name)).collect();
-    let documented: Vec<String> = rows("There").flat_map(|row| quoted(row[1])).collect();
-    let unique: BTreeSet<String> = documented.iter().cloned().collect();
-    assert_eq!(
-        documented.len(),
-        unique.len(),
-        "the page names a command twice: {documented:?}"
-    );
-    let missing: Vec<_> = there.difference(&unique).collect();
-    let extra: Vec<_> = unique.difference(&there).collect();
-    assert!(
-        missing.is_empty() && extra.is_empty(),
-        "in ops/docs/compatibility.md, \"There\": not named {missing:?}; named, but not in COMMAND LIST {extra:?}"
-    );
+        .unwrap()
+        .into_iter()
+        .chain([("tests", ValkeyTests::read().section())]);
 
-    for row in rows("Refused") {
-        for name in quoted(row[0]) {
-            let expected = format!("{name} is not for tenants: {}", row[1]);
-            let answer = refusal(&mut connection, &name).await;
-            assert_eq!(answer, expected, "in ops/docs/compatibility.md, \"Refused\"");
+    let file = in_tree("ops/docs/compatibility.md");
+    let committed = fs::read_to_string(&file).unwrap();
+    let page = sections.fold(committed.clone(), |page, (name, text)| {
+        let marker = format!("<!-- generated: {name} -->\n");
+        let (before, rest) = page.split_once(&marker).unwrap();
+        let (_, after) = rest.split_once("<!-- end -->").unwrap();
+        format!("{before}{marker}\n{text}\n<!-- end -->{after}")
+    });
+    if std::env::var_os("TENURE_WRITE_PAGE").is_some() {
+        return fs::write(&file, page).unwrap();
+    }
+    assert!(
+        page == committed,
+        "ops/docs/compatibility.md is out of date\nhint: TENURE_WRITE_PAGE=1 cargo test -p tenure --test all compatibility_page"
+    );
+}
+
+/// Returns the sections about commands, with their names.
+fn command_sections(address: SocketAddr) -> [(&'static str, String); 3] {
+    let reference = Reference::start().unwrap();
+    let (mut ours, mut theirs) = (connect(address), connect(reference.target().address));
+    let there = command_list(&mut ours);
+    let mut by_group: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for name in &there {
+        by_group.entry(group(&mut ours, name)).or_default().push(name);
+    }
+    let others = &command_list(&mut theirs) - &there;
+    let (mut refused, mut missing) = (BTreeMap::<String, Vec<&str>>::new(), Vec::new());
+    for name in &others {
+        match refusal(&mut ours, name) {
+            Some(reason) => refused.entry(reason).or_default().push(name),
+            None => missing.push(name.as_str()),
         }
+    }
+    let rows = |by: &BTreeMap<String, Vec<&str>>| {
+        by.iter()
+            .map(|(key, names)| format!("{key} | {}", quoted(names)))
+            .collect()
+    };
+    [
+        ("commands", table("group | commands", rows(&by_group))),
+        ("missing", format!("Commands of Redis 7.0: {}.\n", quoted(&missing))),
+        ("refused", table("reason | commands", rows(&refused))),
+    ]
+}
+
+fn connect(address: SocketAddr) -> Connection {
+    let client = redis::Client::open(format!("redis://{address}")).unwrap();
+    client.get_connection().unwrap()
+}
+
+/// Returns the names of all commands, such as `CONFIG GET`.
+fn command_list(connection: &mut Connection) -> BTreeSet<String> {
+    let names: Vec<String> = redis::cmd("COMMAND").arg("LIST").query(connection).unwrap();
+    names.iter().map(|name| name.replace('|', " ").to_uppercase()).collect()
+}
+
+/// Returns the group of a command's first word in `COMMAND DOCS`.
+fn group(connection: &mut Connection, name: &str) -> String {
+    let request = redis::cmd("COMMAND").arg("DOCS").arg(name.split(' ').next()).clone();
+    let (_, mut docs): (String, BTreeMap<String, redis::Value>) = request.query(connection).unwrap();
+    redis::from_redis_value(docs.remove("group").unwrap()).unwrap()
+}
+
+/// Returns the reason why a command is refused, or `None` if it is unknown.
+fn refusal(connection: &mut Connection, name: &str) -> Option<String> {
+    let mut errors = (0..=ARGUMENTS_MAX).map(|arguments| {
+        let words: Vec<_> = name.split(' ').chain(std::iter::repeat_n("x", arguments)).collect();
+        redis::Cmd::new().arg(words).exec(connection).unwrap_err()
+    });
+    errors.find_map(|error| Some(error.detail()?.split_once("is not for tenants: ")?.1.to_owned()))
+}
+
+/// Results of Valkey's own tests on Tenure.
+#[derive(Debug, Serialize, Deserialize)]
+struct ValkeyTests {
+    /// Number of tests that Valkey passes, by unit.
+    units: BTreeMap<String, usize>,
+    failures: Vec<Failures>,
+}
+
+/// Tests that Valkey passes and Tenure doesn't, for one reason.
+#[derive(Debug, Serialize, Deserialize)]
+struct Failures {
+    reason: String,
+    /// Names, each after its unit and a colon.
+    tests: BTreeSet<String>,
+}
+
+/// Status and details of each test, by unit, as the runner of the tests writes them.
+type Run = BTreeMap<String, BTreeMap<String, (String, String)>>;
+
+impl ValkeyTests {
+    fn read() -> Self {
+        let file = in_tree("ops/docs/evidence/valkey-tests.json");
+        let mut tests: Self = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
+        if let Some(folder) = std::env::var_os("TENURE_VALKEY_RESULTS").map(PathBuf::from) {
+            let run =
+                |name| serde_json::from_slice(&fs::read(folder.join(name).join("results.json")).unwrap()).unwrap();
+            tests.update(&run("real"), &run("tenure"));
+            fs::write(&file, serde_json::to_string_pretty(&tests).unwrap() + "\n").unwrap();
+        }
+        let is_explained = tests.failures.iter().all(|failures| !failures.reason.is_empty());
+        assert!(
+            is_explained,
+            "tests fail without a reason\nhint: add it in {}",
+            file.display()
+        );
+        tests
+    }
+
+    /// Takes the results of a new run. Tests that still fail keep their reasons, and others get an empty one.
+    fn update(&mut self, real: &Run, ours: &Run) {
+        let mut failed = BTreeSet::new();
+        self.units.clear();
+        for (unit, tests) in real {
+            for (name, _) in tests.iter().filter(|(_, (status, _))| status == "ok") {
+                *self.units.entry(unit.clone()).or_default() += 1;
+                let result = ours.get(unit).and_then(|tests| tests.get(name));
+                if result.is_none_or(|(status, _)| status != "ok") {
+                    failed.insert(format!("{unit}: {name}"));
+                }
+            }
+        }
+        for failures in &mut self.failures {
+            failures.tests.retain(|test| failed.remove(test));
+        }
+        let reason = String::new();
+        self.failures.push(Failures { reason, tests: failed });
+        self.failures.retain(|failures| !failures.tests.is_empty());
+    }
+
+    fn section(&self) -> String {
+        let unit_of = |test: &String| test.split_once(": ").unwrap().0.to_owned();
+        let failed: Vec<_> = self
+            .failures
+            .iter()
+            .flat_map(|failures| &failures.tests)
+            .map(unit_of)
+            .collect();
+        let all: usize = self.units.values().sum();
+        let (mut complete, mut partial) = (Vec::new(), Vec::new());
+        for (unit, count) in &self.units {
+            match failed.iter().filter(|other| *other == unit).count() {
+                0 => complete.push(format!("`{unit}` ({count})")),
+                failures => partial.push(format!("`{unit}` | {} of {count}", count - failures)),
+            }
+        }
+        let reasons = self
+            .failures
+            .iter()
+            .map(|failures| format!("{} | {}", failures.tests.len(), failures.reason));
+        format!(
+            "**Tenure passes {} of the {all} tests that Valkey passes.**\n\nAll tests of these units pass: {}.\n\n{}\n{}",
+            all - failed.len(),
+            complete.join(", "),
+            table("other units | passed", partial),
+            table("tests that fail | reason", reasons.collect()),
+        )
     }
 }
 
-/// Returns the error of a command that has as many arguments as it needs.
-async fn refusal(connection: &mut MultiplexedConnection, name: &str) -> String {
-    let mut answer = String::new();
-    for arguments in 0..=ARGUMENTS_MAX {
-        let mut command = redis::Cmd::new();
-        for word in name.split(' ').chain(std::iter::repeat_n("x", arguments)) {
-            command.arg(word);
-        }
-        let error = command.query_async::<redis::Value>(connection).await.unwrap_err();
-        answer = error.detail().unwrap_or_default().to_owned();
-        if !answer.starts_with("wrong number of arguments") {
-            break;
-        }
-    }
-    answer
+/// Returns a table of two columns.
+fn table(head: &str, rows: Vec<String>) -> String {
+    let rows: String = rows.into_iter().map(|row| format!("| {row} |\n")).collect();
+    format!("| {head} |\n|---|---|\n{rows}")
 }
 
-/// Converts a name of `COMMAND LIST` to the spelling on the page.
-fn page_spelling(name: &str) -> String {
-    name.replace('|', " ").to_uppercase()
+fn quoted(names: &[&str]) -> String {
+    format!("`{}`", names.join("`, `"))
 }
 
-/// Returns the cells of a section's table, without its headings.
-fn rows(section: &str) -> impl Iterator<Item = Vec<&'static str>> {
-    let head = format!("## {section}");
-    let lines = PAGE.lines().skip_while(move |line| *line != head).skip(1);
-    let lines = lines.take_while(|line| !line.starts_with("## "));
-    let rows: Vec<Vec<&str>> = lines
-        .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"))
-        .map(|line| line.split(" | ").collect())
-        .collect();
-    assert!(
-        rows.len() > 1,
-        "ops/docs/compatibility.md has no table under \"{section}\""
-    );
-    rows.into_iter().skip(1)
-}
-
-/// Returns the texts in backticks.
-fn quoted(cell: &str) -> Vec<String> {
-    cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+fn in_tree(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }

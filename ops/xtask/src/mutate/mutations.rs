@@ -364,6 +364,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "rdb_export::the_file_has_the_data_of_the_moment_at_which_the_export_began",
     },
     Mutation {
+        name: "pause-after-commit",
+        file: "dataplane/server/src/commands/client/pause.rs",
+        text: "call.turn.look_at_all();",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::pause::the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

@@ -1,13 +1,12 @@
-//! MEMORY: memory that a key takes.
-//! The subcommands about the allocator are missing: they describe one process, and a shard moves between processes.
+//! MEMORY USAGE: memory that a key takes. The server adds the other subcommands of MEMORY.
 
 use crate::command::{Command, specs};
-use crate::commands::{reply_help, unknown_subcommand};
+use crate::commands::unknown_subcommand;
 use crate::{Args, CommandError, Entry, number};
 
 pub(super) const MEMORY: Command = Command::container(
     specs::MEMORY.doc("Commands about memory.", "Depends on the subcommand."),
-    &[HELP, USAGE],
+    &[USAGE],
     |call| Err(unknown_subcommand("MEMORY", &call.args[1])),
 );
 
@@ -37,15 +36,3 @@ fn check_usage_options(options: Args<'_>) -> Result<(), CommandError> {
     }
     Ok(())
 }
-
-const HELP: Command = Command::new(specs::MEMORY_HELP.doc("Lists the subcommands.", "O(1)"), |call| {
-    let subcommands = [
-        (
-            "USAGE <key> [SAMPLES <count>]",
-            "Returns the bytes of memory that the key takes. SAMPLES changes nothing: the result is exact.",
-        ),
-        ("HELP", "Returns this text."),
-    ];
-    reply_help(call.reply, "MEMORY", &subcommands);
-    Ok(())
-});

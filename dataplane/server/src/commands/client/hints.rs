@@ -1,4 +1,4 @@
-//! CLIENT NO-EVICT and NO-TOUCH: accepted, but without effect.
+//! CLIENT CAPA, NO-EVICT and NO-TOUCH: accepted, but without effect.
 //!
 //! NO-EVICT can't protect a connection: if all connections of a shard together use too much memory, the largest one is
 //! closed. Otherwise one tenant could exhaust the node's memory. NO-TOUCH would not change any reply, so accesses
@@ -6,8 +6,20 @@
 
 use tenure_engine::command::{newer, specs};
 
-use crate::commands::argument::one_of;
+use crate::commands::argument::{is, one_of};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+
+pub(super) const CAPA: SessionCommand = SessionCommand::new(
+    newer::CLIENT_CAPA.doc(
+        "Announces capabilities of the client, which only CLIENT LIST shows.",
+        "O(1)",
+    ),
+    |call| {
+        call.client.info.borrow_mut().follows_redirects |= call.args.from(2).iter().any(|word| is(word, "redirect"));
+        call.reply.ok();
+        Ok(Then::GoOn)
+    },
+);
 
 pub(super) const NO_EVICT: SessionCommand = SessionCommand::new(
     specs::CLIENT_NO_EVICT.doc(

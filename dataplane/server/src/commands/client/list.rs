@@ -1,17 +1,12 @@
 //! CLIENT LIST and CLIENT INFO: the connections to this replica, one per line.
-//! Guarantees that a line has the fields of Redis in the same order, since clients parse it. Fields that don't apply
+//! Guarantees that a line has the fields of Valkey 9 in the same order, since clients parse it. Fields that don't apply
 //! here are 0. Only the memory of the input and output buffers is counted.
 
-use std::collections::BTreeSet;
-use std::rc::Rc;
-
-use tenure_engine::CommandError;
 use tenure_engine::command::specs;
 use tenure_types::BootTime;
 
-use super::{Type, parse_type};
+use super::filter::{Type, select};
 use crate::client::Client;
-use crate::commands::argument::{integer, is};
 use crate::session::{DEFAULT_USER, SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const LIST: SessionCommand = SessionCommand::new(
@@ -20,51 +15,27 @@ pub(super) const LIST: SessionCommand = SessionCommand::new(
 );
 
 fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
-    let all = call.replica.clients.list();
-    let wanted = match (call.args.get(2), call.args.get(3)) {
-        (None, _) => all,
-        (Some(option), Some(name)) if is(option, "type") && call.args.len() == 4 => {
-            let wanted = parse_type(name)?;
-            all.into_iter().filter(|client| Type::of(client) == wanted).collect()
-        }
-        (Some(option), Some(_)) if is(option, "id") => by_id(call, &all)?,
-        _ => return Err(CommandError::Syntax.into()),
-    };
+    let wanted = select(call, false)?;
     let now = call.turn.now();
-    let lines: Vec<u8> = wanted.iter().flat_map(|client| line(client, now)).collect();
-    call.reply.verbatim("txt", &String::from_utf8_lossy(&lines));
+    let lines: String = wanted.iter().map(|client| line(client, now)).collect();
+    call.reply.verbatim("txt", &lines);
     Ok(Then::GoOn)
-}
-
-/// Returns the clients with the requested IDs, in the order of the request and without duplicates.
-fn by_id(call: &SessionCall<'_, '_>, all: &[Rc<Client>]) -> Result<Vec<Rc<Client>>, SessionError> {
-    let mut wanted = Vec::new();
-    let mut seen = BTreeSet::new();
-    for id in call.args.from(3).iter() {
-        let id = integer(id).map_err(|_| SessionError::InvalidClientId)?;
-        let found = u64::try_from(id).ok().filter(|id| seen.insert(*id));
-        // `all` is sorted by ID.
-        let found = found.and_then(|id| all.binary_search_by_key(&id, |client| client.id).ok());
-        wanted.extend(found.and_then(|at| all.get(at)).cloned());
-    }
-    Ok(wanted)
 }
 
 pub(super) const INFO: SessionCommand = SessionCommand::new(
     specs::CLIENT_INFO.doc("Describes the connection as a line of CLIENT LIST.", "O(1)"),
     |call| {
-        let line = line(call.client, call.turn.now());
-        call.reply.verbatim("txt", &String::from_utf8_lossy(&line));
+        call.reply.verbatim("txt", &line(call.client, call.turn.now()));
         Ok(Then::GoOn)
     },
 );
 
-fn line(client: &Client, now: BootTime) -> Vec<u8> {
+/// Returns the letters of the field `flags`.
+pub(super) fn flags(client: &Client) -> String {
     let info = client.info.borrow();
-    let age = now.elapsed_since(client.since).as_secs();
-    let idle = now.elapsed_since(client.last_active.get()).as_secs();
     let mut flags = String::new();
     for (applies, flag) in [
+        (info.is_monitor, 'O'),
         (Type::of(client) == Type::Replica, 'S'),
         (Type::of(client) == Type::PubSub, 'P'),
         (info.queued.is_some(), 'x'),
@@ -77,6 +48,13 @@ fn line(client: &Client, now: BootTime) -> Vec<u8> {
     if flags.is_empty() {
         flags.push('N');
     }
+    flags
+}
+
+fn line(client: &Client, now: BootTime) -> String {
+    let info = client.info.borrow();
+    let age = now.elapsed_since(client.since).as_secs();
+    let idle = now.elapsed_since(client.last_active.get()).as_secs();
     let queued = info.queued.map_or("-1".to_owned(), |queued| queued.to_string());
     let events = if info.output_bytes > 0 { "rw" } else { "r" };
     let command = if info.command.as_str().is_empty() {
@@ -85,15 +63,17 @@ fn line(client: &Client, now: BootTime) -> Vec<u8> {
         info.command.as_str()
     };
     let resp = if info.resp3 { 3 } else { 2 };
-    let fields: [(&str, String); 29] = [
+    let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
+    let fields = [
         ("id", client.id.to_string()),
         ("addr", client.address.to_string()),
         ("laddr", client.local_address.to_string()),
         ("fd", "-1".to_owned()),
-        ("name", String::from_utf8_lossy(&info.name).into_owned()),
+        ("name", text(&info.name)),
         ("age", age.to_string()),
         ("idle", idle.to_string()),
-        ("flags", flags),
+        ("flags", flags(client)),
+        ("capa", if info.follows_redirects { "r" } else { "" }.to_owned()),
         ("db", info.database.get().to_string()),
         ("sub", info.subscriptions[0].to_string()),
         ("psub", info.subscriptions[1].to_string()),
@@ -118,17 +98,13 @@ fn line(client: &Client, now: BootTime) -> Vec<u8> {
         ("user", info.user.clone().unwrap_or_else(|| DEFAULT_USER.to_owned())),
         ("redir", "-1".to_owned()),
         ("resp", resp.to_string()),
+        ("lib-name", text(&info.library_name)),
+        ("lib-ver", text(&info.library_version)),
+        ("tot-net-in", client.input_bytes.get().to_string()),
+        ("tot-net-out", client.output_bytes.get().to_string()),
+        ("tot-cmds", client.commands.get().to_string()),
     ];
-    let mut line = fields
-        .map(|(name, value)| format!("{name}={value}"))
-        .join(" ")
-        .into_bytes();
-    for (name, value) in [(" lib-name=", &info.library_name), (" lib-ver=", &info.library_version)] {
-        line.extend_from_slice(name.as_bytes());
-        line.extend_from_slice(value);
-    }
-    line.push(b'\n');
-    line
+    fields.map(|(name, value)| format!("{name}={value}")).join(" ") + "\n"
 }
 
 #[cfg(test)]
@@ -139,45 +115,22 @@ mod tests {
     use crate::commands::harness::Server;
 
     #[test]
-    fn a_line_has_the_fields_of_redis() {
+    fn a_line_has_the_fields_of_valkey() {
         let mut server = Server::new();
         server.clock.advance(Duration::from_millis(2_500));
         server.check(&[
             ("CLIENT SETNAME me", "OK"),
             (
                 "CLIENT INFO",
-                "id=7 addr=127.0.0.1:50007 laddr=127.0.0.1:7001 fd=-1 name=me age=2 idle=2 flags=N db=0 sub=0 psub=0 \
+                "id=7 addr=127.0.0.1:50007 laddr=127.0.0.1:7001 fd=-1 name=me age=2 idle=2 flags=N capa= db=0 sub=0 psub=0 \
                  ssub=0 multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 \
-                 tot-mem=0 events=r cmd=client|info user=default redir=-1 resp=2 lib-name= lib-ver=\n",
+                 tot-mem=0 events=r cmd=client|info user=default redir=-1 resp=2 lib-name= lib-ver= \
+                 tot-net-in=0 tot-net-out=0 tot-cmds=0\n",
             ),
             ("SELECT 3", "OK"),
         ]);
         assert!(server.run("CLIENT LIST").contains(" db=3 "));
-    }
-
-    #[test]
-    fn connections_are_listed_by_type_and_number() {
-        let mut server = Server::new();
         server.connect(9, "127.0.0.1:50009").end(End::Killed);
-        let mut ids = |line: &str| -> Vec<String> {
-            let reply = server.run(line);
-            reply
-                .lines()
-                .map(|line| line.split(' ').next().unwrap().to_owned())
-                .collect()
-        };
-        assert_eq!(ids("CLIENT LIST"), ["id=7", "id=9"]);
-        assert_eq!(ids("CLIENT LIST TYPE NORMAL"), ["id=7", "id=9"]);
-        assert_eq!(ids("CLIENT LIST TYPE pubsub"), [""; 0]);
-        assert_eq!(ids("CLIENT LIST ID 9 8 7 9"), ["id=9", "id=7"]);
-        server.check(&[
-            ("CLIENT LIST ID", "(error) ERR syntax error"),
-            ("CLIENT LIST ID a", "(error) ERR Invalid client ID"),
-            ("CLIENT LIST TYPE", "(error) ERR syntax error"),
-            ("CLIENT LIST TYPE foo", "(error) ERR Unknown client type 'foo'"),
-            ("CLIENT LIST TYPE normal ID 3", "(error) ERR syntax error"),
-            ("CLIENT LIST foo", "(error) ERR syntax error"),
-        ]);
         assert!(server.run("CLIENT LIST ID 9").contains(" flags=A "));
     }
 }

@@ -14,7 +14,7 @@ pub(super) const SETNAME: SessionCommand = SessionCommand::new(
     |call| {
         let name = &call.args[2];
         check_name("Client names", name)?;
-        call.session.name = name.to_vec();
+        call.client.info.borrow_mut().name = name.into();
         call.reply.ok();
         Ok(Then::GoOn)
     },
@@ -23,8 +23,8 @@ pub(super) const SETNAME: SessionCommand = SessionCommand::new(
 pub(super) const GETNAME: SessionCommand = SessionCommand::new(
     specs::CLIENT_GETNAME.doc("Returns the name of the connection.", "O(1)"),
     |call| {
-        let name = Some(call.session.name.as_slice()).filter(|name| !name.is_empty());
-        call.reply.bulk_or_null(name);
+        let name = &*call.client.info.borrow().name;
+        call.reply.bulk_or_null(Some(name).filter(|name| !name.is_empty()));
         Ok(Then::GoOn)
     },
 );
@@ -38,10 +38,10 @@ fn set_info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let (attribute, value) = (&call.args[2], &call.args[3]);
     if is(attribute, "lib-name") {
         check_name("lib-name", value)?;
-        call.session.library_name = value.into();
+        call.client.info.borrow_mut().library_name = value.into();
     } else if is(attribute, "lib-ver") {
         check_name("lib-ver", value)?;
-        call.session.library_version = value.into();
+        call.client.info.borrow_mut().library_version = value.into();
     } else {
         let option = to_text(attribute);
         return Err(SessionError::UnknownAttribute { option });
@@ -104,6 +104,6 @@ mod tests {
             ("CLIENT SETINFO foo bar", "(error) ERR Unrecognized option 'foo'"),
         ]);
         let line = server.run("CLIENT INFO");
-        assert!(line.ends_with(" lib-name=redis-py lib-ver=5.0.1\n"), "{line}");
+        assert!(line.contains(" lib-name=redis-py lib-ver=5.0.1 "), "{line}");
     }
 }

@@ -1,6 +1,6 @@
 //! COMMAND GETKEYS and GETKEYSANDFLAGS: the keys of a request.
 
-use tenure_engine::command::{Access, KeySpec, specs};
+use tenure_engine::command::{Access, Group, KeySpec, specs};
 use tenure_engine::{Args, Reply};
 
 use super::describe::flags;
@@ -57,7 +57,10 @@ fn keys<'a>(call: &SessionCall<'a, '_>) -> Result<Vec<(&'a [u8], KeySpec)>, Sess
                 .map(|key| (key, as_requested(*key_spec, spec.name, request))),
         );
     };
-    spec.visit_keys(request, see).ok_or(SessionError::CommandArguments)?;
+    // Scripts need no keys.
+    if spec.visit_keys(request, see).is_none() && spec.group != Group::Scripting {
+        return Err(SessionError::CommandArguments);
+    }
     Ok(found)
 }
 

@@ -8,7 +8,7 @@ use tenure_engine::EventClasses;
 use crate::client::{LINK_UNREAD_BYTES_MAX, UNREAD_BYTES_MAX};
 use crate::commands::cluster::view::View;
 use crate::replica::Replica;
-use crate::statistics::{SlowLog, Statistics};
+use crate::statistics::{CommandLog, LogKind, Statistics};
 
 /// Settings that are the same for every cluster. A Redis server with these values would behave like this one.
 const FIXED: &[(&str, &str)] = &[
@@ -65,61 +65,85 @@ const FIXED: &[(&str, &str)] = &[
     ("zset-max-ziplist-value", "64"),
 ];
 
-/// Setting of one replica that its tenant can change.
-pub(super) struct OwnSetting {
-    pub(super) name: &'static str,
-    pub(super) range: RangeInclusive<i64>,
-    get: fn(&Statistics) -> i64,
-    pub(super) set: fn(&Statistics, i64),
-}
-
-/// Settings that CONFIG SET changes.
-pub(super) const OWN_SETTINGS: [OwnSetting; 3] = [
-    OwnSetting {
-        name: "latency-monitor-threshold",
-        range: 0..=MILLIS_MAX,
-        get: |statistics| {
-            let threshold = statistics.spikes.borrow().threshold;
-            threshold.map_or(0, |threshold| number(threshold.as_millis()))
-        },
-        // 0 disables it.
-        set: |statistics, millis| {
-            let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
-            statistics.spikes.borrow_mut().threshold = millis.map(Duration::from_millis);
-        },
-    },
-    OwnSetting {
-        name: "slowlog-log-slower-than",
-        range: -1..=MILLIS_MAX * 1000,
-        get: |statistics| {
-            let slower_than = statistics.slow_log.borrow().slower_than;
-            slower_than.map_or(-1, |slower_than| number(slower_than.as_micros()))
-        },
-        // -1 disables it.
-        set: |statistics, micros| {
-            let slower_than = u64::try_from(micros).ok().map(Duration::from_micros);
-            statistics.slow_log.borrow_mut().slower_than = slower_than;
-        },
-    },
-    OwnSetting {
-        name: "slowlog-max-len",
-        range: 0..=SlowLog::LEN_MAX as i64,
-        get: |statistics| number(statistics.slow_log.borrow().len_max() as u128),
-        set: |statistics, len_max| {
-            statistics
-                .slow_log
-                .borrow_mut()
-                .keep(usize::try_from(len_max).unwrap_or_default());
-        },
-    },
+/// Settings of one replica that CONFIG SET changes. The slow log has the names of both Redis and Valkey.
+pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 9] = [
+    ("commandlog-execution-slower-than", OwnSetting::Threshold(LogKind::Slow)),
+    (
+        "commandlog-large-reply-max-len",
+        OwnSetting::Length(LogKind::LargeReply),
+    ),
+    (
+        "commandlog-large-request-max-len",
+        OwnSetting::Length(LogKind::LargeRequest),
+    ),
+    (
+        "commandlog-reply-larger-than",
+        OwnSetting::Threshold(LogKind::LargeReply),
+    ),
+    (
+        "commandlog-request-larger-than",
+        OwnSetting::Threshold(LogKind::LargeRequest),
+    ),
+    ("commandlog-slow-execution-max-len", OwnSetting::Length(LogKind::Slow)),
+    ("latency-monitor-threshold", OwnSetting::SpikeThreshold),
+    ("slowlog-log-slower-than", OwnSetting::Threshold(LogKind::Slow)),
+    ("slowlog-max-len", OwnSetting::Length(LogKind::Slow)),
 ];
 
-/// Longest threshold, in milliseconds: a day.
-const MILLIS_MAX: i64 = 86_400_000;
-
-fn number(value: u128) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
+/// Setting of one replica that its tenant can change.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum OwnSetting {
+    /// Shortest latency spike, in milliseconds. 0 disables them.
+    SpikeThreshold,
+    /// Threshold of a command log. -1 disables the log.
+    Threshold(LogKind),
+    /// Maximum number of entries of a command log.
+    Length(LogKind),
 }
+
+impl OwnSetting {
+    pub(super) fn range(self) -> RangeInclusive<i64> {
+        match self {
+            Self::SpikeThreshold => 0..=MILLIS_MAX,
+            Self::Threshold(_) => -1..=i64::MAX,
+            Self::Length(_) => 0..=CommandLog::LEN_MAX as i64,
+        }
+    }
+
+    pub(super) fn set(self, statistics: &Statistics, value: i64) {
+        let unsigned = u64::try_from(value).ok();
+        match self {
+            Self::SpikeThreshold => {
+                statistics.spikes.borrow_mut().threshold =
+                    unsigned.filter(|millis| *millis > 0).map(Duration::from_millis);
+            }
+            Self::Threshold(kind) => statistics.log(kind).borrow_mut().threshold = unsigned,
+            Self::Length(kind) => statistics.log(kind).borrow_mut().keep(value.try_into().unwrap_or(0)),
+        }
+    }
+
+    fn get(self, statistics: &Statistics) -> String {
+        match self {
+            Self::SpikeThreshold => statistics
+                .spikes
+                .borrow()
+                .threshold
+                .unwrap_or_default()
+                .as_millis()
+                .to_string(),
+            Self::Threshold(kind) => statistics
+                .log(kind)
+                .borrow()
+                .threshold
+                .map_or(-1, i128::from)
+                .to_string(),
+            Self::Length(kind) => statistics.log(kind).borrow().len_max().to_string(),
+        }
+    }
+}
+
+/// Longest threshold of latency spikes, in milliseconds: a day.
+const MILLIS_MAX: i64 = 86_400_000;
 
 /// Returns all settings with their values for this cluster.
 pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&'static str, String)> {
@@ -148,6 +172,6 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
     let fixed = FIXED.iter().map(|(name, value)| (*name, (*value).to_owned()));
     let of_replica = OWN_SETTINGS
         .iter()
-        .map(|own| (own.name, (own.get)(&replica.statistics).to_string()));
+        .map(|(name, own)| (*name, own.get(&replica.statistics)));
     fixed.chain(own).chain(of_replica).collect()
 }

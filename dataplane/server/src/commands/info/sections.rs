@@ -8,7 +8,7 @@ use super::{Shown, VERSION};
 use crate::commands::cluster::view::View;
 use crate::layout::limit;
 use crate::pubsub::Topic;
-use crate::replica::Loading;
+use crate::replica::{Loading, Paused};
 use crate::session::SessionCall;
 use crate::statistics::{CommandStatistics, CommandTotals};
 
@@ -145,6 +145,7 @@ pub(super) const SECTIONS: &[Section] = &[
     section("commandstats", "Commandstats", Shown::WithAll, command_stats),
     section("errorstats", "Errorstats", Shown::ByDefault, error_stats),
     section("latencystats", "Latencystats", Shown::WithAll, latency_stats),
+    section("hotkeys", "Hotkeys", Shown::WithAll, hot_keys),
     section("cluster", "Cluster", Shown::ByDefault, cluster),
     section("keyspace", "Keyspace", Shown::ByDefault, keyspace),
 ];
@@ -158,6 +159,8 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let view = View::of(call.replica);
     let uptime = call.turn.now().elapsed_since(call.replica.started_at()).as_secs();
     line(text, "redis_version", VERSION);
+    // As in a build of Redis outside of git.
+    line(text, "redis_git_sha1", "00000000");
     line(text, "tenure_version", env!("CARGO_PKG_VERSION"));
     line(text, "redis_mode", call.replica.cluster().mode());
     line(text, "os", "Linux");
@@ -180,12 +183,24 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
 
 fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "connected_clients", call.replica.clients.len());
-    line(text, "blocked_clients", call.replica.blocked.len());
+    line(text, "blocked_clients", call.replica.blocked_clients());
     let (keys, keys_on_removal) = call.replica.blocked.keys();
     line(text, "total_blocking_keys", keys);
     line(text, "total_blocking_keys_on_nokey", keys_on_removal);
     line(text, "pubsub_clients", call.replica.channels.subscribers());
     line(text, "maxclients", call.replica.cluster().spec.connections_max);
+    let (reason, actions) = match call.replica.paused() {
+        None => ("none", "none"),
+        Some(Paused::Writes) => ("client_pause", "write"),
+        Some(Paused::All) => ("client_pause", "all"),
+    };
+    line(text, "paused_reason", reason);
+    line(text, "paused_actions", actions);
+    line(
+        text,
+        "paused_timeout_milliseconds",
+        call.replica.pause_left().as_millis(),
+    );
 }
 
 fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
@@ -324,7 +339,11 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
 
 fn cpu(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let busy = call.replica.tallies.busy().as_secs_f64();
-    for name in ["used_cpu_user", "used_cpu_user_main_thread"] {
+    for name in [
+        "used_cpu_user",
+        "used_cpu_user_main_thread",
+        "used_active_time_main_thread",
+    ] {
         line(text, name, format_args!("{busy:.6}"));
     }
 }
@@ -365,6 +384,11 @@ fn latency_stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     }
 }
 
+fn hot_keys(call: &mut SessionCall<'_, '_>, text: &mut String) {
+    let is_active = call.replica.statistics.is_tracking_hot_keys(call.turn.now());
+    line(text, "hotkeys-tracking-active", u8::from(is_active));
+}
+
 fn cluster(_call: &mut SessionCall<'_, '_>, text: &mut String) {
     // Programs read this before they send CLUSTER commands, which answer in every cluster. Those that want to know whether keys of
     // different slots may meet read `redis_mode`.
@@ -403,7 +427,7 @@ fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn nothing(_call: &mut SessionCall<'_, '_>, _text: &mut String) {}
 
 /// Formats a number of bytes like Redis, such as `1.68M`.
-fn human(bytes: usize) -> String {
+pub(in crate::commands) fn human(bytes: usize) -> String {
     const UNITS: [(usize, char); 4] = [(1 << 40, 'T'), (1 << 30, 'G'), (1 << 20, 'M'), (1 << 10, 'K')];
     match UNITS.into_iter().find(|(unit, _)| bytes >= *unit) {
         Some((unit, name)) => {

@@ -144,5 +144,6 @@ async fn sync_is_refused_where_the_client_would_not_get_what_it_expects() {
 
     peer.send([request("HELLO 3"), request("SUBSCRIBE c"), request("SYNC")].concat())
         .await;
-    peer.skip_until("-ERR SYNC is not allowed with subscriptions\r\n").await;
+    peer.skip_until("-ERR SYNC is not allowed with subscriptions or after MONITOR\r\n")
+        .await;
 }

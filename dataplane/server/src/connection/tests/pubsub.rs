@@ -267,7 +267,7 @@ async fn subscriptions_count_as_memory_and_end_with_their_connection() {
     peer.subscribe("ssubscribe", "news").await;
     assert!(served.replica.clients.memory_bytes() > before);
     other.request("CLIENT LIST TYPE pubsub").await;
-    other.skip_until("flags=P db=0 sub=1 psub=0 ssub=1 ").await;
+    other.skip_until("flags=P capa= db=0 sub=1 psub=0 ssub=1 ").await;
     other.skip_until("\n\r\n").await;
     other.ask("CLIENT KILL TYPE pubsub", ":1\r\n").await;
     assert_eq!(peer.0.read(&mut [0]).await.unwrap(), 0);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::statistics::{CommandStatistics, CommandTotals};
+use crate::statistics::{CommandStatistics, CommandTotals, LogKind};
 use crate::testing::{Served, cluster, request, serve_peer, until};
 
 /// Calls, failed calls and rejected requests of every command.
@@ -83,9 +83,91 @@ async fn the_slow_log_contains_no_passwords() {
     peer.request("AUTH secret").await;
     peer.skip_until("\r\n").await;
     peer.ask("SET a b", "+OK\r\n").await;
-    let log = served.replica.statistics.slow_log.borrow();
+    let log = served.replica.statistics.log(LogKind::Slow).borrow();
     let args = |words: &[&str]| words.iter().map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
     let shown: Vec<_> = log.entries().iter().map(|slow| slow.args.clone()).collect();
-    let expected = [args(&["SET", "a", "b"]), args(&["AUTH"]), args(&["CONFIG", "SET"])];
+    let expected = [
+        args(&["SET", "a", "b"]),
+        args(&["AUTH", "(redacted)"]),
+        args(&["CONFIG", "SET", "(redacted)", "(redacted)"]),
+    ];
     assert_eq!(shown, expected);
+}
+
+/// Returns the values and first words in a command log, the oldest first.
+fn logged(served: &Served, kind: LogKind) -> Vec<(u64, String)> {
+    let log = served.replica.statistics.log(kind).borrow();
+    let entries = log.entries().iter().rev();
+    entries
+        .map(|entry| (entry.value, String::from_utf8_lossy(&entry.args[0]).into()))
+        .collect()
+}
+
+#[tokio::test(flavor = "local")]
+async fn large_requests_and_replies_are_logged_with_their_sizes_on_the_wire() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let settings = "CONFIG SET commandlog-request-larger-than 200 commandlog-reply-larger-than 200";
+    peer.ask(settings, "+OK\r\n").await;
+    let mut popper = served.connect().await;
+    popper.request("BLPOP list 0").await;
+    until(|| served.replica.blocked.len() == 1).await;
+    let value = "v".repeat(200);
+    let push = format!("RPUSH list {value} {value}");
+    peer.ask(&push, ":2\r\n").await;
+    peer.send(["MULTI", "LPOP list", "EXEC"].map(request).concat()).await;
+    peer.skip_until("v\r\n").await;
+
+    assert_eq!(
+        logged(&served, LogKind::LargeRequest),
+        [(request(&push).len() as u64, "RPUSH".into())]
+    );
+    assert_eq!(
+        logged(&served, LogKind::LargeReply),
+        [(222, "BLPOP".into()), (208, "LPOP".into())]
+    );
+}
+
+#[tokio::test(flavor = "local")]
+async fn hot_keys_share_the_cost_of_their_commands_while_they_are_tracked() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    peer.ask("GET before", "$-1\r\n").await;
+    peer.ask("HOTKEYS START METRICS 2 CPU NET COUNT 2", "+OK\r\n").await;
+    served.advance_clock_on_read(Duration::from_millis(1));
+    peer.ask("DEL a b", ":0\r\n").await;
+    peer.ask("DEL b", ":0\r\n").await;
+    peer.ask("DEL a b c d", ":0\r\n").await;
+    peer.ask("HOTKEYS STOP", "+OK\r\n").await;
+    peer.ask("DEL a", ":0\r\n").await;
+
+    let hot_keys = served.replica.statistics.hot_keys.take().unwrap();
+    // Each request with its reply has 17 bytes, and 7 for each key.
+    let (a, b) = (31 / 2 + 45 / 4, 31 / 2 + 24 + 45 / 4);
+    assert_eq!(hot_keys.by_bytes(), [(&b"b"[..], b), (b"a", a)]);
+    let [(b"b", b), (b"a", a)] = hot_keys.by_micros()[..] else {
+        panic!("{hot_keys:?}");
+    };
+    assert!(a >= 750 && b >= a + 1000, "{a} and {b}");
+}
+
+#[tokio::test(flavor = "local")]
+async fn hot_keys_can_be_limited_to_slots_and_to_a_sample() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    // The slot of `a`.
+    peer.ask("HOTKEYS START METRICS 1 NET SAMPLE 10 SLOTS 1 15495", "+OK\r\n")
+        .await;
+    peer.send(["GET a", "GET b"].map(request).concat().repeat(1000)).await;
+    peer.expect("$-1\r\n".repeat(2000)).await;
+
+    let hot_keys = served.replica.statistics.hot_keys.take().unwrap();
+    assert_eq!(hot_keys.selected.bytes, 25_000);
+    assert!((1500..3500).contains(&hot_keys.sampled.bytes), "{hot_keys:?}");
+    assert_eq!(hot_keys.by_bytes(), [(&b"a"[..], hot_keys.sampled.bytes)]);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_connection_counts_its_bytes_and_commands() {
+    let (_served, mut peer) = serve_peer(cluster()).await;
+    peer.ask("PING", "+PONG\r\n").await;
+    peer.request("CLIENT INFO").await;
+    peer.skip_until(" tot-net-in=40 tot-net-out=7 tot-cmds=1\n").await;
 }

@@ -1,6 +1,6 @@
 //! Random commands of the whole table, from several clients: a primary, its replica, and a node that loads a snapshot and the log after
 //! it must have the same data. Keys expire and are evicted, clients block and are served by others, and scripts fail after writes.
-//! An export that begins in between must have the data of that moment.
+//! In some sequences clients are paused, monitored and tracked. An export that begins in between must have the data of that moment.
 //! The log is in memory and the test moves the clocks. Connections, replicas and RDB files are real. Not covered: failovers, plugins.
 //!
 //! `TENURE_SEED=7 cargo test -p tenure-server --lib replay::` repeats a sequence. See [`seeds`] for longer runs.
@@ -26,6 +26,12 @@ use crate::testing::{ELSEWHERE, request};
 const SEQUENCES: u64 = 100;
 /// Number of clients of the primary.
 const CLIENTS: u64 = 3;
+/// Requests after which every command is logged, tracked and monitored.
+const OBSERVE: [&str; 3] = [
+    "CONFIG SET commandlog-request-larger-than 0",
+    "HOTKEYS START METRICS 2 CPU NET",
+    "MONITOR",
+];
 /// Size of the socket buffers: more than all requests or replies of a sequence.
 const SOCKET_BYTES: usize = 1 << 30;
 
@@ -153,11 +159,21 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     let primary = World::serving_with(setup.clone()).await;
     let replica = primary.follower().await;
     let mut clients: Vec<_> = (1..=CLIENTS).map(|id| connect(&primary, id)).collect();
+    let is_observed = random.below(4) == 0;
+    let mut observer = connect(&primary, CLIENTS + 1);
+    if is_observed {
+        observer.write_all(&OBSERVE.map(request).concat()).await.unwrap();
+    }
     let snapshot_at = random.below(actions.len());
     let mut export = None;
     for (index, action) in actions.iter().enumerate() {
         export = export.or_else(|| Export::begin(&primary));
         export = export.and_then(|export| export.advance(&primary, totals));
+        if is_observed && random.below(20) == 0 {
+            let pause = ["CLIENT PAUSE 20 WRITE", "CLIENT PAUSE 5 ALL", "CLIENT UNPAUSE"][random.below(3)];
+            sent.script += &format!("#client {CLIENTS}\n{pause}\n");
+            observer.write_all(&request(pause)).await.unwrap();
+        }
         let client = random.below(clients.len());
         sent.script += &format!("#client {client}\n{action}");
         let requests = Script::parse("random", action).unwrap().requests();
@@ -176,7 +192,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
         }
     }
     // Let the clients finish what they have sent after a blocking command.
-    while primary.replica.blocked.len() > 0 {
+    while primary.replica.blocked_clients() > 0 {
         pass(&primary, 100).await;
     }
     assert_same_data(&primary, &replica).await;
@@ -186,7 +202,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
 
     assert_eq!(
         primary.replica.clients.list().len(),
-        clients.len(),
+        clients.len() + 1,
         "a connection has ended"
     );
     let stats = primary.replica.state.borrow().image.stats();

@@ -1,0 +1,53 @@
+//! CLIENT PAUSE and UNPAUSE: make the requests of this replica's clients wait.
+
+use tenure_engine::CommandError;
+use tenure_engine::command::{Flags, specs};
+use tenure_ownership::Standing;
+
+use crate::commands::argument::{is, timeout, to_text};
+use crate::replica::{Paused, Refusal};
+use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+
+pub(super) const PAUSE: SessionCommand = SessionCommand::new(
+    specs::CLIENT_PAUSE.doc(
+        "Makes all requests to this node wait for some milliseconds, or with WRITE those that write.",
+        "O(1)",
+    ),
+    pause,
+);
+
+pub(super) const UNPAUSE: SessionCommand = SessionCommand::new(
+    // In Redis it waits during a pause of all requests. A tenant couldn't end a long one then, because it can't restart the server.
+    specs::CLIENT_UNPAUSE
+        .with(Flags::ALLOW_PAUSED)
+        .doc("Ends a pause.", "O(N) for N waiting clients"),
+    |call| {
+        call.replica.unpause();
+        call.reply.ok();
+        Ok(Then::GoOn)
+    },
+);
+
+fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+    let paused = match call.args.get(3) {
+        _ if call.args.len() > 4 => {
+            let (command, subcommand) = ("CLIENT", to_text(&call.args[1]));
+            return Err(SessionError::SubcommandArguments { command, subcommand });
+        }
+        Some(mode) if is(mode, "write") => Paused::Writes,
+        Some(mode) if !is(mode, "all") => {
+            return Err(CommandError::invalid("CLIENT PAUSE mode must be WRITE or ALL").into());
+        }
+        Some(_) | None => Paused::All,
+    };
+    let duration = timeout(&call.args[2])?;
+    // No task would end the pause of a shard that has stopped.
+    if call.turn.standing() == Standing::Broken {
+        return Err(Refusal::Broken.into());
+    }
+    call.replica.pause(paused, duration);
+    // Once the client has the reply, all earlier writes are committed.
+    call.turn.look_at_all();
+    call.reply.ok();
+    Ok(Then::GoOn)
+}
