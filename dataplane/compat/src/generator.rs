@@ -383,7 +383,7 @@ impl<'a> Draw<'a> {
             let at = self.random.random_range(0..words.len());
             match (self.random.random_range(0..4), slots[at]) {
                 (0, _) => words.truncate(at),
-                (1, Slot::Token(token)) => words.push(token.to_owned()),
+                (1, Slot::Token(_)) => words.push(words[at].clone()),
                 (1, Slot::Value(_)) if !command.has_newer_form => words.push("nosuch".to_owned()),
                 // Valkey accepts any word instead.
                 (_, Slot::Token("FIELDS")) => {}
