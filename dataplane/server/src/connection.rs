@@ -324,7 +324,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp => {}
         }
-        // These waits don't count as latency of the platform.
+        // Time spent blocked on keys or in CLIENT PAUSE is not counted as latency.
         if !matches!(
             done.stop,
             Stop::Drained | Stop::Blocked | Stop::AwaitsUnpause { .. } | Stop::Scripting | Stop::Closing
