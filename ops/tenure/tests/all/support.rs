@@ -18,3 +18,7 @@ pub(crate) mod slow_syncs;
 pub(crate) mod small_disk;
 pub(crate) mod wait;
 pub(crate) mod write_history;
+
+/// Size of log segments in tests. A log node fills several segments with zeros when it starts. With the default size, the start of one
+/// test would delay the syncs of the others.
+const SEGMENT_BYTES: u64 = 8 << 20;

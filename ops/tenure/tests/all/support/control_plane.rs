@@ -22,6 +22,7 @@ use tenure_types::{NodeId, StreamId};
 
 use self::cluster::Cluster;
 use self::command_line::CommandLine;
+use super::SEGMENT_BYTES;
 use super::log_client::log_client;
 use super::wait::{until, until_true};
 
@@ -92,6 +93,7 @@ impl Plane {
         let mut options = PlatformOptions::new(Path::new(env!("CARGO_BIN_EXE_tenure")), folder.path());
         (options.log.count, options.log.groups) = (shape.log_nodes, shape.log_groups);
         (options.log.cap_bytes, options.log.profile) = (shape.log_cap_bytes, shape.profile);
+        options.log.segment_bytes = Some(SEGMENT_BYTES);
         options.control.rescue_after_seconds = shape.rescue_after_seconds;
         options.control.replace_after_seconds = shape.replace_after_seconds;
         (options.data.count, options.data.profile) = (shape.data_nodes, shape.profile);

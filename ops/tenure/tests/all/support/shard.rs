@@ -17,8 +17,8 @@ use tenure_log_node::QuorumLog;
 use tenure_types::{Epoch, Incarnation, NodeId, StreamId};
 
 use super::log_client::log_client;
-use super::quorum;
 use super::wait::{TIMEOUT, until, until_true};
+use super::{SEGMENT_BYTES, quorum};
 
 const PASSWORD: &str = "a password";
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -79,6 +79,7 @@ impl Shards {
         let folder = tempfile::tempdir().unwrap();
         let binary = env!("CARGO_BIN_EXE_tenure");
         let mut log_options = LogNodesOptions::new(binary, folder.path());
+        log_options.segment_bytes = Some(SEGMENT_BYTES);
         adjust_log(&mut log_options);
         let log = LogNodes::start(log_options).await.unwrap();
         let mut options = DataNodesOptions::new(binary, folder.path());
