@@ -151,6 +151,8 @@ async fn stop_owning(replica: &Replica, epoch: Epoch) -> Ended {
     replica.end_epoch();
     if may_release {
         release(replica, epoch).await;
+    } else {
+        warn!(?replica, %epoch, "stopping without a release of the epoch, the next owner has to wait");
     }
     Ended::Stopped
 }

@@ -43,24 +43,34 @@ async fn a_replica_takes_the_shard_of_a_primary_that_is_killed() {
 
 #[tokio::test]
 async fn the_successor_of_a_stopped_primary_does_not_wait_for_its_lease() {
-    let shards = Shards::start_with(1, 2, 1).await;
+    let mut shards = Shards::start_with(1, 2, 1).await;
     let load = Load::start(&shards).await;
-    load.wait_for_writes(200).await;
-    let (epoch, primary) = shards.owner().await;
-    let stopped = Instant::now();
-    let moves = async {
-        assert!(shards.data.stop(primary).await.unwrap().success());
-        shards.until_a_write_is_acknowledged().await;
-    };
-    load.run_while(moves).await;
-    let successor = shards.owner_after(epoch).await;
-    println!(
-        "{:?} from SIGTERM of {primary} to a write acknowledged",
-        stopped.elapsed()
-    );
-    assert!(shards.node_output(successor).contains("wait_out=Nothing"));
-    load.wait_for_writes(200).await;
-    load.stop().await.check(&shards).await;
+    // On a busy machine the lease may expire before its release. Then the fault is repeated.
+    for _ in 0..TRIES {
+        load.wait_for_writes(200).await;
+        let (epoch, primary) = shards.owner().await;
+        let stopped = Instant::now();
+        let moves = async {
+            assert!(shards.data.stop(primary).await.unwrap().success());
+            shards.until_a_write_is_acknowledged().await;
+        };
+        load.run_while(moves).await;
+        println!(
+            "{:?} from SIGTERM of {primary} to a write acknowledged",
+            stopped.elapsed()
+        );
+        let output = shards.node_output(primary);
+        println!("{output}");
+        if output.contains("released the epoch") {
+            let output = shards.node_output(shards.owner_after(epoch).await);
+            let without_wait = format!("epoch={} wait_out=Nothing", epoch.get() + 1);
+            assert!(output.contains(&without_wait), "{output}");
+            load.wait_for_writes(200).await;
+            return load.stop().await.check(&shards).await;
+        }
+        shards.data.restart(primary).await.unwrap();
+    }
+    panic!("the primary stopped without a release, {TRIES} times");
 }
 
 #[tokio::test]
