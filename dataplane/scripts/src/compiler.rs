@@ -19,6 +19,9 @@ const STACK_BYTES_MIN: usize = 4 << 20;
 /// Maximum length of code that is compiled on the caller's stack, in bytes. Longer code gets a thread with a stack of its own.
 const SHORT_CODE_BYTES_MAX: usize = 1 << 10;
 
+/// Character that is text in strings and comments, as `@` is, and a syntax error everywhere else.
+const NO_ATTRIBUTE: u8 = 1;
+
 /// Compiles code. `source` is its name in errors, after one character as in Lua.
 pub(crate) fn compile(lua: &Lua, source: &str, code: &[u8]) -> mlua::Result<Function> {
     let bytecode = match code.len() {
@@ -42,8 +45,21 @@ pub(crate) fn compile(lua: &Lua, source: &str, code: &[u8]) -> mlua::Result<Func
         .into_function()
 }
 
-/// Compiles without optimization: folded constants could take a thousand times as much memory as their code. An error begins with its line.
+/// Compiles code that has no attributes. An error begins with its line.
+///
+/// `@native` would turn on optimization and the analysis of types, whose stack has no limit. To find attributes, the code is first compiled
+/// with another character for each `@`. A lexer of our own could disagree with Luau's about the end of a string.
 fn to_bytecode(code: &[u8]) -> Result<Vec<u8>, String> {
+    if code.contains(&b'@') {
+        let replace = |byte: &u8| if *byte == b'@' { NO_ATTRIBUTE } else { *byte };
+        let replaced: Vec<u8> = code.iter().map(replace).collect();
+        run_compiler(&replaced).map_err(|message| message.replace(char::from(NO_ATTRIBUTE), "@"))?;
+    }
+    run_compiler(code)
+}
+
+/// Compiles without optimization: folded constants could take a thousand times as much memory as their code.
+fn run_compiler(code: &[u8]) -> Result<Vec<u8>, String> {
     // A comment before the first statement could turn optimization on.
     let compiled = Compiler::new()
         .set_optimization_level(0)

@@ -365,6 +365,37 @@ fn no_code_overflows_the_stack_of_the_compiler() {
 }
 
 #[test]
+fn no_code_can_have_an_attribute() {
+    let interpreter = interpreter();
+    for code in [
+        // Comes first, because the analysis of the type in the others would end the process.
+        "@deprecated function f() end",
+        "type A=A|A @native function f(x:A) end",
+        "type A=A|A @[native] function f(x:A) end",
+        "type A=A|A return @native function(x:A) end",
+        "type A=A|A return `{@native function(x:A) end}`",
+        "type A=A|A local s = '\\z \\\\' --[=[ ]] ]=] @native function f(x:A) end",
+    ] {
+        let library = format!("#!lua name=x\n{code}");
+        let loaded = interpreter.load_library(library.as_bytes(), Instant::now());
+        for error in [
+            reply(&interpreter, code),
+            reply(&interpreter, &format!("{code}{}", " ".repeat(10_000))),
+            reply(&interpreter, &format!("return select(2, loadstring [==[{code}]==])")),
+            loaded.unwrap_err().to_string(),
+        ] {
+            assert!(error.contains("'@"), "{code}: {error}");
+        }
+    }
+}
+
+#[test]
+fn strings_and_comments_can_contain_an_at_sign() {
+    let code = "-- @native\n--[[ @native ]] return 'ann@example.com' .. [[ @native]]";
+    assert_eq!(reply(&interpreter(), code), "\"ann@example.com @native\"");
+}
+
+#[test]
 fn a_request_that_has_loaded_libraries_for_long_loads_no_more() {
     let begun = Instant::now() - crate::limits::UNPAUSED_MAX;
     let loaded = interpreter().load_library(b"#!lua name=x\nredis.register_function('f', type)", begun);
