@@ -1,11 +1,11 @@
 //! Keys that each command changes: transactions that watch them don't run. And a command whose reply is too long must not remove the data
-//! that it could not return.
+//! that it could not return, and none may fill the memory with long names.
 
 use std::collections::BTreeSet;
 
 use tenure_engine::command::{Call, Flags};
 use tenure_engine::{CommandError, Mode, OwnedArgs, Protocol, Reply};
-use tenure_types::WallTime;
+use tenure_types::{EvictionPolicy, WallTime};
 
 use crate::harness::{START_MILLIS, Shard, find, words};
 
@@ -282,6 +282,50 @@ fn a_command_touches_the_keys_that_it_changes_and_no_other() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The server checks the memory before commands with the flag `denyoom`. The others have to do it themselves.
+#[test]
+fn no_command_stores_a_long_name_far_beyond_the_memory_limit() {
+    let long = vec![b'n'; 64 << 10];
+    let mut wrong = BTreeSet::new();
+    for (line, _) in CASES {
+        let words = words(line);
+        if find(&words).unwrap().spec.flags.has(Flags::DENYOOM) {
+            continue;
+        }
+        for at in 1..words.len() {
+            let mut shard = Shard::new();
+            DATA.iter().for_each(|line| drop(shard.run(line)));
+            shard.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
+            let (before, mut words) = (shard.primary.memory_bytes(), words.clone());
+            words[at].clone_from(&long);
+            shard.run_args(&words);
+            if shard.primary.memory_bytes() > before + long.len() / 2 {
+                wrong.insert(line);
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn far_beyond_the_memory_limit_data_moves_only_if_it_cannot_grow() {
+    const OOM: &str = "(error) OOM command not allowed when used memory > 'maxmemory'.";
+    let mut shard = Shard::new();
+    DATA.iter().for_each(|line| drop(shard.run(line)));
+    shard.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
+    for line in ["RENAME s longer", "RENAMENX s longer", "SMOVE t n a", "SMOVE t t2 a"] {
+        assert_eq!((shard.run(line).as_str(), shard.effects_bytes), (OOM, 0), "{line}");
+    }
+    shard.check(&[
+        ("RENAMENX s s2", "(integer) 0"),
+        // The longer name is stored already.
+        ("RENAME s s2", "OK"),
+        ("RENAME s2 s3", "OK"),
+        ("RENAMENX s3 s", "(integer) 1"),
+        ("SMOVE t t2 b", "(integer) 1"),
+    ]);
 }
 
 /// Reply to a client that can't be sent anything more.

@@ -372,6 +372,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::pause::the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes",
     },
     Mutation {
+        name: "script-attributes",
+        file: "dataplane/scripts/src/compiler.rs",
+        text: "if code.contains(&b'@') {",
+        without: "if false {",
+        target: "--package tenure-scripts --lib",
+        test: "tests::no_code_can_have_an_attribute",
+    },
+    Mutation {
+        name: "memory-of-names",
+        file: "dataplane/engine/src/commands/keys/rename.rs",
+        text: "more => image.admit_bytes(more),",
+        without: "more => image.admit_bytes(more).or(Ok(())),",
+        target: "--package tenure-engine --test rules",
+        test: "changes::no_command_stores_a_long_name_far_beyond_the_memory_limit",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

@@ -13,7 +13,9 @@ pub(super) const RENAME: Command = Command::new(
         let (from, to) = (&call.args[1], &call.args[2]);
         call.image.entry(from)?.ok_or(CommandError::NoSuchKey)?;
         if from != to {
-            call.image.peek(to)?;
+            if call.image.peek(to)?.is_none() {
+                admit_name(call.image, from, to)?;
+            }
             call.image.write(Effect::Rename { from, to });
         }
         call.reply.ok();
@@ -29,12 +31,21 @@ pub(super) const RENAMENX: Command = Command::new(
         // Renaming a key to its own name returns 0: the name is taken.
         let free = call.image.peek(to)?.is_none();
         if free {
+            admit_name(call.image, from, to)?;
             call.image.write(Effect::Rename { from, to });
         }
         call.reply.integer(i64::from(free));
         Ok(())
     },
 );
+
+/// Checks the memory for the new name of a key, if it is longer than the old one. Redis doesn't, but a name can have megabytes.
+fn admit_name(image: &Image, from: &[u8], to: &[u8]) -> Result<(), CommandError> {
+    match to.len().saturating_sub(from.len()) {
+        0 => Ok(()),
+        more => image.admit_bytes(more),
+    }
+}
 
 pub(super) const COPY: Command = Command::new(
     specs::COPY.doc(

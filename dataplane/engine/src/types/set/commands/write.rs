@@ -62,13 +62,17 @@ fn smove(call: &mut Call<'_>) -> Result<(), CommandError> {
         return Ok(());
     };
     let is_there = source.contains(member);
-    let is_at_target = call.image.get::<&Set>(to)?.is_some_and(|set| set.contains(member));
+    let target = call.image.get::<&Set>(to)?;
+    let is_at_target = target.is_some_and(|set| set.contains(member));
+    let name_bytes = if target.is_some() { 0 } else { to.len() };
     if is_there && from != to {
         call.image.write(if is_at_target {
             // The target stays the same, so clients that watch it must not see a change.
             let members = vec![member];
             Effect::change(from, SetChange::Remove { members })
         } else {
+            // An existing target can grow too: one member can make a compact set large.
+            call.image.admit_bytes(name_bytes)?;
             Effect::MoveMember { from, to, member }
         });
     }
