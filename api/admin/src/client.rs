@@ -44,6 +44,8 @@ pub enum Method {
     Post,
     /// Sets a resource to the value in the body. Safe to retry with the same `Idempotency-Key`.
     Put,
+    /// Changes the fields of a resource that the body has. Safe to retry with the same `Idempotency-Key`.
+    Patch,
     /// Deletes a resource.
     Delete,
 }
@@ -76,6 +78,7 @@ impl Method {
             Self::Get => "GET",
             Self::Post => "POST",
             Self::Put => "PUT",
+            Self::Patch => "PATCH",
             Self::Delete => "DELETE",
         }
     }

@@ -40,8 +40,8 @@ pub use plugin::{AttachPlugin, ClusterPlugin, Plugin, PluginProblem, PluginProbl
 pub use problem::{FieldError, Problem};
 pub use record::{AuditEntry, Event};
 pub use snapshot::{Restorable, Restore, Snapshot};
-pub use tenant::{CreateTenant, Tenant};
-pub use tenure_types::ClusterSpec;
+pub use tenant::{CreateTenant, Tenant, UpdateTenant};
+pub use tenure_types::{ClusterSpec, TenantSpec};
 
 /// Media type of a plugin's module.
 pub const WASM: &str = "application/wasm";

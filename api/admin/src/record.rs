@@ -13,7 +13,8 @@ pub struct Event {
     /// Kind of event in kebab-case: `cluster-created`, `cluster-active`, `cluster-deleting`, `cluster-deleted`, `primary-changed`,
     /// `failover`, `node-lost`, `node-back`, `replica-moved`, `placement-braked`, `database-behind`, `plugin-pushed`, `plugin-deleted`,
     /// `plugin-attaching`, `plugin-attached`, `plugin-detaching`, `plugin-detached`, `plugin-quarantined`, `plugin-released`,
-    /// `node-outdated`, `log-node-lost`, `log-node-back`, `log-group-stopped`, `log-group-back`, `certificate-expiring`.
+    /// `node-outdated`, `log-node-lost`, `log-node-back`, `log-group-stopped`, `log-group-back`, `certificate-expiring`,
+    /// `tenant-updated`.
     pub kind: String,
     /// Description, as a sentence.
     pub message: String,

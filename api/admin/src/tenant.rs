@@ -1,6 +1,7 @@
 //! Tenants: `/v1/tenants`
 
 use serde::{Deserialize, Serialize};
+use tenure_types::TenantSpec;
 use utoipa::ToSchema;
 
 /// A tenant, which owns clusters, plugins and API keys.
@@ -10,6 +11,10 @@ pub struct Tenant {
     pub id: String,
     /// Unique name. Cannot be changed.
     pub name: String,
+    /// Settings that the operator has chosen.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub spec: TenantSpec,
     /// Time of creation.
     pub created_at: String,
 }
@@ -21,4 +26,13 @@ pub struct CreateTenant {
     /// Unique name: 1 to 63 lowercase letters, digits and hyphens. Must start with a letter and must not end with a hyphen.
     #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     pub name: String,
+}
+
+/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateTenant {
+    /// Whether the tenant's clusters compile and run Lua scripts and functions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scripts: Option<bool>,
 }

@@ -1,4 +1,4 @@
-//! Shared vocabulary types: ids, log positions, epochs, lease lengths, timestamps and cluster settings.
+//! Shared vocabulary types: ids, log positions, epochs, lease lengths, timestamps, and settings of clusters and tenants.
 //! Guarantees that numbers of different kinds cannot be mixed up; the rules for each number are methods of its type.
 //! Never reads a clock or a random source. Callers pass a [`Clock`].
 
@@ -11,6 +11,7 @@ mod lease;
 mod lsn;
 mod owner;
 mod stream_id;
+mod tenant_spec;
 mod time;
 mod user;
 
@@ -23,5 +24,6 @@ pub use lease::{CLOCK_RATE_ERROR_PER_MILLE, LeaseLength};
 pub use lsn::Lsn;
 pub use owner::{Incarnation, Owner};
 pub use stream_id::{ParseStreamIdError, StreamId};
+pub use tenant_spec::TenantSpec;
 pub use time::{BootTime, Clock, WallTime};
 pub use user::User;

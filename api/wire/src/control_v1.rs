@@ -264,6 +264,9 @@ pub struct Cluster {
     /// Name of the tenant, for metrics and logs.
     #[prost(string, tag = "9")]
     pub tenant_name: ::prost::alloc::string::String,
+    /// Settings of the tenant, as JSON: `tenure_types::TenantSpec`. Empty: the defaults.
+    #[prost(string, tag = "10")]
+    pub tenant_spec: ::prost::alloc::string::String,
 }
 /// Plugin that is attached to a cluster. The node fetches its module with the Module call and caches it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

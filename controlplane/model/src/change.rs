@@ -32,10 +32,11 @@ pub enum Write {
     /// Fails unless the generation of the desired states is still this one. For decisions that are based on a [`World`](crate::World) that
     /// was read before.
     ExpectGeneration(u64),
+    /// Begins a new generation of the desired states, unless the tenant is new.
     PutTenant(Tenant, Expect),
     /// Deletes a tenant. Refused while the tenant has clusters or unfinished operations.
     DeleteTenant(TenantKey, Revision),
-    /// Begins a new generation of the desired states, like every write below that says so.
+    /// Begins a new generation.
     PutCluster(Cluster, Expect),
     /// Sets the time when keys of different slots were last used together. Keeps the revision. Ignores a cluster that does not exist.
     PutSlotsCrossed(ClusterId, WallTime),
@@ -103,7 +104,8 @@ impl Write {
     /// Returns whether the write can affect the desired state of a node.
     fn changes_what_nodes_host(&self) -> bool {
         match self {
-            Self::PutCluster(..)
+            Self::PutTenant(_, Expect::Revision(_))
+            | Self::PutCluster(..)
             | Self::DeleteCluster(..)
             | Self::PutShard(..)
             | Self::PutReplica(..)
@@ -112,7 +114,7 @@ impl Write {
             | Self::DeleteAttachment(..)
             | Self::PutGateway(_) => true,
             Self::ExpectGeneration(_)
-            | Self::PutTenant(..)
+            | Self::PutTenant(_, Expect::Absent)
             | Self::PutSlotsCrossed(..)
             | Self::DeleteTenant(..)
             | Self::AddPlugin(..)

@@ -1,6 +1,6 @@
 //! Tenants, which own clusters and API keys.
 
-use tenure_types::{TenantId, WallTime};
+use tenure_types::{TenantId, TenantSpec, WallTime};
 
 use crate::{Name, Revision, TenantKey};
 
@@ -13,6 +13,8 @@ pub struct Tenant {
     pub number: TenantId,
     /// Unique name. Never changes.
     pub name: Name,
+    /// Settings that the operator has chosen.
+    pub spec: TenantSpec,
     /// Time of creation.
     pub created_at: WallTime,
     /// Revision of the row.

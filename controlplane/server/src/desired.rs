@@ -74,6 +74,7 @@ impl<'a> Hosted<'a> {
             shards: self.shards.iter().map(|shard| shard_of(self.world, shard)).collect(),
             plugins: plugins(self.world, self.row),
             tenant_name: self.tenant.name.to_string(),
+            tenant_spec: json(&self.tenant.spec),
         }
     }
 

@@ -130,7 +130,11 @@ fn endpoints(rest: &Rest) -> (Router<Rest>, OpenApi) {
         .routes(routes!(health::readyz));
     let gated = OpenApiRouter::default()
         .routes(routes!(tenants::create::create_tenant, tenants::list::list_tenants))
-        .routes(routes!(tenants::get::get_tenant, tenants::delete::delete_tenant))
+        .routes(routes!(
+            tenants::get::get_tenant,
+            tenants::update::update_tenant,
+            tenants::delete::delete_tenant
+        ))
         .routes(routes!(clusters::create::create_cluster, clusters::list::list_clusters))
         .routes(routes!(clusters::get::get_cluster, clusters::delete::delete_cluster))
         .routes(routes!(

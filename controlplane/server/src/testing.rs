@@ -62,6 +62,7 @@ pub(crate) fn world() -> World {
             id: TenantKey::new(1),
             number: TenantId::new(1),
             name: "demo".parse().unwrap(),
+            spec: tenure_types::TenantSpec::default(),
             created_at: before(1_000_000),
             revision: Revision::FIRST,
         }],

@@ -14,7 +14,7 @@ use tenure_control_model::{
     ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Name, OperationId, PluginId, PluginVersion, Revision, ShardId,
     TenantKey,
 };
-use tenure_types::{ClusterSpec, Epoch, Incarnation, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{ClusterSpec, Epoch, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
 
 use crate::sql::{Kind, Value};
 
@@ -223,19 +223,25 @@ impl Column for [u8; 32] {
     }
 }
 
-/// Stored as JSON.
-impl Column for ClusterSpec {
-    const KIND: Kind = Kind::Text;
+/// Implements [`Column`] for documents that are stored as JSON.
+macro_rules! as_json {
+    ($($type:ty),+) => {$(
+        impl Column for $type {
+            const KIND: Kind = Kind::Text;
 
-    fn write(self) -> Value {
-        // Numbers and text can always be serialized. If not, the schema would refuse the NULL.
-        Value::Text(serde_json::to_string(&self).ok())
-    }
+            fn write(self) -> Value {
+                // Numbers and text can always be serialized. If not, the schema would refuse the NULL.
+                Value::Text(serde_json::to_string(&self).ok())
+            }
 
-    fn read(value: Value) -> Option<Self> {
-        serde_json::from_str(&String::read(value)?).ok()
-    }
+            fn read(value: Value) -> Option<Self> {
+                serde_json::from_str(&String::read(value)?).ok()
+            }
+        }
+    )+};
 }
+
+as_json!(ClusterSpec, TenantSpec);
 
 /// Format of stored lists. A change of the items that is incompatible with stored ones needs the next number.
 const FORMAT: u32 = 1;

@@ -44,7 +44,14 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
 /// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 1] = [(10, "init", include_str!("../migrations/sqlite/0010_init.sql"))];
+const MIGRATIONS: [(i64, &str, &str); 2] = [
+    (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
+    (
+        11,
+        "tenant spec",
+        include_str!("../migrations/sqlite/0011_tenant_spec.sql"),
+    ),
+];
 
 /// Error when opening a database.
 #[derive(Debug, thiserror::Error)]

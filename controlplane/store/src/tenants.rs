@@ -13,6 +13,7 @@ SELECT
     id,
     number,
     name,
+    spec,
     created_at,
     revision
 FROM tenants
@@ -37,19 +38,21 @@ INSERT INTO tenants (
     id,
     number,
     name,
+    spec,
     created_at,
     revision
 )
-VALUES ($1, $2, $3, $4, 1)";
+VALUES ($1, $2, $3, $4, $5, 1)";
 
 const UPDATE: &str = "
 UPDATE tenants
 SET
     number = $2,
     name = $3,
-    created_at = $4,
+    spec = $4,
+    created_at = $5,
     revision = revision + 1
-WHERE id = $1 AND revision = $5";
+WHERE id = $1 AND revision = $6";
 
 const DELETE: &str = "
 DELETE FROM tenants
@@ -86,7 +89,13 @@ pub(crate) async fn delete(sql: &mut dyn Transaction, id: TenantKey, revision: R
 }
 
 fn columns(tenant: &Tenant) -> Vec<Value> {
-    values![tenant.id, tenant.number, tenant.name.clone(), tenant.created_at]
+    values![
+        tenant.id,
+        tenant.number,
+        tenant.name.clone(),
+        tenant.spec,
+        tenant.created_at
+    ]
 }
 
 fn tenant(row: &Row) -> Result<Tenant, SqlError> {
@@ -94,6 +103,7 @@ fn tenant(row: &Row) -> Result<Tenant, SqlError> {
         id: row.get("id")?,
         number: row.get("number")?,
         name: row.get("name")?,
+        spec: row.get("spec")?,
         created_at: row.get("created_at")?,
         revision: row.get("revision")?,
     })

@@ -11,7 +11,7 @@ use sqlx::{ConnectOptions, Connection};
 use tenure_control_model::{Change, Expect, Revision, Tenant, TenantKey, Write};
 use tenure_control_store::contract::UnderTest;
 use tenure_control_store::{Counter, OpenError, SqliteStore, Store};
-use tenure_types::{TenantId, WallTime};
+use tenure_types::{TenantId, TenantSpec, WallTime};
 
 tenure_control_store::store_contract!(run, SqliteFile::new().await);
 
@@ -122,7 +122,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 10: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 11: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }
@@ -136,7 +136,7 @@ fn a_database_of_an_unreleased_build_is_refused_and_not_modified() {
         let mut connection = options.connect().await.unwrap();
         for (edit, version) in [
             ("UPDATE _sqlx_migrations SET checksum = x'00'", 10),
-            ("UPDATE _sqlx_migrations SET version = 9", 9),
+            ("UPDATE _sqlx_migrations SET version = 9 WHERE version = 10", 9),
         ] {
             sqlx::query(edit).execute(&mut connection).await.unwrap();
             let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
@@ -145,6 +145,23 @@ fn a_database_of_an_unreleased_build_is_refused_and_not_modified() {
             );
             assert!(error.to_string().ends_with(&expected), "{error}");
         }
+    });
+}
+
+#[test]
+fn tenants_of_an_older_database_get_the_default_settings() {
+    run(async {
+        let under_test = SqliteFile::new().await;
+        under_test.store.close().await;
+        let options = SqliteConnectOptions::new().filename(under_test.path());
+        let mut connection = options.connect().await.unwrap();
+        let downgrade = "
+DELETE FROM _sqlx_migrations WHERE version = 11;
+ALTER TABLE tenants DROP COLUMN spec;
+INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1)";
+        sqlx::query(downgrade).execute(&mut connection).await.unwrap();
+        let store = SqliteStore::open(&under_test.path()).await.unwrap();
+        assert_eq!(store.world().await.unwrap().tenants[0].spec, TenantSpec::default());
     });
 }
 
@@ -200,6 +217,7 @@ fn a_kill_during_a_change_leaves_all_of_it_or_nothing() {
         let (mut none, mut some) = (0, 0);
         for number in 1..60_u32 {
             let row = |half: u32| Tenant {
+                spec: TenantSpec::default(),
                 id: TenantKey::new(u128::from(number * 2 + half)),
                 number: TenantId::new(u64::from(number * 2 + half)),
                 name: format!("tenant-{number}-{half}").parse().unwrap(),

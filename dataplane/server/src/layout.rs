@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tenure_plugin_abi::Module;
-use tenure_types::{ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, User};
+use tenure_types::{ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 
 /// Clusters of a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -51,6 +51,8 @@ pub struct ClusterLayout {
     pub tenant: TenantId,
     /// Name of the tenant, for metrics. Its id if the name is unknown.
     pub tenant_name: String,
+    /// Settings of the tenant.
+    pub tenant_spec: TenantSpec,
     /// Seed for the hashes of keys. The same on all nodes, and never shown to clients.
     pub seed: u64,
     /// Users that can log in. Without any, nobody can.

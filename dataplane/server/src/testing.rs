@@ -13,8 +13,8 @@ use rustls::ServerConfig;
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::Standing;
 use tenure_types::{
-    BootTime, Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, NodeId, Owner, StreamId, TenantId, User,
-    WallTime,
+    BootTime, Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, NodeId, Owner, StreamId, TenantId,
+    TenantSpec, User, WallTime,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpStream};
@@ -63,6 +63,7 @@ pub(crate) fn cluster() -> ClusterLayout {
         name: "c".to_owned(),
         tenant: TenantId::new(1),
         tenant_name: "demo".to_owned(),
+        tenant_spec: TenantSpec::default(),
         seed: 1,
         users: vec![user],
         spec: ClusterSpec::default(),

@@ -19,7 +19,7 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use tenure_server::{ClusterLayout, Layout};
-use tenure_types::{ClusterSpec, NodeId, TenantId, User};
+use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec, User};
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
@@ -263,6 +263,7 @@ fn layout(options: &DataNodesOptions, authority: &Authority, ports: &[Port]) -> 
             name: cluster.name.clone(),
             tenant: cluster.tenant,
             tenant_name: cluster.tenant.get().to_string(),
+            tenant_spec: TenantSpec::default(),
             seed: cluster.seed,
             users: vec![default_user(cluster.password.as_deref())],
             spec: cluster.spec,

@@ -110,7 +110,7 @@ fn shard_name(shard: u16) -> String {
 #[cfg(test)]
 mod tests {
     use tenure_server::{ClusterLayout, Layout};
-    use tenure_types::{ClusterSpec, TenantId};
+    use tenure_types::{ClusterSpec, TenantId, TenantSpec};
 
     use super::*;
 
@@ -166,6 +166,7 @@ mod tests {
                 name: "demo".to_owned(),
                 tenant: TenantId::new(1),
                 tenant_name: "1".to_owned(),
+                tenant_spec: TenantSpec::default(),
                 seed: 0,
                 users: Vec::new(),
                 spec: ClusterSpec::default(),

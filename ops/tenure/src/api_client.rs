@@ -132,11 +132,12 @@ impl ApiClient {
     /// Sends a request, with retries. Also returns whether a change may have taken effect although the call failed.
     fn send_with_retries<T: DeserializeOwned>(&self, call: Call<T>, wait: Duration) -> (Result<T, CallError>, bool) {
         // All attempts share one key, so the server makes the change only once.
-        let call = if matches!(call.method, Method::Post | Method::Put) && call.idempotency_key().is_none() {
-            call.with_idempotency_key(new_idempotency_key())
-        } else {
-            call
-        };
+        let call =
+            if matches!(call.method, Method::Post | Method::Put | Method::Patch) && call.idempotency_key().is_none() {
+                call.with_idempotency_key(new_idempotency_key())
+            } else {
+                call
+            };
         let end = Instant::now() + self.timeouts.total + wait;
         let is_change = call.method != Method::Get;
         let mut attempts = 1;

@@ -7,7 +7,7 @@ use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, Cluster, ClusterChange, CreateApiKey, CreateCluster, CreateTenant, Event,
     Failover, Lease, List, LogGroups, NewApiKey, Node, Operation, Plugin, ScrapeTarget, Shard, Snapshot, Tenant,
-    WhoAmI,
+    UpdateTenant, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -56,6 +56,12 @@ pub fn list_tenants(page: &Page) -> Call<List<Tenant>> {
 #[must_use]
 pub fn get_tenant(tenant: &str) -> Call<Tenant> {
     get(Target::path(&["tenants", tenant]))
+}
+
+/// `PATCH /v1/tenants/{tenant}`
+#[must_use]
+pub fn update_tenant(tenant: &str, body: &UpdateTenant) -> Call<Tenant> {
+    Call::new(Method::Patch, Target::path(&["tenants", tenant]).into_text()).with_body(body)
 }
 
 /// `DELETE /v1/tenants/{tenant}`

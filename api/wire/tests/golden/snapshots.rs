@@ -116,6 +116,13 @@ pub(super) fn rows() -> Vec<Row> {
             "4a 04 64656d6f",
         ),
         Row::of(
+            Cluster {
+                tenant_spec: "{}".to_owned(),
+                ..Cluster::default()
+            },
+            "52 02 7b7d",
+        ),
+        Row::of(
             ReplicaReport {
                 stream: STREAM,
                 loading: Some(Loading {

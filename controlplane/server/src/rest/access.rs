@@ -51,6 +51,7 @@ const NONE: &[&str] = &[];
 const GET: &Method = &Method::GET;
 const POST: &Method = &Method::POST;
 const PUT: &Method = &Method::PUT;
+const PATCH: &Method = &Method::PATCH;
 const DELETE: &Method = &Method::DELETE;
 
 /// Access rules of all endpoints under `/v1`.
@@ -59,6 +60,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(POST,   "/v1/tenants",                                                    Role::Admin,    Scope::Platform, NONE),
     rule(GET,    "/v1/tenants",                                                    Role::Viewer,   Scope::Platform, PAGED),
     rule(GET,    "/v1/tenants/{tenant}",                                           Role::Viewer,   Scope::Tenant,   NONE),
+    rule(PATCH,  "/v1/tenants/{tenant}",                                           Role::Admin,    Scope::Platform, NONE),
     rule(DELETE, "/v1/tenants/{tenant}",                                           Role::Admin,    Scope::Platform, NONE),
     rule(POST,   "/v1/tenants/{tenant}/clusters",                                  Role::Admin,    Scope::Tenant,   &["dry_run"]),
     rule(GET,    "/v1/tenants/{tenant}/clusters",                                  Role::Viewer,   Scope::Tenant,   PAGED),

@@ -35,7 +35,7 @@ impl IdempotentRequest {
         body: &[u8],
     ) -> Result<Option<Self>, ApiError> {
         // Other methods can be repeated safely.
-        if method != Method::POST && method != Method::PUT {
+        if ![Method::POST, Method::PUT, Method::PATCH].contains(method) {
             return Ok(None);
         }
         let Some(key) = key_of(headers)? else {

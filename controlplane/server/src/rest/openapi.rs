@@ -58,6 +58,7 @@ pub(super) fn operations_of(item: &mut PathItem) -> impl Iterator<Item = (&'stat
         ("GET", &mut item.get),
         ("POST", &mut item.post),
         ("PUT", &mut item.put),
+        ("PATCH", &mut item.patch),
         ("DELETE", &mut item.delete),
     ];
     operations
@@ -71,7 +72,7 @@ fn finish_operation(method: &str, path: &str, operation: &mut Operation) {
         "GET" => add_problems(operation, &READS),
         _ => add_problems(operation, &CHANGES),
     }
-    if matches!(method, "POST" | "PUT") {
+    if matches!(method, "POST" | "PUT" | "PATCH") {
         add_problems(operation, &[422]);
         let parameter = ParameterBuilder::new()
             .name("Idempotency-Key")
@@ -89,7 +90,7 @@ fn finish_operation(method: &str, path: &str, operation: &mut Operation) {
     if path == "/v1/tenants/{tenant}/clusters" && method == "POST" {
         add_problems(operation, &[507]);
     }
-    if matches!(method, "DELETE" | "PUT") {
+    if matches!(method, "DELETE" | "PUT" | "PATCH") {
         add_problems(operation, &[412]);
     }
     add_problems(operation, &[500]);

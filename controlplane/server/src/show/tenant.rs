@@ -10,6 +10,7 @@ pub(crate) fn tenant(tenant: &Tenant) -> api::Tenant {
     api::Tenant {
         id: tenant.id.to_string(),
         name: tenant.name.to_string(),
+        spec: tenant.spec,
         created_at: time(tenant.created_at),
     }
 }

@@ -45,7 +45,7 @@ pub async fn a_change_for_another_generation_is_refused(under_test: &mut impl Un
     assert_eq!(
         apply(&store, change(now)).await,
         now,
-        "a tenant does not affect desired states"
+        "a new tenant does not affect desired states"
     );
 }
 
@@ -169,7 +169,7 @@ pub async fn a_change_of_desired_states_begins_one_generation(under_test: &mut i
         .with(Write::PutShard(shard.clone(), Expect::Absent))
         .with(Write::PutReplica(replica.clone(), Expect::Absent));
     assert_eq!(apply(&store, made).await, 2);
-    let quiet = single(Write::PutTenant(tenant(1), Expect::Revision(Revision::FIRST)))
+    let quiet = single(Write::PutTenant(tenant(9), Expect::Absent))
         .with(Write::PutSlotsCrossed(cluster.id, at(1)))
         .with(Write::PutNode(node(1), Expect::Revision(Revision::FIRST)))
         .with(Write::AddPlugin(plugin(1), module(&plugin(1))))
@@ -193,6 +193,7 @@ pub async fn a_change_of_desired_states_begins_one_generation(under_test: &mut i
     let first = Expect::Revision(Revision::FIRST);
     let second = Revision::FIRST.next();
     let loud = [
+        Write::PutTenant(tenant(1), first),
         Write::PutCluster(cluster.clone(), first),
         Write::PutShard(shard.clone(), first),
         Write::PutReplica(replica.clone(), first),

@@ -38,6 +38,7 @@ pub(super) fn tenant(number: u64) -> Tenant {
         id: TenantKey::new(number.into()),
         number: TenantId::new(number),
         name: name(&format!("tenant-{number}")),
+        spec: tenure_types::TenantSpec { scripts: number != 1 },
         created_at: at(1_700_000_000_000),
         revision: Revision::FIRST,
     }

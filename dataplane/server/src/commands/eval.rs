@@ -58,9 +58,13 @@ fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<T
     begin(call, interpreter, &script, (keys, args), may_write)
 }
 
-/// Returns the interpreter of the shard.
+/// Returns the interpreter of the shard, without which no command compiles or runs Lua. Fails if the operator has turned scripts off.
 pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Rc<Interpreter>, SessionError> {
-    let clients_bytes = limit(call.replica.cluster().spec.clients_memory_bytes());
+    let cluster = call.replica.cluster();
+    if !cluster.tenant_spec.scripts {
+        return Err(SessionError::ScriptsOff);
+    }
+    let clients_bytes = limit(cluster.spec.clients_memory_bytes());
     Ok(call.replica.scripts.interpreter(clients_bytes / MEMORY_SHARE)?)
 }
 

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use tenure_engine::testing::{TextReply, words};
 use tenure_engine::{OwnedArgs, Protocol};
 use tenure_log::ManualClock;
-use tenure_types::{Clock, ClusterSpec, NodeId, StreamId, TenantId, User};
+use tenure_types::{Clock, ClusterSpec, NodeId, StreamId, TenantId, TenantSpec, User};
 
 use crate::client::Client;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, SlotRange};
@@ -46,6 +46,7 @@ pub(crate) fn layout() -> ClusterLayout {
         name: "demo".to_owned(),
         tenant: TenantId::new(1),
         tenant_name: "demo".to_owned(),
+        tenant_spec: TenantSpec::default(),
         seed: 7,
         users: vec![user("default", None), user("alice", Some("secret"))],
         spec: ClusterSpec::default(),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
-use tenure_types::{Epoch, NodeId, StreamId, TenantId, User};
+use tenure_types::{Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1::{self as wire, Desired};
 
 use crate::cluster_name::ClusterName;
@@ -178,6 +178,10 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
         name: name("the cluster", &wire.name)?,
         tenant: TenantId::new(wire.tenant),
         tenant_name: wire.tenant_name.clone(),
+        tenant_spec: match wire.tenant_spec.as_str() {
+            "" => TenantSpec::default(),
+            json => serde_json::from_str(json).map_err(Invalid::Spec)?,
+        },
         seed: wire.seed,
         users,
         spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
@@ -321,6 +325,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
         name: "c".to_owned(),
         tenant: 1,
         tenant_name: "demo".to_owned(),
+        tenant_spec: String::new(),
         seed: 7,
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),
         spec: r#"{"eviction_policy":"allkeys-lru"}"#.to_owned(),
@@ -379,6 +384,7 @@ mod tests {
             name: "c".to_owned(),
             tenant: TenantId::new(1),
             tenant_name: "demo".to_owned(),
+            tenant_spec: TenantSpec::default(),
             seed: 7,
             users: vec![User {
                 name: "default".to_owned(),

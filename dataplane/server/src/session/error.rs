@@ -18,6 +18,8 @@ pub(crate) enum SessionError {
     /// Refusal of a command that stops the script that has called it.
     #[error(transparent)]
     ScriptRefused(Refusal),
+    #[error("NOPERM Scripts and functions are turned off for this tenant. Ask the operator of the platform")]
+    ScriptsOff,
     #[error("{because}. The library '{name}' could not be loaded: try again, or delete it")]
     LibraryNotLoaded {
         name: String,

@@ -256,6 +256,9 @@ impl Dispatch<'_, '_> {
 
     /// Runs a script for one slice, and writes its reply if it ends. Returns `None` if it has paused.
     fn run_slice(&mut self, script: &mut RunningScript, may_pause: bool) -> Option<Result<(), Rejection>> {
+        if !self.routes.cluster().tenant_spec.scripts {
+            return Some(Err(SessionError::ScriptsOff.into()));
+        }
         let slice = Slice {
             pause_after: may_pause.then_some(SLICE),
             busy_for: self.turn.looked_at().elapsed_since(self.turn.now()),
@@ -355,6 +358,7 @@ impl Rejection {
             ) | Self::Session(
                 SessionError::Script(ScriptError::Stopped(_))
                     | SessionError::ScriptRefused(_)
+                    | SessionError::ScriptsOff
                     | SessionError::Refused(
                         Refusal::TurnFull { .. } | Refusal::Command(CommandError::UndoTooLarge { .. })
                     )

@@ -67,6 +67,7 @@ mod tests {
         let tenants = ["demo", "shop", "games"].map(|name| Tenant {
             id: "ten_1".to_owned(),
             name: name.to_owned(),
+            spec: tenure_admin::TenantSpec::default(),
             created_at: String::new(),
         });
         assert_eq!(only(&tenants[..1], false).unwrap(), "demo");

@@ -4,6 +4,7 @@ mod create;
 mod delete;
 mod list;
 mod show;
+mod update;
 
 use clap::Subcommand;
 use tenure_admin::Tenant as Body;
@@ -19,6 +20,8 @@ pub(crate) enum Tenant {
     List(list::Arguments),
     /// Show a tenant.
     Show(show::Arguments),
+    /// Change the settings of a tenant.
+    Update(update::Arguments),
     /// Delete a tenant that has no clusters.
     Delete(delete::Arguments),
 }
@@ -29,15 +32,17 @@ impl Tenant {
             Self::Create(arguments) => create::run(arguments),
             Self::List(arguments) => list::run(&arguments),
             Self::Show(arguments) => show::run(&arguments),
+            Self::Update(arguments) => update::run(&arguments),
             Self::Delete(arguments) => delete::run(&arguments),
         }
     }
 }
 
 fn table(tenants: &[Body]) -> String {
-    let mut table = Table::new(&["NAME", "ID", "CREATED"]);
+    let mut table = Table::new(&["NAME", "ID", "SCRIPTS", "CREATED"]);
     for tenant in tenants {
-        table.push(&[&tenant.name, &tenant.id, &tenant.created_at]);
+        let scripts = if tenant.spec.scripts { "on" } else { "off" };
+        table.push(&[tenant.name.as_str(), &tenant.id, scripts, &tenant.created_at]);
     }
     table.to_string()
 }
@@ -51,11 +56,12 @@ mod tests {
         let tenant = Body {
             id: "ten_1".to_owned(),
             name: "demo".to_owned(),
+            spec: tenure_admin::TenantSpec::default(),
             created_at: "2026-11-28T21:00:00.000Z".to_owned(),
         };
         assert_eq!(
             table(&[tenant]),
-            "NAME  ID     CREATED\ndemo  ten_1  2026-11-28T21:00:00.000Z\n"
+            "NAME  ID     SCRIPTS  CREATED\ndemo  ten_1  on       2026-11-28T21:00:00.000Z\n"
         );
     }
 }

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use tenure_admin::CreateTenant;
 use tenure_control_model::{Change, Expect, Name, Revision, Tenant, TenantKey, Write};
 use tenure_control_store::{Counter, StoreError};
-use tenure_types::TenantId;
+use tenure_types::{TenantId, TenantSpec};
 
 use crate::rest::answer::Answer;
 use crate::rest::body::Field;
@@ -45,6 +45,7 @@ pub(in crate::rest) async fn create_tenant(
         id: TenantKey::new(rest.shared.new_id()),
         number: TenantId::new(number),
         name: name.clone(),
+        spec: TenantSpec::default(),
         created_at: rest.shared.now(),
         revision: Revision::FIRST,
     };

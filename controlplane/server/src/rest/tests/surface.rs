@@ -18,7 +18,7 @@ async fn an_unknown_path_or_method_gets_a_problem() {
     }
     for (method, path, allow) in [
         ("PUT", "/v1/tenants", "POST,GET,HEAD"),
-        ("PATCH", "/v1/tenants/demo", "GET,HEAD,DELETE"),
+        ("PUT", "/v1/tenants/demo", "GET,HEAD,PATCH,DELETE"),
         ("TRACE", "/v1/whoami", "GET,HEAD"),
         ("POST", "/healthz", "GET,HEAD"),
         ("DELETE", "/openapi.json", "GET,HEAD"),

@@ -20,6 +20,33 @@ async fn a_tenant_is_created_once() {
 }
 
 #[tokio::test]
+async fn only_the_operator_turns_scripts_off_and_nodes_are_told_once() {
+    let platform = TestPlatform::new().await;
+    let of_tenant = platform.key(Some(platform.tenant("demo").await), Role::Owner).await;
+    let patch = async |token: &str, headers: &[(&str, &str)], body| {
+        platform
+            .send("PATCH", "/v1/tenants/demo", token, headers, Some(&body))
+            .await
+    };
+    let (owner, off) = (&platform.owner, json!({"scripts": false}));
+    assert_eq!(patch(&of_tenant, &[], off.clone()).await.status, 403);
+    assert_eq!(patch(owner, &[("if-match", "\"9\"")], off.clone()).await.status, 412);
+    assert_eq!(patch(owner, &[], json!({"scripts": "off"})).await.status, 400);
+    assert_eq!(platform.get("/v1/tenants/demo").await.body["spec"]["scripts"], true);
+
+    let generation = platform.world().await.generation;
+    for body in [off.clone(), off.clone(), json!({})] {
+        let changed = patch(owner, &[], body).await;
+        assert_eq!((&changed.body["spec"], changed.header("etag")), (&off, "\"2\""));
+        assert_eq!(platform.get("/v1/tenants/demo").await.body, changed.body);
+        assert_eq!(platform.world().await.generation, generation + 1);
+    }
+    let events = platform.send("GET", "/v1/events", &of_tenant, &[], None).await.body;
+    assert_eq!(events["items"][0]["message"], "scripts of tenant demo were turned off");
+    assert!(events["items"][1].is_null());
+}
+
+#[tokio::test]
 async fn a_tenant_can_be_deleted_only_without_clusters() {
     let platform = TestPlatform::new().await;
     let demo = platform.tenant("demo").await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_ownership::Standing;
-use tenure_types::{Epoch, EvictionPolicy, NodeId};
+use tenure_types::{Epoch, EvictionPolicy, NodeId, TenantSpec};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -79,6 +79,49 @@ async fn a_killed_script_leaves_nothing() {
     other
         .ask("SCRIPT KILL", "-NOTBUSY No scripts in execution right now.\r\n")
         .await;
+}
+
+fn turn_scripts(served: &Served, scripts: bool) {
+    let tenant_spec = TenantSpec { scripts };
+    let layout = ClusterLayout {
+        tenant_spec,
+        ..cluster()
+    };
+    served.replica.topology().set_layout(layout.into());
+}
+
+const SCRIPTS_OFF: &str =
+    "-NOPERM Scripts and functions are turned off for this tenant. Ask the operator of the platform\r\n";
+
+#[tokio::test(flavor = "local")]
+async fn a_script_ends_when_scripts_are_turned_off_and_leaves_nothing() {
+    let (served, mut peer) = busy().await;
+    turn_scripts(&served, false);
+    peer.expect(format!("+OK\r\n{SCRIPTS_OFF}")).await;
+    peer.ask("GET a", "$3\r\nold\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn while_scripts_are_off_no_lua_is_compiled_or_run_and_libraries_can_be_deleted() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let sha = tenure_scripts::Interpreter::name(b"return(1)");
+    peer.send([load("f"), load("g"), request("EVAL return(1) 0")].concat())
+        .await;
+    peer.expect("$1\r\nf\r\n$1\r\ng\r\n:1\r\n").await;
+    turn_scripts(&served, false);
+    for name in ["EVAL return(", &format!("EVALSHA {sha}"), "FCALL f"] {
+        peer.ask(&format!("{name} 0"), SCRIPTS_OFF).await;
+        peer.ask(&format!("{} 0", name.replace(' ', "_RO ")), SCRIPTS_OFF).await;
+    }
+    peer.ask("SCRIPT LOAD return(", SCRIPTS_OFF).await;
+    // Only the code of a library knows its functions.
+    peer.ask("FUNCTION LIST", SCRIPTS_OFF).await;
+    peer.send(load("h")).await;
+    peer.expect(SCRIPTS_OFF).await;
+    peer.ask("FUNCTION DELETE g", "+OK\r\n").await;
+    turn_scripts(&served, true);
+    peer.ask("FCALL f 0", ":1\r\n").await;
+    peer.ask("FCALL g 0", "-ERR Function not found\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]

@@ -16,7 +16,7 @@ use tenure_log::{
 };
 use tenure_ownership::{ENGINE_VERSION, Standing, Ticket};
 use tenure_types::{
-    Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId,
+    Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, TenantSpec,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, LocalSet};
@@ -592,6 +592,7 @@ pub(super) fn cluster() -> ClusterLayout {
         name: "test".to_owned(),
         tenant: TenantId::new(1),
         tenant_name: "demo".to_owned(),
+        tenant_spec: TenantSpec::default(),
         seed: 7,
         users: crate::testing::cluster().users,
         spec: ClusterSpec::default(),

@@ -9,7 +9,7 @@ use tenure_admin::calls;
 use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard};
 use tenure_engine::SLOTS;
 use tenure_server::{ClusterLayout, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
-use tenure_types::{ClusterSpec, NodeId, TenantId};
+use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec};
 
 use super::platform::DEMO;
 use super::saved_settings::SavedSettings;
@@ -78,6 +78,7 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         name: DEMO.to_owned(),
         tenant: TenantId::new(0),
         tenant_name: String::new(),
+        tenant_spec: TenantSpec::default(),
         seed: 0,
         users: Vec::new(),
         spec: ClusterSpec::default(),

@@ -156,7 +156,7 @@ mod tests {
     use tenure_devcluster::Placement;
     use tenure_server::ClusterLayout;
     use tenure_types::ClusterSpec;
-    use tenure_types::{GroupId, TenantId};
+    use tenure_types::{GroupId, TenantId, TenantSpec};
     use tokio::time::timeout;
 
     use super::*;
@@ -173,6 +173,7 @@ mod tests {
             name: "demo".to_owned(),
             tenant: TenantId::new(1),
             tenant_name: "1".to_owned(),
+            tenant_spec: TenantSpec::default(),
             seed: 0,
             users: Vec::new(),
             spec: ClusterSpec::default(),

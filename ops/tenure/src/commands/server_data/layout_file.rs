@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 use tenure_server::{ClusterLayout, Layout, ReplicaLayout, ServerCertificate, ShardLayout};
-use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, TenantId, User};
+use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, TenantId, TenantSpec, User};
 
 use self::values::{Password, Seed, Slots, Stream};
 use super::config::EXAMPLE_HINT;
@@ -214,6 +214,7 @@ impl ClusterText {
             name,
             tenant: TenantId::new(self.tenant),
             tenant_name: self.tenant.to_string(),
+            tenant_spec: TenantSpec::default(),
             seed: self.seed.0,
             users: self.users.into_iter().map(UserText::into_user).collect(),
             spec,

@@ -1,0 +1,90 @@
+//! `PATCH /v1/tenants/{tenant}`
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::StatusCode;
+use serde_json::Value;
+use tenure_admin::UpdateTenant;
+use tenure_control_model::{Change, Event, EventId, Expect, Tenant, Write};
+use tenure_types::TenantSpec;
+
+use crate::rest::Rest;
+use crate::rest::answer::Answer;
+use crate::rest::body::Field;
+use crate::rest::call::Call;
+use crate::rest::decide::Decision;
+use crate::rest::etag::require_match;
+use crate::rest::problem::ApiError;
+use crate::show;
+
+const FIELDS: &[Field] = &[Field {
+    name: "scripts",
+    optional: true,
+    rule: "true or false",
+    is_valid: Value::is_boolean,
+}];
+
+/// Changes the settings of a tenant.
+///
+/// Settings that the body does not have stay as they are. Data nodes apply the change a moment after the response, or when they reach the
+/// control plane again.
+#[utoipa::path(
+    patch,
+    path = "/v1/tenants/{tenant}",
+    tag = "tenants",
+    params(
+        ("tenant" = String, Path, description = "The tenant's name."),
+        ("If-Match" = Option<String>, Header, description = "Etag that the resource must still have."),
+    ),
+    request_body = UpdateTenant,
+    responses((status = 200, description = "State after the change.", body = tenure_admin::Tenant))
+)]
+pub(in crate::rest) async fn update_tenant(
+    State(rest): State<Rest>,
+    Extension(call): Extension<Call>,
+) -> Result<Answer, ApiError> {
+    let requested: UpdateTenant = call.read(FIELDS)?;
+    let id = call.tenant()?.id;
+    rest.decide(&call, |world| {
+        let before = world.tenants.iter().find(|tenant| tenant.id == id);
+        let before = before.ok_or_else(ApiError::conflict)?;
+        require_match(call.if_match.as_deref(), before.revision)?;
+        let spec = TenantSpec {
+            scripts: requested.scripts.unwrap_or(before.spec.scripts),
+        };
+        if spec == before.spec {
+            return answer(before).map(Decision::unchanged);
+        }
+        let after = Tenant {
+            spec,
+            revision: before.revision.next(),
+            ..before.clone()
+        };
+        Ok(Decision {
+            answer: answer(&after)?,
+            change: Change::default()
+                .with(Write::AddEvent(event(&rest, &after)))
+                .with(Write::PutTenant(after, Expect::Revision(before.revision))),
+        })
+    })
+    .await
+}
+
+fn answer(tenant: &Tenant) -> Result<Answer, ApiError> {
+    let answer = Answer::json(StatusCode::OK, &show::tenant(tenant))?;
+    Ok(answer.with_etag(&show::etag(tenant.revision)))
+}
+
+fn event(rest: &Rest, tenant: &Tenant) -> Event {
+    let state = if tenant.spec.scripts { "on" } else { "off" };
+    Event {
+        id: EventId::new(rest.shared.new_id()),
+        at: rest.shared.now(),
+        kind: "tenant-updated".to_owned(),
+        message: format!("scripts of tenant {} were turned {state}", tenant.name),
+        tenant: Some(tenant.id),
+        cluster: None,
+        shard: None,
+        node: None,
+    }
+}
