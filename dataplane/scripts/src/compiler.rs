@@ -1,73 +1,58 @@
 //! Compilation of code that nobody trusts.
-//! Guarantees that no code overflows a stack, and that the compiler's memory is limited. The limit of the interpreter doesn't count it.
+//! Guarantees that an interpreter gets all code of scripts from its [`Compiler`], and that only Lua 5.1 is compiled.
+//! Leaves to the caller the process in which that happens: Luau's compiler has no limits on its stack, its memory and its time.
 
-use std::thread;
+use std::fmt;
+use std::time::Instant;
 
-use mlua::chunk::{ChunkMode, Compiler};
-use mlua::{Error, Function, Lua};
+use mlua::Error;
+
+use crate::syntax;
 
 /// Maximum length of code, in bytes. The compiler needs up to 300 times as much memory.
-pub(crate) const CODE_BYTES_MAX: usize = 1 << 20;
+pub const CODE_BYTES_MAX: usize = 1 << 20;
 
-/// Stack that the compiler may need for each byte of code. It recurses over the syntax tree, and `((a.a.a).a.a)` adds a level with every
-/// second byte. The parser limits each of these chains, but not their sum.
-const STACK_BYTES_PER_BYTE: usize = 1 << 10;
+/// Luau's level of optimization. Higher ones change results, and scripts that call commands gain nothing from them:
+/// see `ops/docs/decisions/2026-12-26-script-compiler.md`.
+const OPTIMIZATION_LEVEL: u8 = 0;
 
-/// Stack that the parser and the compiler need besides, in bytes.
-const STACK_BYTES_MIN: usize = 4 << 20;
-
-/// Maximum length of code that is compiled on the caller's stack, in bytes. Longer code gets a thread with a stack of its own.
-const SHORT_CODE_BYTES_MAX: usize = 1 << 10;
-
-/// Character that is text in strings and comments, as `@` is, and a syntax error everywhere else.
-const NO_ATTRIBUTE: u8 = 1;
-
-/// Compiles code. `source` is its name in errors, after one character as in Lua.
-pub(crate) fn compile(lua: &Lua, source: &str, code: &[u8]) -> mlua::Result<Function> {
-    let bytecode = match code.len() {
-        ..=SHORT_CODE_BYTES_MAX => to_bytecode(code),
-        bytes @ ..=CODE_BYTES_MAX => thread::scope(|scope| {
-            let builder = thread::Builder::new().name("compiler".to_owned());
-            let builder = builder.stack_size(STACK_BYTES_MIN + bytes * STACK_BYTES_PER_BYTE);
-            let compiling = builder.spawn_scoped(scope, || to_bytecode(code));
-            let compiling = compiling.map_err(|error| format!(" the compiler could not be started: {error}"))?;
-            compiling
-                .join()
-                .unwrap_or_else(|_| Err(" the compiler failed".to_owned()))
-        }),
-        _ => Err(format!(" the code is longer than {CODE_BYTES_MAX} bytes")),
-    };
-    let bytecode =
-        bytecode.map_err(|message| Error::runtime(format!("{}:{message}", source.get(1..).unwrap_or_default())))?;
-    lua.load(bytecode)
-        .set_name(source)
-        .set_mode(ChunkMode::Binary)
-        .into_function()
+/// Compiler of scripts and libraries. Interpreters don't verify its bytecode.
+pub trait Compiler: Send + Sync + fmt::Debug {
+    /// Returns the bytecode for code of at most [`CODE_BYTES_MAX`]. Blocks the thread, until the deadline at most.
+    fn compile(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError>;
 }
 
-/// Compiles code that has no attributes. An error begins with its line.
-///
-/// `@native` would turn on optimization and the analysis of types, whose stack has no limit. To find attributes, the code is first compiled
-/// with another character for each `@`. A lexer of our own could disagree with Luau's about the end of a string.
-fn to_bytecode(code: &[u8]) -> Result<Vec<u8>, String> {
-    if code.contains(&b'@') {
-        let replace = |byte: &u8| if *byte == b'@' { NO_ATTRIBUTE } else { *byte };
-        let replaced: Vec<u8> = code.iter().map(replace).collect();
-        run_compiler(&replaced).map_err(|message| message.replace(char::from(NO_ATTRIBUTE), "@"))?;
+/// Error of a [`Compiler`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CompileError {
+    /// The code is invalid.
+    Invalid {
+        /// Line and description of the error, such as `3: unexpected symbol near '@'`.
+        message: String,
+    },
+    /// The code exceeds a limit of the compiler on stack or memory, or has crashed it.
+    TooComplex,
+    /// The deadline has passed.
+    Timeout,
+    /// The compiler can't run now, whatever the code is.
+    Unavailable,
+}
+
+/// Compiler without limits, which ignores its deadline. Hostile code can end the calling process, so this is for a process that does
+/// nothing else, and for tests.
+#[derive(Debug, Clone, Copy)]
+pub struct CompileInProcess;
+
+impl Compiler for CompileInProcess {
+    fn compile(&self, code: &[u8], _: Instant) -> Result<Vec<u8>, CompileError> {
+        let invalid = |message| CompileError::Invalid { message };
+        let code = syntax::translate(code).map_err(|error| invalid(error.to_string()))?;
+        let luau = mlua::chunk::Compiler::new().set_optimization_level(OPTIMIZATION_LEVEL);
+        luau.compile(code).map_err(|error| {
+            let Error::SyntaxError { message, .. } = error else {
+                return invalid(format!(" {error}"));
+            };
+            invalid(message)
+        })
     }
-    run_compiler(code)
-}
-
-/// Compiles without optimization: folded constants could take a thousand times as much memory as their code.
-fn run_compiler(code: &[u8]) -> Result<Vec<u8>, String> {
-    // A comment before the first statement could turn optimization on.
-    let compiled = Compiler::new()
-        .set_optimization_level(0)
-        .compile([b"do end ", code].concat());
-    compiled.map_err(|error| {
-        let Error::SyntaxError { message, .. } = error else {
-            return format!(" {error}");
-        };
-        message
-    })
 }

@@ -35,7 +35,7 @@ pub enum ScriptError {
     Header(#[from] HeaderError),
 }
 
-/// Limit that a script has exceeded.
+/// Reason why a script was stopped: it has exceeded a limit, or lacks a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Stopped {
     /// The script needs more memory than the interpreter may have.
@@ -52,11 +52,17 @@ pub enum Stopped {
     },
     /// The script has run for too long without a pause.
     #[error(
-        "ERR the script ran for {} s where it can't pause: in a transaction, on a replica, or in a coroutine or callback",
+        "ERR the script ran for {} s where it can't pause: in a transaction, on a replica, or in a coroutine, callback or built-in function",
         UNPAUSED_MAX.as_secs()
     )]
     Stuck,
     /// The code of a library has run for too long.
     #[error("ERR FUNCTION LOAD timeout")]
     LoadTimeout,
+    /// The compiler has not answered in time.
+    #[error("ERR the code could not be compiled within {} s", UNPAUSED_MAX.as_secs())]
+    CompileTimeout,
+    /// The compiler can't run now.
+    #[error("TRYAGAIN the compiler of scripts is not available on this node")]
+    NoCompiler,
 }

@@ -1,4 +1,4 @@
-//! The interpreter: compiles scripts and runs them.
+//! The interpreter: has scripts compiled, and runs them.
 //!
 //! It is Luau, which runs code for Lua 5.1: see `ops/docs/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
 //! anything. Leaves to `redis.luau` what scripts see, and to `limits` when they pause or stop.
@@ -10,6 +10,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use mlua::chunk::ChunkMode;
@@ -18,7 +19,7 @@ use sha1::{Digest, Sha1};
 use tenure_engine::{Args, OwnedArgs, Protocol};
 
 use crate::answer::Answer;
-use crate::compiler::{CODE_BYTES_MAX, compile};
+use crate::compiler::{CODE_BYTES_MAX, CompileError, Compiler};
 use crate::error::{ScriptError, Stopped};
 use crate::header::{self, Flags};
 use crate::host::{Host, Requests};
@@ -45,6 +46,8 @@ pub struct Options<'o> {
     pub memory_bytes_max: usize,
     /// Version of Redis that scripts see, such as `7.2.4`.
     pub version: &'o str,
+    /// Compiler for scripts, libraries and the code of `loadstring`.
+    pub compiler: &'o Arc<dyn Compiler>,
 }
 
 /// Interpreter with its compiled scripts. One script runs at a time.
@@ -56,6 +59,7 @@ pub struct Interpreter {
     run_library: Function,
     /// Table whose first element answers the requests of the running script.
     host: Table,
+    compiler: Arc<dyn Compiler>,
     limits: Rc<Limits>,
     /// Coroutine of an ended script, for the next one.
     idle: Cell<Option<Thread>>,
@@ -119,7 +123,7 @@ impl Interpreter {
         limits.limit_memory(&lua, options.memory_bytes_max);
         lua.set_app_data(Rc::clone(&limits));
         let chunk = lua.load(GLOBALS).set_name(GLOBALS_SOURCE).set_mode(ChunkMode::Text);
-        let parts: Table = chunk.call(natives(&lua, options.version, &limits)?)?;
+        let parts: Table = chunk.call(natives(&lua, options, &limits)?)?;
         lua.set_globals(parts.get("globals")?)?;
         lua.sandbox(true)?;
         let globals = lua.globals();
@@ -133,6 +137,7 @@ impl Interpreter {
             host: parts.get("host")?,
             globals,
             lua,
+            compiler: Arc::clone(options.compiler),
             limits,
             idle: Cell::new(None),
             collect_above: Cell::new(IDLE_BYTES_MAX),
@@ -182,10 +187,9 @@ impl Interpreter {
         if code.len() > CODE_BYTES_MAX {
             return Err(ScriptError::TooLong { bytes: code.len() });
         }
-        compile(&self.lua, source, code).map_err(|error| match message(&error) {
-            text if text == LACKS_MEMORY => self.out_of_memory(),
-            message => ScriptError::Compile { what, message },
-        })
+        self.limits.begin_compile();
+        let compiled = self.outcome(compile(&self.lua, &*self.compiler, &self.limits, source, code))?;
+        compiled.map_err(|message| ScriptError::Compile { what, message })
     }
 
     /// Compiles a library and runs its code, without its first line. Returns the functions that it registers. `begun`: the time at which
@@ -327,8 +331,38 @@ impl fmt::Debug for Interpreter {
     }
 }
 
+/// Compiles code within the time of the running script, and loads it. `source` is its name in errors, after one character as in Lua. The
+/// inner error is a fault of the code. The outer one stops the script: it must not take valid code for invalid.
+fn compile(
+    lua: &Lua,
+    compiler: &dyn Compiler,
+    limits: &Limits,
+    source: &str,
+    code: &[u8],
+) -> mlua::Result<Result<Function, String>> {
+    let invalid = |message: &str| Ok(Err(format!("{}:{message}", source.get(1..).unwrap_or_default())));
+    if code.len() > CODE_BYTES_MAX {
+        return invalid(&format!(" the code is longer than {CODE_BYTES_MAX} bytes"));
+    }
+    limits.check()?;
+    let (deadline, late) = limits.deadline();
+    match compiler.compile(code, deadline) {
+        Ok(bytecode) => {
+            let chunk = lua.load(bytecode).set_name(source).set_mode(ChunkMode::Binary);
+            chunk.into_function().map(Ok)
+        }
+        Err(CompileError::Invalid { message }) => invalid(&message),
+        Err(CompileError::TooComplex) => {
+            invalid(" the code is too complex for the compiler. Split it, or pass data as arguments")
+        }
+        Err(CompileError::Timeout) => Err(limits.stop(late)),
+        Err(CompileError::Unavailable) => Err(limits.stop(Stopped::NoCompiler)),
+    }
+}
+
 /// Returns the functions and libraries that `redis.luau` needs and that are not written in Lua.
-fn natives(lua: &Lua, version: &str, limits: &Rc<Limits>) -> mlua::Result<Table> {
+fn natives(lua: &Lua, options: Options<'_>, limits: &Rc<Limits>) -> mlua::Result<Table> {
+    let Options { version, compiler, .. } = options;
     let natives = lua.create_table()?;
     natives.set("bit", bits::table(lua)?)?;
     natives.set("cjson", json::table(lua)?)?;
@@ -339,7 +373,10 @@ fn natives(lua: &Lua, version: &str, limits: &Rc<Limits>) -> mlua::Result<Table>
     natives.set("version_number", numbers.fold(0, |sum, number| sum << 8 | number))?;
     let sha1hex = |_: &Lua, text: LuaString| Ok(Interpreter::name(&text.as_bytes()));
     natives.set("sha1hex", lua.create_function(sha1hex)?)?;
-    let load = |lua: &Lua, (code, source): (LuaString, String)| compile(lua, &source, &code.as_bytes());
+    let (compiler, of_script) = (Arc::clone(compiler), Rc::clone(limits));
+    let load = move |lua: &Lua, (code, source): (LuaString, String)| {
+        compile(lua, &*compiler, &of_script, &source, &code.as_bytes())?.map_err(Error::runtime)
+    };
     natives.set("compile", lua.create_function(load)?)?;
     let limits = Rc::clone(limits);
     let stop = move |_: &Lua, ()| Err::<(), _>(limits.stop(limits.out_of_memory()));

@@ -4,7 +4,8 @@
 //! recursion are limited, and they can be interrupted at each call and in each loop. A single operation, such as sorting
 //! a table, runs to its end. A long script pauses, so that its thread can do other work. Dropping a paused script stops it.
 //!
-//! Leaves to the host: which commands a script may run, and what becomes of its changes if it fails.
+//! Leaves to the host: which commands a script may run, and what becomes of its changes if it fails. Leaves to its
+//! [`Compiler`] the process in which code is compiled.
 //!
 //! ```text
 //!   code ──▶ compile ──▶ Script ──▶ begin ──▶ Execution ──▶ resume ──▶ Paused │ Ended(Answer) ──▶ Reply
@@ -20,10 +21,12 @@ mod interpreter;
 mod libraries;
 mod limits;
 mod reply;
+mod syntax;
 #[cfg(test)]
 mod tests;
 
 pub use answer::Answer;
+pub use compiler::{CODE_BYTES_MAX, CompileError, CompileInProcess, Compiler};
 pub use error::{ScriptError, Stopped};
 pub use header::{Flags, HeaderError};
 pub use host::Host;

@@ -88,6 +88,11 @@ impl Limits {
         self.begin(None, Instant::now() + LOAD_TIME_MAX, Stopped::LoadTimeout);
     }
 
+    /// Begins the compilation of a script or library.
+    pub(crate) fn begin_compile(&self) {
+        self.begin(None, Instant::now() + UNPAUSED_MAX, Stopped::CompileTimeout);
+    }
+
     fn begin(&self, pause: Option<(Instant, *const c_void)>, deadline: Instant, reason: Stopped) {
         self.pause.set(pause);
         self.deadline.set((deadline, reason));
@@ -105,6 +110,11 @@ impl Limits {
     /// Returns the reason why the script was stopped.
     pub(crate) fn stopped(&self) -> Option<Stopped> {
         self.stopped.get()
+    }
+
+    /// Returns the time at which the script is stopped, and the reason for that.
+    pub(crate) fn deadline(&self) -> (Instant, Stopped) {
+        self.deadline.get()
     }
 
     /// Fails if the script has to stop. Returns the time.

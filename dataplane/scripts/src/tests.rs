@@ -1,12 +1,15 @@
 //! Results, errors and limits of scripts, with a host that has no data.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tenure_engine::testing::TextReply;
 use tenure_engine::{Args, OwnedArgs, Protocol, Reply};
 
-use crate::{Host, Interpreter, Options, Progress, ScriptError, Slice, Stopped};
+use crate::{
+    CompileError, CompileInProcess, Compiler, Host, Interpreter, Options, Progress, ScriptError, Slice, Stopped,
+};
 
 /// Host that answers every command with its arguments.
 #[derive(Default)]
@@ -43,10 +46,28 @@ impl Host for Echo {
     fn log(&mut self, _: i64, _: &[u8]) {}
 }
 
+/// Compiler that fails for code that contains `fail`.
+#[derive(Debug)]
+struct Failing(CompileError);
+
+impl Compiler for Failing {
+    fn compile(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError> {
+        match String::from_utf8_lossy(code).contains("fail") {
+            true => Err(self.0.clone()),
+            false => CompileInProcess.compile(code, deadline),
+        }
+    }
+}
+
 fn interpreter() -> Interpreter {
+    interpreter_with(Arc::new(CompileInProcess))
+}
+
+fn interpreter_with(compiler: Arc<dyn Compiler>) -> Interpreter {
     let options = Options {
         memory_bytes_max: 32 << 20,
         version: "7.2.4",
+        compiler: &compiler,
     };
     Interpreter::new(options).unwrap()
 }
@@ -318,7 +339,7 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
             "return type(select(2, coroutine.resume(coroutine.create(cjson.new().decode), '')))",
             "string",
         ),
-        // The compiler would join the strings, and not notice that `vector` is missing.
+        // With this option the compiler would not notice that `vector` is missing.
         (
             "--!optimize 2\nreturn vector.create(1, 2, 3)",
             "nonexistent global variable",
@@ -351,48 +372,45 @@ fn a_script_can_not_catch_the_lack_of_memory() {
 }
 
 #[test]
-fn no_code_overflows_the_stack_of_the_compiler() {
-    let interpreter = interpreter();
-    for link in [".a", "+a", "()", "{}", "''", "[a]", ":a()", "<a", " or a"] {
-        // The longest code on the caller's stack, and far more levels than that stack could take.
-        for (chains, links) in [(1, 1000 / link.len()), (150, 700)] {
-            let chain = format!("{})", link.repeat(links));
-            let code = format!("local a return {}a{}", "(".repeat(chains), chain.repeat(chains));
-            let (result, _) = run(&interpreter, &code);
-            assert!(!matches!(result, Err(ScriptError::TooLong { .. })), "{link}");
-        }
-    }
-}
-
-#[test]
-fn no_code_can_have_an_attribute() {
-    let interpreter = interpreter();
-    for code in [
-        // Comes first, because the analysis of the type in the others would end the process.
-        "@deprecated function f() end",
-        "type A=A|A @native function f(x:A) end",
-        "type A=A|A @[native] function f(x:A) end",
-        "type A=A|A return @native function(x:A) end",
-        "type A=A|A return `{@native function(x:A) end}`",
-        "type A=A|A local s = '\\z \\\\' --[=[ ]] ]=] @native function f(x:A) end",
+fn scripts_libraries_and_strings_are_lua_5_1() {
+    let (interpreter, code) = (interpreter(), "local a: number = 1");
+    let library = format!("#!lua name=x\n{code}");
+    let loaded = interpreter.load_library(library.as_bytes(), Instant::now());
+    for (error, expected) in [
+        (reply(&interpreter, code), "(new function): user_script:1"),
+        (loaded.unwrap_err().to_string(), "function: user_function:2"),
+        (
+            reply(&interpreter, &format!("return select(2, load '{code}')")),
+            "loadstring:1",
+        ),
     ] {
-        let library = format!("#!lua name=x\n{code}");
-        let loaded = interpreter.load_library(library.as_bytes(), Instant::now());
-        for error in [
-            reply(&interpreter, code),
-            reply(&interpreter, &format!("{code}{}", " ".repeat(10_000))),
-            reply(&interpreter, &format!("return select(2, loadstring [==[{code}]==])")),
-            loaded.unwrap_err().to_string(),
-        ] {
-            assert!(error.contains("'@"), "{code}: {error}");
-        }
+        assert!(error.contains(&format!("{expected}: unexpected symbol")), "{error}");
     }
 }
 
 #[test]
-fn strings_and_comments_can_contain_an_at_sign() {
-    let code = "-- @native\n--[[ @native ]] return 'ann@example.com' .. [[ @native]]";
-    assert_eq!(reply(&interpreter(), code), "\"ann@example.com @native\"");
+fn a_script_is_stopped_if_the_compiler_gives_no_verdict() {
+    // The script doesn't contain the word.
+    let catching = "redis.call('x') pcall(loadstring, 'fai' .. 'l()') redis.call('x') return 'went on'";
+    for (error, of_script, of_string) in [
+        (CompileError::Unavailable, Stopped::NoCompiler, Stopped::NoCompiler),
+        (CompileError::Timeout, Stopped::CompileTimeout, Stopped::Stuck),
+    ] {
+        let interpreter = interpreter_with(Arc::new(Failing(error)));
+        assert_eq!(run(&interpreter, "fail()").0, Err(of_script.into()));
+        assert_eq!(run(&interpreter, catching).0, Err(of_string.into()));
+        // Otherwise a stored library would be taken for invalid, and its functions would be missing.
+        let loaded = interpreter.load_library(b"#!lua name=x\nfail()", Instant::now());
+        assert_eq!(loaded.unwrap_err(), of_script.into());
+        assert_eq!(reply(&interpreter, "return 1"), "(integer) 1");
+    }
+}
+
+#[test]
+fn each_closure_is_a_new_value() {
+    // Luau's optimizer would share one.
+    let code = "local function new() return function() end end return tostring(new() == new())";
+    assert_eq!(reply(&interpreter(), code), "\"false\"");
 }
 
 #[test]

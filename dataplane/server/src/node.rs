@@ -2,7 +2,7 @@
 //! for lease renewals, and some that forward clients to other nodes.
 //! Guarantees that the node hosts its newest layout as far as possible, and that a change of the layout disturbs nothing else. When the
 //! node stops or a replica is removed, executed writes are acknowledged and the epoch is released, so that the next owner doesn't have to
-//! wait. Leaves to the caller the log, the clock and signals.
+//! wait. Leaves to the caller the log, the clock, the compiler of scripts and signals.
 
 mod apply;
 mod hosted;
@@ -24,6 +24,7 @@ use std::time::Duration;
 use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
+use tenure_scripts::Compiler;
 use tenure_types::{Clock, LeaseLength, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -193,6 +194,7 @@ impl DataNode {
         clock: Arc<dyn Clock>,
         log: LogFactory,
         snapshots: Option<Arc<dyn Snapshots>>,
+        compiler: Arc<dyn Compiler>,
     ) -> Result<Self, StartError> {
         let mut layout = options.layout;
         let stable_addresses = std::mem::take(&mut layout.gateway);
@@ -213,6 +215,7 @@ impl DataNode {
             watchers: Arc::default(),
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
+            compiler,
             client_ids: Arc::new(ClientIds::new()),
             next_seed: AtomicU64::new(options.seed),
             pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),

@@ -46,6 +46,7 @@ use std::time::Duration;
 use tenure_engine::{CommandError, Image, ImageOptions, Message, Mode, Random};
 use tenure_log::{EngineVersion, Log, StreamStatus};
 use tenure_ownership::{LogPosition, Pipeline, Standing, Ticket};
+use tenure_scripts::Compiler;
 use tenure_types::{BootTime, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 use tokio::sync::{Notify, watch as channel};
 
@@ -133,6 +134,8 @@ pub(crate) struct ReplicaParts {
     pub(crate) pulse: Arc<Pulse>,
     /// Resource budget of the tenant.
     pub(crate) budget: Rc<Budget>,
+    /// Compiler of scripts.
+    pub(crate) compiler: Arc<dyn Compiler>,
     pub(crate) log: Arc<dyn Log>,
     /// Snapshot store. `None`: all data is read from the log.
     pub(crate) snapshots: Option<Arc<dyn Snapshots>>,
@@ -352,7 +355,7 @@ impl Replica {
             lease: parts.lease,
             durable_copies: parts.durable_copies,
             zone: parts.zone,
-            scripts: Scripts::new(Rc::clone(&parts.budget)),
+            scripts: Scripts::new(Arc::clone(&parts.compiler), Rc::clone(&parts.budget)),
             clients: Clients::new(parts.budget),
             counters: Counters::default(),
             tallies: Tallies::default(),

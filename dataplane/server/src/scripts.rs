@@ -9,9 +9,10 @@ mod functions;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use tenure_engine::Libraries;
-use tenure_scripts::{Interpreter, Options, Script, ScriptError};
+use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError};
 
 pub(crate) use self::functions::Functions;
 use crate::budget::Budget;
@@ -32,6 +33,7 @@ const CHARGED_BYTES_MIN: usize = 64 << 10;
 pub(crate) struct Scripts {
     /// Created for the first script.
     interpreter: RefCell<Option<Rc<Interpreter>>>,
+    compiler: Arc<dyn Compiler>,
     budget: Rc<Budget>,
     /// Memory that was taken from the budget, in bytes.
     charged_bytes: Cell<usize>,
@@ -55,9 +57,10 @@ struct Recent {
 }
 
 impl Scripts {
-    pub(crate) fn new(budget: Rc<Budget>) -> Self {
+    pub(crate) fn new(compiler: Arc<dyn Compiler>, budget: Rc<Budget>) -> Self {
         Self {
             interpreter: RefCell::default(),
+            compiler,
             budget,
             charged_bytes: Cell::new(0),
             loaded: RefCell::default(),
@@ -81,6 +84,7 @@ impl Scripts {
         let new = Interpreter::new(Options {
             memory_bytes_max,
             version: VERSION,
+            compiler: &self.compiler,
         })?;
         Ok(Rc::clone(interpreter.insert(Rc::new(new))))
     }

@@ -53,6 +53,11 @@ pub(crate) struct Served {
 /// Lease length of all epochs.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
 
+/// Returns a compiler of scripts. Tests of the program `tenure` have the one with a process of its own.
+pub(crate) fn compiler() -> Arc<dyn tenure_scripts::Compiler> {
+    Arc::new(tenure_scripts::CompileInProcess)
+}
+
 /// Returns a cluster with one shard and without a password.
 pub(crate) fn cluster() -> ClusterLayout {
     let user = User {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use rustls::ServerConfig;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::Standing;
+use tenure_scripts::Compiler;
 use tenure_types::{LeaseLength, NodeId, StreamId, TenantId};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) snapshots: Option<Arc<dyn Snapshots>>,
+    pub(crate) compiler: Arc<dyn Compiler>,
     pub(crate) client_ids: Arc<ClientIds>,
     /// Seed for the samples and the incarnation of the next replica. Never reused, not even after a restart of the worker:
     /// otherwise the log would take a new image for the old one, although it may lack the last records.

@@ -602,6 +602,24 @@ tests:
               description: "At 0% the node answers `-CLUSTERDOWN`. The log is slow, or the network between the node and the log nodes is."
               runbook: ops/docs/alerts.md#tenureleaseslate
 
+  - name: TenureScriptCompilerFailing
+    interval: 15s
+    input_series:
+      - {series: 'tenure_script_compilations_total{instance="data-1", result="unavailable"}', values: '0+1x40'}
+      # One process was killed, and a tenant crashes many.
+      - {series: 'tenure_script_compilations_total{instance="data-2", result="unavailable"}', values: '0x4 1x36'}
+      - {series: 'tenure_script_compilations_total{instance="data-2", result="too-complex"}', values: '0+9x40'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TenureScriptCompilerFailing}
+      - eval_time: 7m
+        alertname: TenureScriptCompilerFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: data-1}
+            exp_annotations:
+              summary: "Data node data-1 cannot run the compiler of scripts."
+              description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
+              runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
+
   - name: TenureControlPlaneDown
     interval: 15s
     input_series:

@@ -315,6 +315,17 @@ groups:
           description: "At 0% the node answers `-CLUSTERDOWN`. The log is slow, or the network between the node and the log nodes is."
           runbook: ops/docs/alerts.md#tenureleaseslate
 
+      # Other results are the fault of the code, so a tenant could fire the alert.
+      - alert: TenureScriptCompilerFailing
+        expr: sum by (instance, zone) (increase(tenure_script_compilations_total{result="unavailable"}[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Data node {{ $labels.instance }} cannot run the compiler of scripts."
+          description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
+          runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
+
       # Without targets, Prometheus has not reached a control plane since its own start. A control plane whose database fails does
       # nothing either. It retries once a second, so ten failures are not a coincidence.
       - alert: TenureControlPlaneDown

@@ -13,6 +13,7 @@ mod node;
 mod operation;
 mod plugin;
 mod plugin_check;
+mod script_compiler;
 mod server_control;
 mod server_data;
 mod server_log;
@@ -68,6 +69,9 @@ pub(crate) enum Command {
     /// Check the module on stdin. Run by the control plane.
     #[command(hide = true)]
     PluginCheck(plugin_check::Arguments),
+    /// Compile the scripts that a data node sends. Run by data nodes.
+    #[command(hide = true)]
+    ScriptCompiler,
     /// Print the completion script for a shell.
     Completion(completion::Arguments),
 }
@@ -97,6 +101,7 @@ impl Command {
             Self::Snapshot(command) => command.run(),
             Self::Plugin(command) => command.run(),
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
+            Self::ScriptCompiler => script_compiler::run(),
             Self::Tenant(command) => command.run(),
             Self::ApiKey(command) => command.run(),
             Self::Operation(command) => command.run(),

@@ -5,6 +5,7 @@
 mod api_client;
 mod bootstrap_file;
 mod commands;
+mod confine;
 mod control_channels;
 mod failure;
 mod join_file;

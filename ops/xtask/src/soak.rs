@@ -54,6 +54,7 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
             "TENURE_MINUTES",
             fuzz_minutes.to_string(),
         ),
+        ("-p tenure --test all random_code", "TENURE_SEEDS", "2000".to_owned()),
         ("-p tenure-server --lib replay::", "TENURE_SEEDS", replays.to_string()),
     ];
     let test = |(arguments, variable, length): &(&str, &str, String)| {

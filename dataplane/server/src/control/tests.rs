@@ -45,7 +45,14 @@ impl World {
         let log = self.log.clone();
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
         let options = DataNodeOptions::new(NodeId::new(1), seed, Layout::default());
-        DataNode::start(options, Arc::clone(&self.clock) as Arc<dyn Clock>, factory, None).unwrap()
+        DataNode::start(
+            options,
+            Arc::clone(&self.clock) as Arc<dyn Clock>,
+            factory,
+            None,
+            crate::testing::compiler(),
+        )
+        .unwrap()
     }
 
     fn control(&self) -> Control {

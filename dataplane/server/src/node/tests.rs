@@ -68,7 +68,13 @@ impl World {
             ..DataNodeOptions::new(node, node.get() * 1000, Layout::of(clusters))
         };
         let clock = Arc::clone(&self.clock) as Arc<dyn Clock>;
-        DataNode::start(options, clock, factory, Some(Arc::new(Origins)))
+        DataNode::start(
+            options,
+            clock,
+            factory,
+            Some(Arc::new(Origins)),
+            crate::testing::compiler(),
+        )
     }
 
     async fn ownership(&self, cluster: &ClusterLayout) -> Ownership {

@@ -29,6 +29,7 @@ impl ReplicaParts {
             shard: cluster.shards[0].clone(),
             plugins: Plugins::of(&cluster),
             budget: Budget::of(&Pools::for_tests(), cluster.tenant),
+            compiler: crate::testing::compiler(),
             topology: Topology::new(cluster),
             clock: Clocks::new(clock),
             leases: Arc::default(),

@@ -141,6 +141,7 @@ mod tests {
         Interpreter::new(Options {
             memory_bytes_max,
             version,
+            compiler: &crate::testing::compiler(),
         })
         .unwrap()
     }

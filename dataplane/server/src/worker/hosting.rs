@@ -195,6 +195,7 @@ impl Hosting {
             leases: Arc::clone(&shared.leases),
             pulse: Arc::clone(&self.pulse),
             budget: Rc::clone(&self.budget),
+            compiler: Arc::clone(&shared.compiler),
             log: Arc::clone(&shared.log),
             snapshots: shared.snapshots.clone(),
             engine_version: shared.engine_version,

@@ -8,11 +8,12 @@ use std::num::NonZeroU32;
 
 use anyhow::Context;
 use clap::Args;
-use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
+use rustix::process::{Resource, Signal, set_parent_process_death_signal};
 use serde::{Deserialize, Serialize};
 use tenure_plugin_abi::{MEMORY_BYTES_MAX, MODULE_BYTES_MAX};
 use tenure_plugin_host::{Options, PluginHost};
 
+use crate::confine::confine;
 use crate::failure::{DEFECT, Failure, OrHint};
 
 /// Maximum number of open files: standard input, output and error, and those that the runtime opens for a moment.
@@ -67,24 +68,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Limits the resources of this process. The limits cannot be raised again.
 fn limit_resources(arguments: &Arguments) -> io::Result<()> {
-    let limit = |resource, max: u64, most: u64| {
-        let limit = Rlimit {
-            current: Some(max),
-            maximum: Some(most),
-        };
-        setrlimit(resource, limit)
-    };
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    limit(Resource::Core, 0, 0)?;
-    // The runtime stores the initial content of a memory in an anonymous file.
-    limit(Resource::Fsize, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
-    limit(Resource::Nofile, FILES_MAX, FILES_MAX)?;
-    limit(Resource::As, arguments.memory_bytes, arguments.memory_bytes)?;
-    // Sends SIGXCPU first, which can be distinguished from other signals, and SIGKILL one second later.
-    limit(
-        Resource::Cpu,
-        arguments.cpu_seconds,
-        arguments.cpu_seconds.saturating_add(1),
-    )?;
-    Ok(())
+    confine(&[
+        // The runtime stores the initial content of a memory in an anonymous file.
+        (Resource::Fsize, MEMORY_BYTES_MAX),
+        (Resource::Nofile, FILES_MAX),
+        (Resource::As, arguments.memory_bytes),
+        (Resource::Cpu, arguments.cpu_seconds),
+    ])
 }

@@ -4,6 +4,7 @@
 //! bounded time, also if the log does not respond; a second signal stops it at once. Everything else is done by
 //! `tenure_server` and the log's client.
 
+mod compilers;
 mod config;
 mod control;
 mod layout_file;
@@ -28,6 +29,7 @@ use tracing::{info, warn};
 
 use tonic::transport::Channel;
 
+use self::compilers::Compilers;
 pub(super) use self::config::LogNode;
 use self::config::{Config, Profile, Source};
 pub(super) use self::control::PortsText;
@@ -122,8 +124,9 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         ..defaults
     };
     info!(%node, profile = ?config.profile, "starting");
-    let data_node = DataNode::start(options, Arc::new(MachineClock), log, snapshots(&config, &metrics_port)?)
-        .map_err(not_started)?;
+    let snapshots = snapshots(&config, &metrics_port)?;
+    let compiler = Arc::new(Compilers::new(metrics_port.registry()).or_hint(DEFECT)?);
+    let data_node = DataNode::start(options, Arc::new(MachineClock), log, snapshots, compiler).map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, control.as_ref().map(|(control, _)| control)).or_hint(DEFECT)?;
     tokio::select! {
         () = stop.next() => metrics_port.stopping(),

@@ -33,6 +33,7 @@ mod metrics;
 mod observe;
 mod plugins;
 mod processes;
+mod scripts;
 mod server_data;
 mod server_log;
 mod snapshots;

@@ -19,7 +19,14 @@ async fn start(world: &World, clusters: &[ClusterLayout; 2], limits: impl Fn(&mu
     let clusters = clusters.to_vec();
     let mut options = DataNodeOptions::new(NODE, 1, Layout::of(clusters));
     limits(&mut options);
-    let node = DataNode::start(options, Arc::clone(&world.clock) as _, factory, None).unwrap();
+    let node = DataNode::start(
+        options,
+        Arc::clone(&world.clock) as _,
+        factory,
+        None,
+        crate::testing::compiler(),
+    )
+    .unwrap();
     ready(&node).await;
     node
 }

@@ -135,7 +135,14 @@ async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
         clients_memory_bytes_max: 16 << 20,
         ..DataNodeOptions::new(NODE, 1, Layout::of(vec![layout.clone()]))
     };
-    let node = DataNode::start(options, Arc::clone(&world.clock) as _, factory, None).unwrap();
+    let node = DataNode::start(
+        options,
+        Arc::clone(&world.clock) as _,
+        factory,
+        None,
+        crate::testing::compiler(),
+    )
+    .unwrap();
     ready(&node).await;
     let mut subscriber = connect(address(&layout)).await;
     subscriber.request("SUBSCRIBE news").await;

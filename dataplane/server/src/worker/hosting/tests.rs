@@ -151,6 +151,7 @@ fn shared() -> Arc<Shared> {
     let clock = Arc::new(ManualClock::new());
     let log = Arc::new(MemoryLog::new(Arc::clone(&clock) as _, MemoryOptions::default()));
     Arc::new(Shared {
+        compiler: crate::testing::compiler(),
         node: NodeId::new(1),
         lease: LeaseLength::from_millis(3000).unwrap(),
         snapshots: None,

@@ -17,9 +17,8 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::commands::plugin_check::Outcome;
+use crate::confine::THIS_PROGRAM;
 
-/// File of this program, also if it was replaced since the start.
-const THIS_PROGRAM: &str = "/proc/self/exe";
 /// Maximum address space of the process. The compiler handles at most 4 MiB of code, one function at a time.
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 /// Maximum processor time of the process.
