@@ -355,19 +355,21 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
 
 #[test]
 fn a_script_can_not_catch_the_lack_of_memory() {
-    let interpreter = interpreter();
+    // Little, so that a busy machine fills it long before the script has run for too long.
+    let (interpreter, bytes_max) = (interpreter(), 1 << 20);
+    interpreter.limit_memory(bytes_max);
     for code in [
         "pcall(fill)",
         "xpcall(fill, type)",
         "coroutine.wrap(fill)()",
         "coroutine.resume(coroutine.create(fill))",
-        "pcall(cjson.encode, ('\\0'):rep(2^23))",
+        "pcall(cjson.encode, ('\\0'):rep(2^18))",
     ] {
         let (result, _) = run(
             &interpreter,
             &format!("local function fill() return ('x'):rep(2^27) end {code} return 'went on'"),
         );
-        assert_eq!(result, Err(Stopped::Memory { bytes_max: 32 << 20 }.into()), "{code}");
+        assert_eq!(result, Err(Stopped::Memory { bytes_max }.into()), "{code}");
     }
 }
 
