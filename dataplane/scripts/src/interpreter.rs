@@ -80,6 +80,8 @@ pub struct Script {
     pub flags: Flags,
     /// Whether it is a function, whose keys and arguments are parameters. Those of a script are global variables.
     pub is_function: bool,
+    /// Memory that the code and text of a script take in the interpreter, in bytes. 0 for a function.
+    pub memory_bytes: usize,
 }
 
 impl Script {
@@ -161,7 +163,10 @@ impl Interpreter {
             self.idle.take();
             // Fails only if a finalizer does, and scripts can't have any.
             let _ = self.set_arguments(None).and_then(|()| self.lua.gc_collect());
-            self.collect_above.set(IDLE_BYTES_MAX.max(2 * self.memory_bytes()));
+            // Garbage may take as much as what is left, but no more than a quarter of the free memory.
+            let left = self.memory_bytes();
+            let free = self.limits.memory_bytes_max().saturating_sub(left);
+            self.collect_above.set(IDLE_BYTES_MAX.max(left + left.min(free / 4)));
         }
     }
 
@@ -174,13 +179,22 @@ impl Interpreter {
     /// Compiles a script.
     pub fn compile(&self, name: &str, script: &[u8]) -> Result<Script, ScriptError> {
         let (flags, code) = header::split(script)?;
-        Ok(Script {
-            function: self.load(SCRIPT, code)?,
-            text: Some(self.lua.create_string(script).map_err(|_| self.out_of_memory())?),
-            name: name.into(),
-            flags,
-            is_function: false,
-        })
+        // Garbage that is freed meanwhile would make it seem smaller.
+        self.lua.gc_stop();
+        let before = self.memory_bytes();
+        let compiled = self.load(SCRIPT, code).and_then(|function| {
+            Ok(Script {
+                function,
+                text: Some(self.lua.create_string(script).map_err(|_| self.out_of_memory())?),
+                name: name.into(),
+                flags,
+                is_function: false,
+                // Its text may be there already, as garbage.
+                memory_bytes: self.memory_bytes().saturating_sub(before).max(2 * script.len()),
+            })
+        });
+        self.lua.gc_restart();
+        compiled
     }
 
     fn load(&self, (source, what): (&str, &'static str), code: &[u8]) -> Result<Function, ScriptError> {
@@ -212,6 +226,7 @@ impl Interpreter {
                 name: function.get::<String>("name")?.into(),
                 flags: Flags::parse(flags.iter().map(String::as_str)).unwrap_or(Flags::UNDECLARED),
                 is_function: true,
+                memory_bytes: 0,
             })
         };
         self.outcome(functions.sequence_values().map(|function| read(function?)).collect())

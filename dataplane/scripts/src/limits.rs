@@ -63,6 +63,10 @@ impl Limits {
         let _ = lua.set_memory_limit(bytes_max.max(1));
     }
 
+    pub(crate) fn memory_bytes_max(&self) -> usize {
+        self.memory_bytes_max.get()
+    }
+
     /// Returns the error for a failed allocation.
     pub(crate) fn out_of_memory(&self) -> Stopped {
         let bytes_max = self.memory_bytes_max.get();

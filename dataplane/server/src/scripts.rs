@@ -1,29 +1,28 @@
 //! Scripts and functions of a shard: its interpreter, the scripts that clients have sent, and the compiled libraries.
 //!
 //! Scripts are compiled once. As in Redis they aren't part of the data: another node doesn't have them after a failover,
-//! EVALSHA fails there, and clients send the script again. Scripts of EVAL are forgotten when there are many others,
-//! those of SCRIPT LOAD are not. The memory of all is limited by the interpreter, and counts as memory of the tenant's connections.
+//! EVALSHA fails there, and clients send the script again. The same happens to the least recently used ones when the cache is full.
+//! The memory of all is limited by the interpreter, and counts as memory of the tenant's connections.
 
+mod cache;
 mod functions;
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use tenure_engine::Libraries;
 use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError};
 
+use self::cache::Cache;
+pub(crate) use self::cache::Retention;
 pub(crate) use self::functions::Functions;
 use crate::budget::Budget;
 use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
-/// Maximum number of scripts of EVAL that are kept, as in Valkey.
-const RECENT_SCRIPTS_MAX: usize = 500;
-
-/// Maximum total length of the scripts of EVAL that are kept, in bytes.
-const RECENT_BYTES_MAX: usize = 4 << 20;
+/// Scripts of SCRIPT LOAD may take the memory of the interpreter divided by this.
+const CACHE_SHARE: usize = 4;
 
 /// Change of the interpreter's memory from which on the tenant's budget is updated, in bytes.
 const CHARGED_BYTES_MIN: usize = 64 << 10;
@@ -37,23 +36,10 @@ pub(crate) struct Scripts {
     budget: Rc<Budget>,
     /// Memory that was taken from the budget, in bytes.
     charged_bytes: Cell<usize>,
-    /// Scripts of SCRIPT LOAD, by name.
-    loaded: RefCell<HashMap<Rc<str>, Script>>,
-    /// Scripts of EVAL, by name.
-    recent: RefCell<HashMap<Rc<str>, Recent>>,
-    /// Number of uses of recent scripts.
-    uses: Cell<u64>,
+    cache: RefCell<Cache>,
     functions: RefCell<Functions>,
     /// Revision of the libraries whose functions are compiled. `None` if some may be missing.
     functions_revision: Cell<Option<u64>>,
-}
-
-#[derive(Debug)]
-struct Recent {
-    script: Script,
-    text_bytes: usize,
-    /// Value of `uses` at the last use.
-    used_at: u64,
 }
 
 impl Scripts {
@@ -63,9 +49,7 @@ impl Scripts {
             compiler,
             budget,
             charged_bytes: Cell::new(0),
-            loaded: RefCell::default(),
-            recent: RefCell::default(),
-            uses: Cell::new(0),
+            cache: RefCell::new(Cache::new()),
             functions: RefCell::default(),
             functions_revision: Cell::new(None),
         }
@@ -74,6 +58,7 @@ impl Scripts {
     /// Returns the interpreter for the next script. It may use this many bytes of memory, if the tenant can have them. Must not be called
     /// while a script is paused.
     pub(crate) fn interpreter(&self, memory_bytes_max: usize) -> Result<Rc<Interpreter>, ScriptError> {
+        self.cache.borrow_mut().bytes_max = memory_bytes_max / CACHE_SHARE;
         self.clean_up();
         let memory_bytes_max = memory_bytes_max.min(self.charged_bytes.get() + self.budget.memory_bytes.available());
         let mut interpreter = self.interpreter.borrow_mut();
@@ -110,56 +95,29 @@ impl Scripts {
     pub(crate) fn find(&self, sha: &[u8]) -> Option<Script> {
         let mut sha = <[u8; 40]>::try_from(sha).ok()?;
         sha.make_ascii_lowercase();
-        let sha = std::str::from_utf8(&sha).ok()?;
-        if let Some(script) = self.loaded.borrow().get(sha) {
-            return Some(script.clone());
-        }
-        let mut recent = self.recent.borrow_mut();
-        let found = recent.get_mut(sha)?;
-        found.used_at = self.next_use();
-        Some(found.script.clone())
+        self.cache.borrow_mut().find(std::str::from_utf8(&sha).ok()?)
     }
 
-    /// Compiles a script unless it is cached, and keeps it until SCRIPT FLUSH.
-    pub(crate) fn load(&self, interpreter: &Interpreter, text: &[u8]) -> Result<Script, ScriptError> {
-        let sha = Interpreter::name(text);
-        let script = self
-            .find(sha.as_bytes())
-            .map_or_else(|| interpreter.compile(&sha, text), Ok)?;
-        self.recent.borrow_mut().remove(&script.name);
-        self.loaded.borrow_mut().insert(Rc::clone(&script.name), script.clone());
-        Ok(script)
-    }
-
-    /// Compiles a script unless it is cached, and keeps it until many others were used.
-    pub(crate) fn remember(&self, interpreter: &Interpreter, text: &[u8]) -> Result<Script, ScriptError> {
-        let sha = Interpreter::name(text);
-        if let Some(script) = self.find(sha.as_bytes()) {
-            return Ok(script);
-        }
-        let script = interpreter.compile(&sha, text)?;
-        let mut recent = self.recent.borrow_mut();
-        let mut bytes = text.len() + recent.values().map(|recent| recent.text_bytes).sum::<usize>();
-        while (recent.len() >= RECENT_SCRIPTS_MAX || bytes > RECENT_BYTES_MAX)
-            && let Some(oldest) = recent.values().min_by_key(|recent| recent.used_at)
-        {
-            bytes -= oldest.text_bytes;
-            let name = Rc::clone(&oldest.script.name);
-            recent.remove(&name);
-        }
-        let new = Recent {
-            script: script.clone(),
-            text_bytes: text.len(),
-            used_at: self.next_use(),
+    /// Compiles a script unless it is cached, and caches it.
+    pub(crate) fn load(
+        &self,
+        interpreter: &Interpreter,
+        text: &[u8],
+        retention: Retention,
+    ) -> Result<Script, ScriptError> {
+        let (sha, mut cache) = (Interpreter::name(text), self.cache.borrow_mut());
+        let script = match (cache.find(&sha), retention) {
+            (Some(script), Retention::Short) => return Ok(script),
+            (Some(script), Retention::Long) => script,
+            (None, _) => interpreter.compile(&sha, text)?,
         };
-        recent.insert(Rc::clone(&script.name), new);
+        cache.add(&script, retention);
         Ok(script)
     }
 
     /// Forgets all scripts.
     pub(crate) fn flush(&self) {
-        self.loaded.take();
-        self.recent.take();
+        self.cache.borrow_mut().clear();
         if self.function_count() == 0 {
             self.interpreter.take();
             self.charge();
@@ -168,7 +126,12 @@ impl Scripts {
 
     /// Returns the number of cached scripts.
     pub(crate) fn len(&self) -> usize {
-        self.loaded.borrow().len() + self.recent.borrow().len()
+        self.cache.borrow().len()
+    }
+
+    /// Returns the number of scripts that have made room for others.
+    pub(crate) fn evicted(&self) -> u64 {
+        self.cache.borrow().evicted
     }
 
     /// Returns the memory of the interpreter, in bytes.
@@ -207,10 +170,6 @@ impl Scripts {
     /// Returns the number of functions that are compiled.
     pub(crate) fn function_count(&self) -> usize {
         self.functions.borrow().len()
-    }
-
-    fn next_use(&self) -> u64 {
-        self.uses.replace(self.uses.get() + 1)
     }
 }
 

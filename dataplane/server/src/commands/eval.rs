@@ -9,6 +9,7 @@ use tenure_scripts::{Interpreter, Script};
 
 use super::argument::integer;
 use crate::layout::limit;
+use crate::scripts::Retention;
 use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
 
 /// Part of the memory for connections that the interpreter of a shard may use.
@@ -44,7 +45,10 @@ pub(super) const EVALSHA_RO: SessionCommand = SessionCommand::new(
 type Find = fn(&SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
 
 fn by_text(call: &SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
-    Ok(call.replica.scripts.remember(interpreter, &call.args[1])?)
+    Ok(call
+        .replica
+        .scripts
+        .load(interpreter, &call.args[1], Retention::Short)?)
 }
 
 fn by_hash(call: &SessionCall<'_, '_>, _: &Interpreter) -> Result<Script, SessionError> {

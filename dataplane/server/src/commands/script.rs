@@ -5,6 +5,7 @@ use tenure_engine::command::{newer, specs};
 use super::argument::to_text;
 use super::container::help;
 use super::eval::interpreter;
+use crate::scripts::Retention;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const SCRIPT: SessionCommand = SessionCommand::container(
@@ -70,7 +71,10 @@ const LOAD: SessionCommand = SessionCommand::new(
     ),
     |call| {
         let interpreter = interpreter(call)?;
-        let script = call.replica.scripts.load(&interpreter, &call.args[2])?;
+        let script = call
+            .replica
+            .scripts
+            .load(&interpreter, &call.args[2], Retention::Long)?;
         call.reply.bulk(script.name.as_bytes());
         Ok(Then::GoOn)
     },

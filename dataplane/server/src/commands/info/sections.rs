@@ -298,6 +298,7 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "expired_fields", stats.expired_fields);
     line(text, "expired_subkeys", stats.expired_fields);
     line(text, "evicted_keys", stats.evicted);
+    line(text, "evicted_scripts", call.replica.scripts.evicted());
     line(text, "keyspace_hits", stats.hits);
     line(text, "keyspace_misses", stats.misses);
     let channels = &call.replica.channels;

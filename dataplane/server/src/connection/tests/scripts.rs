@@ -391,3 +391,21 @@ async fn scripts_of_eval_are_forgotten_after_many_others_but_loaded_ones_stay() 
     peer.ask(&format!("SCRIPT EXISTS {loaded} {used}"), "*2\r\n:1\r\n:0\r\n")
         .await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn loaded_scripts_that_are_not_used_make_room_for_new_ones() {
+    // The interpreter has 4 MiB, and these scripts would take five times as much.
+    let mut cluster = cluster();
+    (cluster.spec.clients_memory_bytes_max, cluster.spec.request_bytes_max) = (Some(16 << 20), 1 << 20);
+    let (_served, mut peer) = serve_peer(cluster).await;
+    let script = |number| format!("return({number})--{}", "x".repeat(20_000));
+    let name = |number| tenure_scripts::Interpreter::name(script(number).as_bytes());
+    for number in 0..1000 {
+        let loaded = format!("$40\r\n{}\r\n", name(number));
+        peer.ask(&format!("SCRIPT LOAD {}", script(number)), &loaded).await;
+        peer.ask(&format!("EVALSHA {} 0", name(0)), ":0\r\n").await;
+    }
+    let exists = format!("SCRIPT EXISTS {} {}", name(1), name(990));
+    peer.ask(&exists, "*2\r\n:0\r\n:1\r\n").await;
+    peer.ask("EVAL return#string.rep('x',2^20) 0", ":1048576\r\n").await;
+}
