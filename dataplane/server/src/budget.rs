@@ -105,6 +105,11 @@ impl Share {
         self.account.take(amount)
     }
 
+    /// Takes a further amount for the same party.
+    pub(crate) fn take_anyway(&self, amount: usize) -> Self {
+        self.account.take_anyway(amount)
+    }
+
     /// Returns the amount that the party can still take.
     pub(crate) fn available(&self) -> usize {
         // The free amount shrinks by what the party takes.

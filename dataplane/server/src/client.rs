@@ -3,13 +3,15 @@
 //! They leave messages here and wake the connection. Only the connection itself uses its socket.
 
 mod inbox;
+mod memory;
 mod monitors;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -18,10 +20,10 @@ use tenure_types::BootTime;
 
 use self::inbox::Inbox;
 pub(crate) use self::inbox::{LINK_UNREAD_BYTES_MAX, Push, UNREAD_BYTES_MAX};
+pub(crate) use self::memory::replies_bytes_max;
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
-use crate::budget::{Budget, Connected, MEMORY_BYTES_GUARANTEED};
+use crate::budget::{Budget, Connected};
 use crate::command_name::CommandName;
-use crate::output::OUTPUT_BYTES_AHEAD;
 
 /// Connected client.
 #[derive(Debug)]
@@ -198,16 +200,6 @@ const UNAUTHENTICATED_MAX: usize = 256;
 /// exceeds its limit by as many.
 const ENDING_MAX: usize = 8;
 
-/// Size of unread replies that every connection may have, in bytes, whatever others use: the largest size with which it
-/// may start another request, and a short reply.
-const OUTPUT_BYTES_MIN: usize = OUTPUT_BYTES_AHEAD + (64 << 10);
-
-/// Maximum size of the unread replies of all connections together, in bytes. The other quarter of their memory is for
-/// requests and short replies, so that these don't close a client that reads a long reply.
-pub(crate) fn replies_bytes_max(all_bytes_max: usize) -> usize {
-    all_bytes_max / 4 * 3
-}
-
 /// Connections of one replica.
 #[derive(Debug)]
 pub(crate) struct Clients {
@@ -216,7 +208,12 @@ pub(crate) struct Clients {
     unauthenticated: RefCell<BTreeSet<(IpAddr, u64)>>,
     /// Number of clients that were closed to make space and haven't ended yet.
     ending: Cell<usize>,
+    /// Sum of the memory of the clients, in bytes.
     memory_bytes: Cell<usize>,
+    /// Memory of the messages that they share, in bytes.
+    shared_bytes: Arc<AtomicUsize>,
+    /// IDs of the clients that were closed for their memory and haven't ended yet.
+    shedding: RefCell<BTreeSet<u64>>,
     budget: Rc<Budget>,
     /// Clients that wait until unread replies to others leave enough memory for their own.
     awaiting_memory: RefCell<Vec<Rc<Client>>>,
@@ -230,6 +227,8 @@ impl Clients {
             unauthenticated: RefCell::default(),
             ending: Cell::new(0),
             memory_bytes: Cell::new(0),
+            shared_bytes: Arc::default(),
+            shedding: RefCell::default(),
             budget,
             awaiting_memory: RefCell::default(),
             monitors: RefCell::default(),
@@ -317,90 +316,12 @@ impl Clients {
             self.note_login(&client);
             self.remove_monitor(&client);
             self.set_memory(&client, 0);
+            if self.shedding.borrow_mut().remove(&id) {
+                self.wake_awaiting_memory();
+            }
             if client.ended_for_others.take() {
                 self.ending.set(self.ending.get().saturating_sub(1));
             }
-        }
-    }
-
-    /// Memory of all connections, in bytes.
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes.get()
-    }
-
-    /// Maximum size of a connection's unread replies at this moment, in bytes: [`Clients::free_output_bytes`], or a small
-    /// minimum.
-    pub(crate) fn output_bytes_max(&self, client: &Client, all_bytes_max: usize) -> usize {
-        self.free_output_bytes(client, all_bytes_max).max(OUTPUT_BYTES_MIN)
-    }
-
-    /// Space for a connection's unread replies, in bytes: what other connections leave of [`replies_bytes_max`], and other
-    /// tenants of the node's memory.
-    pub(crate) fn free_output_bytes(&self, client: &Client, all_bytes_max: usize) -> usize {
-        let own = client.memory_bytes.get();
-        let others = self.memory_bytes.get().saturating_sub(own);
-        let of_replica = replies_bytes_max(all_bytes_max).saturating_sub(others);
-        let of_node = own.saturating_add(replies_bytes_max(self.budget.memory_bytes.available()));
-        of_replica.min(of_node)
-    }
-
-    /// Counts a reply or push that the connection has not taken yet.
-    pub(crate) fn account_reply(&self, client: &Client, bytes: usize) {
-        self.set_memory(client, client.memory_bytes.get().saturating_add(bytes));
-    }
-
-    /// Wakes a client once other connections use less memory.
-    pub(crate) fn wake_when_memory_is_freed(&self, client: &Rc<Client>) {
-        self.awaiting_memory.borrow_mut().push(Rc::clone(client));
-    }
-
-    /// Wakes clients that wait for memory, so that they check for memory and for their timeout. Returns whether there
-    /// were any.
-    pub(crate) fn wake_awaiting_memory(&self) -> bool {
-        let waiting = self.awaiting_memory.take();
-        waiting.iter().for_each(|client| client.wake());
-        !waiting.is_empty()
-    }
-
-    fn set_memory(&self, client: &Client, bytes: usize) {
-        let before = client.memory_bytes.replace(bytes);
-        if before != bytes {
-            let all_bytes = self.memory_bytes.get().saturating_sub(before).saturating_add(bytes);
-            self.memory_bytes.set(all_bytes);
-            self.budget.memory_bytes.replace(before, bytes);
-        }
-        if bytes < before {
-            self.wake_awaiting_memory();
-        }
-    }
-
-    /// Sets the memory of a connection. If the replica or the tenant exceeds its limit, the largest connection is
-    /// closed, but an unauthenticated one before any other.
-    pub(crate) fn account(&self, client: &Client, bytes: usize, all_bytes_max: usize) {
-        self.set_memory(client, bytes);
-        self.relieve(all_bytes_max);
-    }
-
-    /// Whether all connections together exceed their memory.
-    fn is_over(&self, all_bytes_max: usize) -> bool {
-        let all_bytes = self.memory_bytes.get();
-        // If little memory is used here, another shard of the tenant has caused the excess.
-        all_bytes > all_bytes_max || (all_bytes > MEMORY_BYTES_GUARANTEED && self.budget.memory_bytes.is_over())
-    }
-
-    /// Closes one connection if all of them together exceed their memory.
-    pub(crate) fn relieve(&self, all_bytes_max: usize) {
-        if !self.is_over(all_bytes_max) {
-            return;
-        }
-        let (all, unauthenticated) = (self.all.borrow(), self.unauthenticated.borrow());
-        let bytes_of = |client: &&Rc<Client>| client.memory_bytes.get();
-        let unauthenticated = unauthenticated.iter().filter_map(|(_, id)| all.get(id));
-        let largest = unauthenticated
-            .filter(|client| client.memory_bytes.get() > 0)
-            .max_by_key(bytes_of);
-        if let Some(largest) = largest.or_else(|| all.values().max_by_key(bytes_of)) {
-            largest.end(End::KeepsMostMemory);
         }
     }
 

@@ -141,6 +141,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.send(cx)?;
             return Err(Ended::RepliesLost);
         }
+        if self.replica.clients.is_shedding() {
+            self.replica.clients.wake_when_memory_is_freed(&self.client);
+            return Ok(false);
+        }
         // 1. Read. 2. Begin the turn, which checks the lease. 3. Execute. In another order, a request could run under a
         // lease that was checked before the request arrived.
         let read = self.read(cx)?;

@@ -119,7 +119,10 @@ impl Output {
             Protocol::Resp3 => b">",
         });
         self.bytes.put(&push.bytes);
-        self.pushed_bytes += 1 + push.bytes.len();
+        if !push.shared.is_empty() {
+            self.bytes.put_shared(&push.shared);
+        }
+        self.pushed_bytes += 1 + push.bytes.len() + push.shared.len();
         self.end_untimed(push.ticket, now);
     }
 

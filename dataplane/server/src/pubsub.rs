@@ -12,7 +12,7 @@
 mod links;
 mod subscriber;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, LazyCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -22,7 +22,7 @@ use tenure_ownership::Ticket;
 
 pub(crate) use self::links::Links;
 pub(crate) use self::subscriber::{SUBSCRIPTION_BYTES, Subscriber};
-use crate::client::{Client, Push};
+use crate::client::{Client, Clients, Push};
 
 /// Subscriptions of all clients of a replica.
 #[derive(Debug, Default)]
@@ -79,8 +79,10 @@ impl Channels {
         count
     }
 
-    /// Encodes a message for each name that it matches, and passes it to `push` with the subscribers of that name.
-    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin, mut push: impl FnMut(&Receivers, &Push)) {
+    /// Encodes a message for each name that it matches, and queues it for the subscribers of that name. `all_bytes_max`: the memory limit of
+    /// all connections.
+    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin, clients: &Clients, all_bytes_max: usize) {
+        let body = LazyCell::new(|| clients.body(message));
         let ticket = match origin {
             Origin::Here(ticket) => ticket,
             Origin::Elsewhere => None,
@@ -90,8 +92,11 @@ impl Channels {
             if receivers.values().all(|client| client.must_end().is_some()) {
                 return;
             }
-            let words = head.iter().chain([&message.channel, &message.payload]);
-            push(receivers, &Push::of_words(words.copied(), ticket));
+            clients.push(
+                receivers.values(),
+                &Push::of_message(head, &body, ticket),
+                all_bytes_max,
+            );
         };
         self.matching(message, &mut send);
         let name = kind_name(message.kind);

@@ -423,8 +423,8 @@ impl Replica {
 
     /// Sends a message to its subscribers.
     pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin) {
-        self.channels
-            .deliver(message, origin, |to, push| self.push(to.values(), push));
+        let all_bytes_max = limit(self.cluster().spec.clients_memory_bytes());
+        self.channels.deliver(message, origin, &self.clients, all_bytes_max);
     }
 
     /// Queues a push for clients.

@@ -293,11 +293,27 @@ impl Served {
     /// Like [`Served::connect_in_memory`], with this buffer size in each direction.
     pub(crate) fn connect_in_memory_of(&self, socket_bytes: usize) -> (DuplexStream, Connection<DuplexStream>) {
         let now = self.replica.clock().boot();
-        let client = Client::new(77, self.address, self.address, now);
+        let client = Client::new(
+            self.replica
+                .clients
+                .list()
+                .last()
+                .map_or(77, |newest| 77.max(newest.id + 1)),
+            self.address,
+            self.address,
+            now,
+        );
         let (theirs, ours) = duplex(socket_bytes);
         let (table, buffers) = (Rc::new(crate::commands::testing::table()), Rc::clone(&self.buffers));
         let connection = Connection::new(ours, client, Rc::clone(&self.replica), table, buffers);
         (theirs, connection)
+    }
+
+    /// Runs a connection with a small socket buffer. Returns the client's end.
+    pub(crate) fn spawn_in_memory(&self) -> DuplexStream {
+        let (socket, connection) = self.connect_in_memory();
+        tokio::task::spawn_local(connection);
+        socket
     }
 
     /// Stops the listener.

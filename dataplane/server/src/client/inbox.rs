@@ -1,15 +1,18 @@
 //! Pushes: messages for a client that aren't replies, on their way to its connection.
 //! Guarantees that a client gets them in order and without gaps until its connection ends, and that their memory is limited: a client with
-//! too many unread ones is disconnected.
+//! too many unread ones is disconnected. A large message is stored once, however many clients it is for.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Buf, Bytes, BytesMut};
-use tenure_engine::Protocol;
+use tenure_engine::{Message, Protocol};
 use tenure_ownership::Ticket;
 use tenure_resp::{ReplyWriter, Version};
 
 use super::{Client, Clients, End};
+use crate::budget::Share;
 
 /// Size of unsent output, in bytes, from which the next push closes a connection. The hard limit of Redis for subscribers.
 pub(crate) const UNREAD_BYTES_MAX: usize = 32 << 20;
@@ -20,8 +23,8 @@ pub(crate) const LINK_UNREAD_BYTES_MAX: usize = 2 * UNREAD_BYTES_MAX;
 /// The same for a monitor. All monitors together must leave most of the memory to other connections.
 const MONITOR_UNREAD_BYTES_MAX: usize = 8 << 20;
 
-/// Size of an inbox, in bytes, up to which a push is accepted whatever other connections use.
-const SMALL_BYTES_MAX: usize = 16 << 10;
+/// Size of an inbox, in bytes, up to which a push is accepted whatever other connections use. Larger messages are shared.
+pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// Maximum size that the encoding adds to a word, in bytes.
 const WORD_BYTES_MAX: usize = 16;
@@ -31,6 +34,8 @@ const WORD_BYTES_MAX: usize = 16;
 pub(crate) struct Push {
     /// Encoded message without its first byte, which may depend on the client's protocol.
     pub(crate) bytes: Bytes,
+    /// Rest of a large message. Its memory counts once, until the last connection has sent it.
+    pub(crate) shared: Bytes,
     /// Whether it is a simple string. Otherwise it is an array.
     pub(crate) is_line: bool,
     /// Ticket after which it may be sent. `None`: it may be sent at once.
@@ -47,10 +52,24 @@ impl Push {
         })
     }
 
+    /// Creates a push of some bulk strings and a message.
+    pub(crate) fn of_message(head: &[&[u8]], body: &Body<'_>, ticket: Option<Ticket>) -> Self {
+        let Some(shared) = body.shared.clone() else {
+            return Self::of_words(head.iter().chain(&body.words).copied(), ticket);
+        };
+        let bytes = head.iter().map(|word| word.len() + 2 * WORD_BYTES_MAX).sum();
+        let head = Self::encode(bytes, Version::Resp2, ticket, |writer| {
+            writer.array(head.len() + body.words.len());
+            head.iter().for_each(|word| writer.bulk(word));
+        });
+        Self { shared, ..head }
+    }
+
     /// Creates a push of a text without line breaks.
     pub(super) fn of_line(text: String) -> Self {
         Self {
             bytes: (text + "\r\n").into_boxed_str().into_boxed_bytes().into(),
+            shared: Bytes::new(),
             is_line: true,
             ticket: None,
         }
@@ -89,9 +108,37 @@ impl Push {
         bytes.advance(1);
         Self {
             bytes: bytes.freeze(),
+            shared: Bytes::new(),
             is_line: false,
             ticket,
         }
+    }
+}
+
+/// Channel and payload of a message, which are the same for all of its subscribers.
+#[derive(Debug)]
+pub(crate) struct Body<'m> {
+    words: [&'m [u8]; 2],
+    /// The encoded words, if they are large.
+    shared: Option<Bytes>,
+}
+
+/// Bytes that count as memory of a replica's connections, and of the tenant, until they are dropped.
+struct Counted {
+    bytes: BytesMut,
+    all_bytes: Arc<AtomicUsize>,
+    _of_tenant: Share,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.all_bytes.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 
@@ -99,8 +146,10 @@ impl Push {
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     pushes: Vec<Push>,
-    /// Memory of the pushes, in bytes. Shared bytes count in full, because the connection will copy them.
+    /// Memory of the pushes without their shared parts, in bytes. They count in full for each client, because its connection will copy them.
     bytes: usize,
+    /// Size of the shared parts, in bytes.
+    shared_bytes: usize,
 }
 
 impl Client {
@@ -114,9 +163,33 @@ impl Client {
     pub(crate) fn inbox_bytes(&self) -> usize {
         self.inbox.borrow().bytes
     }
+
+    /// Size of its pushes and replies that aren't sent yet, in bytes, whether they are shared or not.
+    pub(super) fn unread_bytes(&self) -> usize {
+        let inbox = self.inbox.borrow();
+        inbox.bytes + inbox.shared_bytes + self.info.borrow().output_bytes
+    }
 }
 
 impl Clients {
+    /// Prepares a message for [`Push::of_message`].
+    pub(crate) fn body<'m>(&self, message: Message<'m>) -> Body<'m> {
+        let words = [message.channel, message.payload];
+        let len = words.iter().map(|word| word.len() + WORD_BYTES_MAX).sum();
+        let shared = (len > SMALL_BYTES_MAX).then(|| {
+            let mut bytes = BytesMut::with_capacity(len);
+            let mut writer = ReplyWriter::new(&mut bytes, Version::Resp2);
+            words.iter().for_each(|word| writer.bulk(word));
+            self.shared_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+            Bytes::from_owner(Counted {
+                all_bytes: Arc::clone(&self.shared_bytes),
+                _of_tenant: self.budget.memory_bytes.take_anyway(bytes.len()),
+                bytes,
+            })
+        });
+        Body { words, shared }
+    }
+
     /// Queues a push for clients. `all_bytes_max`: the memory limit of all connections.
     pub(crate) fn push<'c>(&self, to: impl Iterator<Item = &'c Rc<Client>>, push: &Push, all_bytes_max: usize) {
         // The list of pushes may have twice the capacity that it needs.
@@ -127,18 +200,18 @@ impl Clients {
                 info if info.is_monitor => MONITOR_UNREAD_BYTES_MAX,
                 _ => UNREAD_BYTES_MAX,
             };
-            let is_slow = client.inbox_bytes() + client.info.borrow().output_bytes >= unread_bytes_max;
+            let is_slow = client.unread_bytes() >= unread_bytes_max;
             self.account_reply(client, bytes);
-            // Beyond the limit, `relieve` closes the largest connection. But that happens only when connections run, and one request could
-            // fill any amount of memory before.
-            let is_too_much =
-                client.inbox_bytes() + bytes > SMALL_BYTES_MAX && self.is_over(all_bytes_max.saturating_mul(2));
             let mut inbox = client.inbox.borrow_mut();
             if inbox.pushes.is_empty() {
                 client.wake();
             }
             inbox.pushes.push(push.clone());
             inbox.bytes += bytes;
+            inbox.shared_bytes += push.shared.len();
+            // `relieve` closes slow subscribers before it comes to this. But it runs only between two polls, and one request could fill any
+            // amount of memory.
+            let is_too_much = inbox.bytes + inbox.shared_bytes > SMALL_BYTES_MAX && self.is_over(all_bytes_max);
             drop(inbox);
             if is_slow || is_too_much {
                 self.cut_off(client);

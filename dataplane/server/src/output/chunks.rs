@@ -1,10 +1,10 @@
 //! Queue of bytes for a client, in chunks.
 //! Guarantees that bytes aren't copied when others are appended, and that a chunk is freed after it was sent. So a
-//! reply uses little more memory than its size, even if it is very long.
+//! reply uses little more memory than its size, even if it is very long. A large message for many clients is never copied.
 
 use std::collections::VecDeque;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Size from which a chunk doesn't grow any more, in bytes. Data that exceeds its capacity starts the next chunk.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -13,10 +13,17 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Chunks {
     /// Chunks before the last one, never empty.
-    full: VecDeque<BytesMut>,
+    full: VecDeque<Chunk>,
     full_bytes: usize,
     /// Chunk to which bytes are appended.
     last: BytesMut,
+}
+
+#[derive(Debug)]
+enum Chunk {
+    Own(BytesMut),
+    /// Bytes that other queues may hold too. Their memory is counted where they are created.
+    Shared(Bytes),
 }
 
 impl Chunks {
@@ -28,10 +35,10 @@ impl Chunks {
         self.len() == 0
     }
 
-    /// Memory of all chunks.
+    /// Memory of all chunks that aren't shared.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let full: usize = self.full.iter().map(BytesMut::capacity).sum();
-        full + self.last.capacity() + self.full.capacity() * size_of::<BytesMut>()
+        let full: usize = self.full.iter().map(Chunk::memory_bytes).sum();
+        full + self.last.capacity() + self.full.capacity() * size_of::<Chunk>()
     }
 
     /// Returns the buffer to which the next `bytes` bytes are appended.
@@ -39,13 +46,23 @@ impl Chunks {
         if self.last.len() >= CHUNK_BYTES && self.last.capacity() - self.last.len() < bytes {
             let full = std::mem::replace(&mut self.last, BytesMut::with_capacity(bytes.max(CHUNK_BYTES)));
             self.full_bytes += full.len();
-            self.full.push_back(full);
+            self.full.push_back(Chunk::Own(full));
         }
         &mut self.last
     }
 
     pub(crate) fn put(&mut self, bytes: &[u8]) {
         self.buffer_for(bytes.len()).extend_from_slice(bytes);
+    }
+
+    /// Appends bytes without copying them.
+    pub(crate) fn put_shared(&mut self, bytes: &Bytes) {
+        for chunk in [Chunk::Own(self.last.split()), Chunk::Shared(bytes.clone())] {
+            if !chunk.bytes().is_empty() {
+                self.full_bytes += chunk.bytes().len();
+                self.full.push_back(chunk);
+            }
+        }
     }
 
     /// Appends an error reply. Line breaks in the text become spaces.
@@ -66,20 +83,23 @@ impl Chunks {
         while len < self.full_bytes
             && let Some(full) = self.full.pop_back()
         {
-            self.full_bytes -= full.len();
-            self.last = full;
+            self.full_bytes -= full.bytes().len();
+            self.last = match full {
+                Chunk::Own(bytes) => bytes,
+                Chunk::Shared(bytes) => bytes.into(),
+            };
         }
         self.last.truncate(len - self.full_bytes);
     }
 
     /// The first chunk.
     pub(crate) fn first(&self) -> &[u8] {
-        self.full.front().unwrap_or(&self.last)
+        self.full.front().map_or(&self.last, Chunk::bytes)
     }
 
     /// Returns all chunks in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.full.iter().chain([&self.last]).map(|chunk| &**chunk)
+        self.full.iter().map(Chunk::bytes).chain([&*self.last])
     }
 
     /// Drops the first `bytes` bytes of the first chunk.
@@ -87,9 +107,12 @@ impl Chunks {
         let Some(first) = self.full.front_mut() else {
             return self.last.advance(bytes);
         };
-        first.advance(bytes);
+        match first {
+            Chunk::Own(first) => first.advance(bytes),
+            Chunk::Shared(first) => first.advance(bytes),
+        }
         self.full_bytes -= bytes;
-        if first.is_empty() {
+        if first.bytes().is_empty() {
             self.full.pop_front();
         }
         if self.full.is_empty() {
@@ -100,6 +123,22 @@ impl Chunks {
     /// Buffer of an empty output, to be lent or taken back.
     pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         &mut self.last
+    }
+}
+
+impl Chunk {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Own(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Own(bytes) => bytes.capacity(),
+            Self::Shared(_) => 0,
+        }
     }
 }
 

@@ -259,6 +259,35 @@ async fn the_largest_connection_is_closed_when_all_exceed_their_memory() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn many_connections_together_do_not_pass_the_ceiling_of_their_memory() {
+    const LIMIT_BYTES: usize = 4 << 20;
+    let (served, mut writer) = serve_peer(with_three_mebibytes_for_replies()).await;
+    writer.ask("SETRANGE k 50000 x", ":50001\r\n").await;
+    let endless = [b"*2\r\n$4\r\nECHO\r\n$900000\r\n".as_slice(), &[b'v'; 200_000]].concat();
+    // Requests that never end, and replies that are never read.
+    for (sent, socket_bytes) in [(endless, 1 << 20), (request("GET k").repeat(10), 1 << 10)] {
+        let mut all = Vec::new();
+        for _ in 0..200 {
+            let (socket, connection) = served.connect_in_memory_of(socket_bytes);
+            let mut peer = Peer(socket);
+            peer.send(&sent).await;
+            all.push((peer, connection));
+        }
+        // All have their turn before one that was closed, as if they had been ready at the same time.
+        for _ in 0..20 {
+            all.retain_mut(|(_, connection)| {
+                let goes_on = futures::FutureExt::now_or_never(tokio::task::unconstrained(connection)).is_none();
+                let bytes = served.replica.clients.memory_bytes();
+                assert!(bytes <= LIMIT_BYTES + (512 << 10), "{bytes}");
+                goes_on
+            });
+        }
+        assert!((1..200).contains(&all.len()), "{}", all.len());
+    }
+    writer.ask("PING", "+PONG\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn only_the_received_bytes_of_a_large_request_are_counted() {
     let served = serve(limited(ClusterSpec {
         clients_memory_bytes_max: Some(4 << 20),

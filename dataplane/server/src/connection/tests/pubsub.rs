@@ -1,13 +1,12 @@
 //! Pub/sub on one replica: when messages leave, and what becomes of slow subscribers. `dataplane/compat` compares the replies with Redis.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_types::{ClusterSpec, Epoch, EvictionPolicy, NodeId};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use crate::client::{Client, End, UNREAD_BYTES_MAX};
+use crate::client::{End, UNREAD_BYTES_MAX};
 use crate::layout::ClusterLayout;
 use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_loading, serve_peer, two_shards, until};
 
@@ -202,9 +201,11 @@ async fn one_request_cannot_fill_the_memory_with_messages() {
     greedy.skip_until(":20\r\n").await;
     let client = served.newest_client();
     let mut modest = subscriber(&served, "news").await;
-    let large = format!("PUBLISH other {}", "x".repeat(LIMIT_BYTES / 8));
+    // Too small to be shared, so each pattern has a copy.
+    let small = request(&format!("PUBLISH other {}", "x".repeat(15 << 10)));
+    let last = ["PUBLISH news x", "EXEC"].map(request).concat();
     publisher
-        .send(["MULTI", &large, "PUBLISH news x", "EXEC"].map(request).concat())
+        .send([request("MULTI"), small.repeat(15), last].concat())
         .await;
     modest.expect(request("message news x")).await;
     assert_eq!(
@@ -215,18 +216,50 @@ async fn one_request_cannot_fill_the_memory_with_messages() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_large_message_is_copied_for_no_more_subscribers_than_the_memory_allows() {
+async fn a_large_message_takes_its_memory_once_and_reaches_every_subscriber() {
     let (served, mut publisher) = serve_peer(with_little_memory()).await;
     let mut subscribers = Vec::new();
-    for _ in 0..100 {
-        subscribers.push(subscriber(&served, "news").await);
+    for number in 1..=100 {
+        let mut peer = Peer(served.spawn_in_memory());
+        let pattern = format!("news{}", "*".repeat(number));
+        peer.subscribe("psubscribe", &pattern).await;
+        subscribers.push((peer, pattern));
     }
-    let clients = served.replica.clients.list();
     let text = "x".repeat(LIMIT_BYTES / 8);
     publisher.ask(&format!("PUBLISH news {text}"), ":100\r\n").await;
-    let is_cut_off = |client: &&Rc<Client>| client.must_end() == Some(End::PushesUnread);
-    let copies = subscribers.len() - clients.iter().filter(is_cut_off).count();
-    assert!((8..=16).contains(&copies), "{copies}");
+    publisher.ask("PUBLISH news last", ":100\r\n").await;
+    for (peer, pattern) in &mut subscribers {
+        let bytes = served.replica.clients.memory_bytes();
+        assert!((text.len()..2 * text.len()).contains(&bytes), "{bytes}");
+        for message in [&text, "last"] {
+            peer.expect(request(&format!("pmessage {pattern} news {message}")))
+                .await;
+        }
+    }
+    until(|| served.replica.clients.memory_bytes() < text.len()).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn subscribers_that_do_not_read_stay_below_the_ceiling_and_are_closed_before_others() {
+    for message_bytes in [10 << 10, 200 << 10] {
+        let (served, mut publisher) = serve_peer(with_little_memory()).await;
+        let (mut fast, mut slow) = (subscriber(&served, "news").await, Vec::new());
+        for _ in 0..20 {
+            slow.push(Peer(served.spawn_in_memory()));
+            slow.last_mut().unwrap().subscribe("subscribe", "news").await;
+        }
+        let text = "x".repeat(message_bytes);
+        while served.replica.channels.subscribers() > 1 {
+            publisher.request(&format!("PUBLISH news {text}")).await;
+            fast.expect(request(&format!("message news {text}"))).await;
+            assert!(served.replica.clients.memory_bytes() <= LIMIT_BYTES);
+        }
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn subscriptions_that_do_not_fit_are_refused() {
+    let (_served, mut publisher) = serve_peer(with_little_memory()).await;
     let names: String = (0..10_000).map(|number| format!(" {number}")).collect();
     publisher
         .ask(&format!("SUBSCRIBE{names}"), "-OOM these subscriptions")
