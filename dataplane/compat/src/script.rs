@@ -132,6 +132,11 @@ impl Script {
         self.steps.len()
     }
 
+    /// Returns the words of each command.
+    pub fn words(&self) -> impl Iterator<Item = &[Vec<u8>]> {
+        self.steps.iter().map(|step| step.args.as_slice())
+    }
+
     /// Returns all commands as a client sends them.
     pub fn requests(&self) -> Vec<u8> {
         self.steps.iter().flat_map(|step| request(&step.args)).collect()

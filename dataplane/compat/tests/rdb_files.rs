@@ -160,10 +160,11 @@ fn image_of(keys: &[Key]) -> Image {
                 let members = members.iter().map(Vec::as_slice).collect();
                 image.write(Effect::change(key, SetChange::Add { members }))
             }
-        };
+        }
+        .unwrap();
         if let Some(at) = expires_at {
             let at = WallTime::from_unix_millis(*at);
-            image.write(Effect::ExpireAt { key, at });
+            image.write(Effect::ExpireAt { key, at }).unwrap();
         }
         image.take_effects();
         image.forget_lookups();
@@ -380,7 +381,7 @@ fn libraries_of_functions_go_to_redis_and_come_back() {
     for (name, answer) in [("one", "1"), ("two", "2")] {
         let code = format!("#!lua name={name}\nredis.register_function('{name}', function() return {answer} end)");
         let (name, code) = (name.as_bytes(), code.as_bytes());
-        image.write(Effect::SetLibrary { name, code });
+        image.write(Effect::SetLibrary { name, code }).unwrap();
     }
     let folder = file_of(&image);
     let mut server = Server::start(folder.path());

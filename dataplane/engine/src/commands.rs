@@ -22,7 +22,7 @@ pub(crate) use ranks::Ranks;
 pub(crate) use scan::{ScanOptions, nothing_to_scan, parse_cursor, reply_cursor};
 pub(crate) use shape::Shape;
 pub(crate) use timeout::{parse_timeout, parse_timeout_millis};
-pub(crate) use work::{Steps, check_keys, check_steps, select, stored_bytes_max};
+pub(crate) use work::{Steps, check_keys, check_steps, select};
 
 use crate::command::Command;
 use crate::types;

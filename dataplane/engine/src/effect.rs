@@ -156,7 +156,7 @@ encoded! {
             other: DatabaseNumber,
         } = 83,
         /// Adds a library of functions, or replaces its code. Before, a command parses its first line and calls
-        /// [`Image::admit_library`](crate::Image::admit_library): files contain only the code, and are loaded by the same rules.
+        /// [`Libraries::admit`](crate::Libraries::admit): files contain only the code, and are loaded by the same rules.
         SetLibrary {
             /// Name of the library, as in its first line.
             name: &'a [u8],

@@ -5,12 +5,14 @@
 //! Leaves to the server: when a turn begins and ends, when there is time to delete expired keys, and which writes are not committed yet.
 
 mod apply;
+mod compute;
 mod evict;
 mod expire;
 mod export;
 mod load;
 mod notify;
 mod undo;
+mod write;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -19,14 +21,14 @@ use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
 pub(crate) use self::expire::Clock;
 use self::undo::Undo;
+pub(crate) use self::write::Events;
 use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
 use crate::keyspace::{Entry, Keyspace, Position, Usage};
 use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
-    Applied, CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random,
-    ValueRef,
+    CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random, ValueRef,
 };
 
 /// Maximum bytes before the key in an encoded [`Effect::Remove`], with an [`Effect::Select`] before it.
@@ -129,6 +131,8 @@ pub struct Image {
     export: Option<Box<Export>>,
     /// See [`Image::unpacked_bytes`].
     unpacked_bytes: usize,
+    /// Memory that effects have left behind which were tried and undone above the ceiling, in bytes.
+    leaked_bytes: usize,
     /// See [`Image::discard_by`].
     discard: fn(Discarded),
 }
@@ -178,6 +182,7 @@ impl Image {
             open: None,
             export: None,
             unpacked_bytes: 0,
+            leaked_bytes: 0,
             discard: drop,
         }
     }
@@ -366,7 +371,7 @@ impl Image {
         match self.mode {
             Mode::Overdrawn if outgrows_record => return Err(CommandError::NoCreditToExpire),
             Mode::Primary | Mode::Overdrawn => {
-                self.write_as(Event::EXPIRED, Effect::Remove { key });
+                self.write_removal(Event::EXPIRED, Effect::Remove { key });
                 self.stats.expired += 1;
             }
             Mode::Starved => return Err(CommandError::NoCreditToExpire),
@@ -393,23 +398,6 @@ impl Image {
     /// Records that the reply depends on the libraries or on settings.
     pub fn look_at_metadata(&mut self) {
         self.lookups.keys.push(Position::METADATA);
-    }
-
-    /// Does the same as [`Image::write`], but publishes no events.
-    pub fn write_quietly(&mut self, effect: &Effect<'_>) -> Applied {
-        self.encode(effect);
-        // Only a payload can be invalid, and `restore` checks it before.
-        self.apply(effect).unwrap_or_default()
-    }
-
-    /// Adds an effect to those of the turn.
-    fn encode(&mut self, effect: &Effect<'_>) {
-        let database = self.selected();
-        if self.effects_database != database {
-            self.effects_database = database;
-            Effect::Select { database }.encode(&mut self.effects);
-        }
-        effect.encode(&mut self.effects);
     }
 
     /// Replays a record that was written under this epoch at this time. Returns whether the data is now that after a complete turn; a slice

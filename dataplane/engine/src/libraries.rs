@@ -138,8 +138,8 @@ impl Libraries {
         self.memory_bytes
     }
 
-    /// Checks whether libraries may be added, each in place of the one with its name. Returns the number of bytes of code that they add.
-    pub(crate) fn admit<'a>(&self, added: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<usize, LibraryError> {
+    /// Checks whether libraries may be added, each in place of the one with its name.
+    pub fn admit<'a>(&self, added: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), LibraryError> {
         let (mut more, mut fewer) = (0_usize, 0);
         for (name, code) in added {
             more = more.saturating_add(code.len());
@@ -149,7 +149,7 @@ impl Libraries {
             let bytes_max = Self::CODE_BYTES_MAX;
             return Err(LibraryError::TooLarge { bytes_max });
         }
-        Ok(more.saturating_sub(fewer))
+        Ok(())
     }
 
     /// Adds a library of a file or payload.

@@ -84,6 +84,9 @@ pub(crate) trait ApplyChange: Value {
     /// keyspace, for hash tables.
     fn apply(&mut self, change: &Self::Change<'_>, seed: u64, undo: Option<&mut Self::Undo>) -> Applied;
 
+    /// Returns the maximum number of elements that a change adds or makes larger. `None`: it only removes, so it is never refused for memory.
+    fn elements_added(change: &Self::Change<'_>) -> Option<usize>;
+
     /// Returns the keyspace event of a change. A command that has another one names it.
     fn event(change: &Self::Change<'_>) -> Event;
 
@@ -183,6 +186,14 @@ macro_rules! define {
                 match self {
                     Self::String(change) => image.change_string(key, change),
                     $(Self::$Type(change) => image.change_value::<$Type>(key, change)),*
+                }
+            }
+
+            /// See [`ApplyChange::elements_added`]. A string may grow by any amount.
+            pub(crate) fn elements_added(&self) -> Option<usize> {
+                match self {
+                    Self::String(_) => Some(usize::MAX),
+                    $(Self::$Type(change) => $Type::elements_added(change)),*
                 }
             }
 

@@ -372,9 +372,7 @@ impl Importing {
             .map_err(|error| self.refused(error))?;
         self.check_memory(&image)?;
         // An import has data only. Older engines must be able to read its snapshot.
-        let classes = EventClasses::default();
-        image.write_quietly(&Effect::Notify { classes });
-        drop(image.take_effects());
+        image.load_event_classes(EventClasses::default());
         Ok(image)
     }
 
@@ -415,7 +413,8 @@ fn only_slots(mut data: Data, slots: &[RangeInclusive<u16>]) -> Data {
         }
         for (database, key) in keys {
             data.image.select(database);
-            data.image.write_quietly(&Effect::Remove { key: &key });
+            // A removal is never refused.
+            let _ = data.image.write_quietly(&Effect::Remove { key: &key });
         }
         drop(data.image.take_effects());
     }

@@ -56,6 +56,7 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
         ),
         ("-p tenure --test all random_code", "TENURE_SEEDS", "2000".to_owned()),
         ("-p tenure-server --lib replay::", "TENURE_SEEDS", replays.to_string()),
+        ("-p tenure-server --lib ceiling::", "TENURE_SEEDS", replays.to_string()),
     ];
     let test = |(arguments, variable, length): &(&str, &str, String)| {
         let mut test = cargo(repo, &format!("test --release --locked {arguments} -- --nocapture"));

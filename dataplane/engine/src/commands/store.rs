@@ -9,10 +9,7 @@ use crate::{CommandError, Effect, OwnedArgs};
 /// Maximum bytes of an element's length and score in an effect.
 const ENCODING_BYTES: usize = 16;
 
-/// Memory of an element besides these, in bytes. An estimate for a large sorted set; a list takes less.
-const MEMORY_BYTES: usize = 32;
-
-/// Copies the elements of a result. Fails if they are too large for a request, for the log or for the memory.
+/// Copies the elements of a result. Fails if they are too large for a request or for the log.
 pub(crate) fn copy<'a>(
     call: &Call<'_>,
     elements: impl Iterator<Item = Result<&'a [u8], CommandError>>,
@@ -29,7 +26,6 @@ pub(crate) fn copy<'a>(
     if bytes + call.args.bytes() > call.log_space_bytes {
         return Err(CommandError::NoLogSpace);
     }
-    call.image.admit_bytes(bytes + copy.as_args().len() * MEMORY_BYTES)?;
     Ok(copy)
 }
 
@@ -43,9 +39,9 @@ pub(crate) fn write<'a>(
 ) -> Result<(), CommandError> {
     let (exists, change) = (call.image.peek(key)?.is_some(), change.into());
     if len > 0 {
-        call.image.write_as(event, Effect::Replace { key, change });
+        call.image.write_as(event, Effect::Replace { key, change })?;
     } else if exists {
-        call.image.write(Effect::Remove { key });
+        call.image.write(Effect::Remove { key })?;
     }
     call.reply.integer(len as i64);
     Ok(())

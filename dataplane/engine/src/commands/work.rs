@@ -50,18 +50,6 @@ pub(crate) fn check_steps(lens: &[usize], operation: Operation) -> Result<(), Co
     Steps::new().spend(steps)
 }
 
-/// Returns the maximum bytes of a result, given the bytes of each source. The limit on elements doesn't bound it, because elements may be
-/// long.
-pub(crate) fn stored_bytes_max(sizes: impl Iterator<Item = usize>, operation: Operation) -> usize {
-    let mut sizes = sizes;
-    let most = match operation {
-        Operation::Union => Some(sizes.sum()),
-        Operation::Intersection => sizes.min(),
-        Operation::Difference => sizes.next(),
-    };
-    most.unwrap_or(0)
-}
-
 fn too_much() -> CommandError {
     CommandError::TooMuchWork {
         steps_max: STEPS_MAX,

@@ -11,8 +11,8 @@ use crate::keyspace::{Entry, Keyspace, Position, Usage};
 use crate::types::string::StringChange;
 use crate::types::{ApplyChange, Head};
 use crate::{
-    Applied, BitOperation, Combination, Cursor, DatabaseNumber, Effect, EffectError, List, ListChange, ListEnd,
-    Operation, OwnedArgs, Score, Set, SetChange, SortedSet, dump,
+    Applied, BitOperation, Cursor, DatabaseNumber, Effect, EffectError, List, ListChange, ListEnd, OwnedArgs, Set,
+    SetChange, dump,
 };
 
 /// Size of a database up to which FLUSHDB removes its keys one by one, in bytes of memory. Larger ones are removed in constant time, but then
@@ -54,18 +54,9 @@ impl Image {
             } => self.move_elements((from, *taken), (to, *put), in_memory(*count), *is_reversed),
             Effect::MoveMember { from, to, member } => self.move_member(from, to, member),
             Effect::StoreBits { to, operation, sources } => self.store_bits(to, *operation, sources),
-            Effect::StoreSets { to, operation, sources } => self.store_sets(to, *operation, sources),
-            Effect::StoreSortedSets {
-                to,
-                combination,
-                sources,
-            } => self.store_sorted_sets(to, *combination, sources),
-            Effect::StoreSortedSetRange { from, to, ranks } => {
-                let ranks = in_memory(ranks.start)..in_memory(ranks.end);
-                let set: Option<&SortedSet> = self.stored(from);
-                let elements: Vec<_> = set.into_iter().flat_map(|set| set.range(ranks.clone())).collect();
-                let set = SortedSet::of(&elements, self.keyspace.seed());
-                self.store(to, set.len(), set)
+            Effect::StoreSets { .. } | Effect::StoreSortedSets { .. } | Effect::StoreSortedSetRange { .. } => {
+                let computed = self.compute(effect, || usize::MAX).ok().flatten();
+                computed.map(|computed| self.store(computed)).unwrap_or_default()
             }
             Effect::Clear => self.clear(),
             Effect::ClearDatabase => self.clear_database(),
@@ -165,7 +156,7 @@ impl Image {
         applied
     }
 
-    fn remove(&mut self, key: &[u8]) -> Applied {
+    pub(super) fn remove(&mut self, key: &[u8]) -> Applied {
         let position = self.note_written(key);
         self.save(position, key);
         match self.keyspace.remove(position, key) {
@@ -223,18 +214,6 @@ impl Image {
         }
         self.keyspace.insert(position, entry);
         Applied { added: 1, removed }
-    }
-
-    /// Replaces what a key held by a value with this many elements. Removes the key if there are none.
-    fn store<V: ApplyChange>(&mut self, to: &[u8], len: usize, value: V) -> Applied {
-        if len == 0 {
-            return self.remove(to);
-        }
-        let entry = Entry::new(to, value, None, self.first_access());
-        Applied {
-            added: len,
-            ..self.replace(entry)
-        }
     }
 
     fn move_elements(
@@ -296,23 +275,6 @@ impl Image {
             bitmap if bitmap.is_empty() => self.remove(to),
             bitmap => self.replace(Entry::string_of(to, bitmap.into(), None, self.first_access())),
         }
-    }
-
-    fn store_sets(&mut self, to: &[u8], operation: Operation, sources: &[&[u8]]) -> Applied {
-        let sources: Vec<_> = sources.iter().map(|key| self.stored(key)).collect();
-        let set: Set = Set::combined(operation, &sources).collect();
-        self.store(to, set.len(), set)
-    }
-
-    fn store_sorted_sets(&mut self, to: &[u8], combination: Combination, sources: &[(Score, &[u8])]) -> Applied {
-        let sources: Vec<_> = sources
-            .iter()
-            .map(|(weight, key)| (self.stored(key), *weight))
-            .collect();
-        let elements = combination.of(&sources);
-        let elements: Vec<_> = elements.iter().map(|(score, member)| (*score, &**member)).collect();
-        let set = SortedSet::of(&elements, self.keyspace.seed());
-        self.store(to, set.len(), set)
     }
 
     fn clear(&mut self) -> Applied {

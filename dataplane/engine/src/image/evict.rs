@@ -9,10 +9,6 @@ use crate::eviction::{Guest, Method, Sampler};
 use crate::keyspace::Position;
 use crate::{CommandError, Effect, Random};
 
-/// Bytes past the limit that are tolerated if the policy evicts nothing. A transaction that was admitted therefore does not fail half-way
-/// because of the data that it contains.
-const EXCESS_BYTES_MAX: usize = 16 << 20;
-
 impl Image {
     /// Changes the memory limit and the eviction policy. Access data that an earlier policy recorded means little to the new one, until
     /// the keys are used again.
@@ -56,43 +52,13 @@ impl Image {
 
     /// Whether keys and libraries take more memory than allowed.
     pub fn is_over_limit(&self) -> bool {
+        self.excess_bytes() > 0
+    }
+
+    /// Bytes of memory that keys and libraries take above the limit.
+    pub fn excess_bytes(&self) -> usize {
         let max = self.options.memory_bytes_max;
-        max.is_some_and(|max| self.memory_bytes() > max)
-    }
-
-    /// Checks whether a command may take this many bytes more. Needed for commands that can take much more than they were sent, and within
-    /// a transaction, where nothing is evicted, for every command that takes memory. If the policy evicts, the memory may reach twice the
-    /// limit: the next command evicts keys first.
-    pub fn admit_bytes(&self, more: usize) -> Result<(), CommandError> {
-        let Some(max) = self.options.memory_bytes_max else {
-            return Ok(());
-        };
-        let excess = if self.eviction_method() == Method::Never {
-            max.min(EXCESS_BYTES_MAX)
-        } else {
-            max
-        };
-        if self.memory_bytes().saturating_add(more) > max.saturating_add(excess) {
-            return Err(CommandError::OutOfMemory);
-        }
-        Ok(())
-    }
-
-    /// Checks whether a library may be added, or get this code.
-    pub fn admit_library(&self, name: &[u8], code: &[u8]) -> Result<(), CommandError> {
-        self.admit_libraries([(name, code)].into_iter())
-    }
-
-    /// Checks the same for several libraries with different names. A command that adds them must call it before it writes the first one.
-    pub fn admit_libraries<'a>(&self, added: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), CommandError> {
-        let more = self.libraries.admit(added)?;
-        self.admit_bytes(more)
-    }
-
-    /// Checks the same for bytes that RESTORE has unpacked, and counts them.
-    pub(crate) fn admit_unpacked(&mut self, bytes: usize) -> Result<(), CommandError> {
-        self.unpacked_bytes = self.unpacked_bytes.saturating_add(bytes);
-        self.admit_bytes(bytes)
+        max.map_or(0, |max| self.memory_bytes().saturating_sub(max))
     }
 
     /// Bytes that RESTORE has unpacked since the image was created, including the memory that each field and member takes besides its
@@ -125,7 +91,7 @@ impl Image {
                 .choose(random, guest.as_deref_mut())
                 .ok_or(CommandError::OutOfMemory)?;
             self.within(position.database(), |image| {
-                image.write_as(Event::EVICTED, Effect::Remove { key: &key })
+                image.write_removal(Event::EVICTED, Effect::Remove { key: &key })
             });
             self.stats.evicted += 1;
         }

@@ -69,7 +69,7 @@ impl Image {
     pub fn log_time(&mut self) -> bool {
         let is_needed = self.has_hidden.get() && matches!(self.mode, Mode::Primary | Mode::Overdrawn);
         if is_needed && self.effects.is_empty() {
-            self.write(Effect::Tick);
+            self.tick();
         }
         is_needed
     }
@@ -113,7 +113,7 @@ impl Image {
                     work += if work < work_max { image.expire_fields(&key) } else { 0 };
                 }
                 for key in keys {
-                    image.write_as(Event::EXPIRED, Effect::Remove { key: &key });
+                    image.write_removal(Event::EXPIRED, Effect::Remove { key: &key });
                     work += 1;
                 }
             });
@@ -151,7 +151,7 @@ impl Image {
     pub(crate) fn remove_expired_fields(&mut self, key: &[u8], fields: Vec<&[u8]>) {
         if !fields.is_empty() {
             let effect = Effect::change(key, HashChange::Remove { fields });
-            self.stats.expired_fields += self.write_as(Event::FIELDS_EXPIRED, effect).removed as u64;
+            self.stats.expired_fields += self.write_removal(Event::FIELDS_EXPIRED, effect).removed as u64;
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use tenure_types::WallTime;
 
-use super::Image;
+use super::compute::Computed;
+use super::{Events, Image};
 use crate::{CommandError, Effect, Entry, EventClasses, LibraryError, dump};
 
 impl Image {
@@ -21,10 +22,10 @@ impl Image {
             self.keyspace.seed(),
             unpacked_bytes_max,
         )?;
-        self.admit_unpacked(entry.memory_bytes())?;
+        self.unpacked_bytes = self.unpacked_bytes.saturating_add(entry.memory_bytes());
         if self.is_expired(&entry) {
             if self.peek_stored(key).is_some() {
-                self.write(Effect::Remove { key });
+                self.write(Effect::Remove { key })?;
             }
             return Ok(());
         }
@@ -35,8 +36,7 @@ impl Image {
             payload,
             expires_at,
         };
-        self.encode(&effect);
-        self.notifying(&effect, None, |image| image.replace(entry));
+        self.write_computed(Events::Usual, &effect, Computed { entry, len: 1 })?;
         Ok(())
     }
 
@@ -52,7 +52,7 @@ impl Image {
     }
 
     /// Sets the setting `notify-keyspace-events` of a snapshot, without an effect.
-    pub(crate) fn load_event_classes(&mut self, classes: EventClasses) {
+    pub fn load_event_classes(&mut self, classes: EventClasses) {
         self.event_classes = classes;
     }
 

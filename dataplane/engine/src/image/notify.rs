@@ -2,35 +2,25 @@
 //! Each effect has the events that its usual command has in Redis, so most commands name none. Guarantees that a write costs nothing more
 //! while notifications are off. Replaying a record publishes nothing.
 
-use super::Image;
+use super::{Events, Image};
 use crate::command::{BorrowedSpec, Flags};
 use crate::event::Event;
 use crate::{Applied, Args, DatabaseNumber, Effect, EventClasses, Message, MessageKind, Messages, Operation};
 
 impl Image {
-    /// Applies an effect, adds it to the effects of the turn, and publishes its events.
-    pub fn write(&mut self, effect: Effect<'_>) -> Applied {
-        self.notifying(&effect, None, |image| image.write_quietly(&effect))
-    }
-
-    /// Does the same as [`Image::write`], with another event for the effect's key.
-    pub(crate) fn write_as(&mut self, event: Event, effect: Effect<'_>) -> Applied {
-        self.notifying(&effect, Some(event), |image| image.write_quietly(&effect))
-    }
-
-    /// Runs a function that applies an effect, and publishes the events of the effect, or `instead`.
+    /// Runs a function that applies an effect, and publishes the events.
     #[inline]
     pub(super) fn notifying(
         &mut self,
         effect: &Effect<'_>,
-        instead: Option<Event>,
+        published: Events,
         apply: impl FnOnce(&mut Self) -> Applied,
     ) -> Applied {
-        if !self.event_classes.has_channels() {
+        if !self.event_classes.has_channels() || matches!(published, Events::None) {
             return apply(self);
         }
         let mut events = events_of(effect, self.selected());
-        if let Some(instead) = instead {
+        if let Events::Instead(instead) = published {
             events.truncate(1);
             events.iter_mut().for_each(|(event, ..)| *event = instead);
         }

@@ -141,8 +141,7 @@ impl Image {
         }
         self.keyspace.select(selected);
         let (effects_bytes, effects_database) = undo.effects;
-        self.effects.truncate(effects_bytes);
-        self.effects_database = effects_database;
+        self.drop_effects(effects_bytes, effects_database);
         let (written_keys, written_all) = undo.written;
         self.written.keys.truncate(written_keys);
         self.written.all = written_all;

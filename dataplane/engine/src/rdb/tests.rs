@@ -33,23 +33,27 @@ fn bytes_written_and_loaded(keys: usize, elements: impl Fn(&mut Random) -> usize
         match random.below(5) {
             0 => {
                 let value = &names.collect::<Vec<_>>().concat();
-                image.write(Effect::set(key, value));
+                image.write(Effect::set(key, value)).unwrap();
             }
             1 => {
                 let pairs = names.map(|name| (name, b"value".as_slice())).collect();
-                image.write(Effect::change(key, HashChange::Set { pairs }));
+                image.write(Effect::change(key, HashChange::Set { pairs })).unwrap();
             }
             2 => {
                 let elements = names.map(|name| (Score::ONE, name)).collect();
-                image.write(Effect::change(key, SortedSetChange::Add { elements }));
+                image
+                    .write(Effect::change(key, SortedSetChange::Add { elements }))
+                    .unwrap();
             }
             3 => {
                 let (end, elements) = (ListEnd::Right, names.collect());
-                image.write(Effect::change(key, ListChange::Push { end, elements }));
+                image
+                    .write(Effect::change(key, ListChange::Push { end, elements }))
+                    .unwrap();
             }
             _ => {
                 let members = names.collect();
-                image.write(Effect::change(key, SetChange::Add { members }));
+                image.write(Effect::change(key, SetChange::Add { members })).unwrap();
             }
         }
     }
@@ -109,7 +113,7 @@ fn a_small_file_takes_no_more_memory_than_it_may() {
     for effects in cases {
         let (mut image, mut file) = (new_image(), Vec::new());
         for effect in effects {
-            image.write(effect);
+            image.write(effect).unwrap();
         }
         write(&image, &[], &mut file).unwrap();
         let whole = image.memory_bytes();

@@ -1,10 +1,10 @@
 //! Keys that each command changes: transactions that watch them don't run. And a command whose reply is too long must not remove the data
-//! that it could not return, and none may fill the memory with long names.
+//! that it could not return, and at the ceiling of the memory a command is refused if and only if it needs more.
 
 use std::collections::BTreeSet;
 
 use tenure_engine::command::{Call, Flags};
-use tenure_engine::{CommandError, Mode, OwnedArgs, Protocol, Reply};
+use tenure_engine::{CommandError, Effect, Effects, EventClasses, Mode, OwnedArgs, Protocol, Reply};
 use tenure_types::{EvictionPolicy, WallTime};
 
 use crate::harness::{START_MILLIS, Shard, find, words};
@@ -284,48 +284,49 @@ fn a_command_touches_the_keys_that_it_changes_and_no_other() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The server checks the memory before commands with the flag `denyoom`. The others have to do it themselves.
 #[test]
-fn no_command_stores_a_long_name_far_beyond_the_memory_limit() {
-    let long = vec![b'n'; 64 << 10];
-    let mut wrong = BTreeSet::new();
+fn above_the_ceiling_a_command_is_refused_if_and_only_if_it_grows_and_changes_nothing_then() {
+    let (long, mut refused) = (vec![b'n'; 4 << 10], 0);
+    let shard = || {
+        let mut shard = Shard::new();
+        DATA.iter().for_each(|line| drop(shard.run_alone(line)));
+        let classes = EventClasses::parse(b"KEA").unwrap();
+        shard.primary.write(Effect::Notify { classes }).unwrap();
+        shard.primary.take_effects();
+        shard.primary
+    };
     for (line, _) in CASES {
-        let words = words(line);
-        if find(&words).unwrap().spec.flags.has(Flags::DENYOOM) {
-            continue;
-        }
-        for at in 1..words.len() {
-            let mut shard = Shard::new();
-            DATA.iter().for_each(|line| drop(shard.run(line)));
-            shard.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
-            let (before, mut words) = (shard.primary.memory_bytes(), words.clone());
-            words[at].clone_from(&long);
-            shard.run_args(&words);
-            if shard.primary.memory_bytes() > before + long.len() / 2 {
-                wrong.insert(line);
+        // The line itself, and the line with each of its words made long.
+        for at in 0..words(line).len() {
+            let mut words = words(line);
+            if at > 0 {
+                words[at].clone_from(&long);
+            }
+            let [mut free, mut full] = [shard(), shard()].map(|primary| Shard {
+                primary,
+                ..Shard::new()
+            });
+            full.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
+            let (bytes, digest) = (free.primary.memory_bytes(), free.primary.digest());
+            let [expected, outcome] = [&mut free, &mut full].map(|shard| shard.run_args_alone(&words));
+            let effects = free.primary.take_effects();
+            let is_expiry = |effect| matches!(effect, Ok(Effect::ExpireAt { .. } | Effect::SwapDatabases { .. }));
+            let must_refuse = free.primary.memory_bytes() > bytes && !Effects::of(&effects).all(is_expiry);
+            let found = (outcome, full.primary.digest(), full.primary.take_effects());
+            if must_refuse {
+                assert_eq!(
+                    found,
+                    (Err(CommandError::OutOfMemory), digest, Vec::new()),
+                    "{line}, word {at}"
+                );
+                assert_eq!(full.primary.messages_bytes(), 0, "{line}, word {at}");
+                refused += 1;
+            } else {
+                assert_eq!(found, (expected, free.primary.digest(), effects), "{line}, word {at}");
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-#[test]
-fn far_beyond_the_memory_limit_data_moves_only_if_it_cannot_grow() {
-    const OOM: &str = "(error) OOM command not allowed when used memory > 'maxmemory'.";
-    let mut shard = Shard::new();
-    DATA.iter().for_each(|line| drop(shard.run(line)));
-    shard.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
-    for line in ["RENAME s longer", "RENAMENX s longer", "SMOVE t n a", "SMOVE t t2 a"] {
-        assert_eq!((shard.run(line).as_str(), shard.effects_bytes), (OOM, 0), "{line}");
-    }
-    shard.check(&[
-        ("RENAMENX s s2", "(integer) 0"),
-        // The longer name is stored already.
-        ("RENAME s s2", "OK"),
-        ("RENAME s2 s3", "OK"),
-        ("RENAMENX s3 s", "(integer) 1"),
-        ("SMOVE t t2 b", "(integer) 1"),
-    ]);
+    assert!(refused > CASES.len() / 2, "{refused}");
 }
 
 /// Reply to a client that can't be sent anything more.

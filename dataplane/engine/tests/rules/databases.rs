@@ -130,7 +130,7 @@ fn a_cursor_means_the_same_in_every_database() {
     for database in [0, 15] {
         image.select(number(database));
         for key in 0..1_000 {
-            image.write(Effect::set(format!("{key}").as_bytes(), b"v"));
+            image.write(Effect::set(format!("{key}").as_bytes(), b"v")).unwrap();
         }
         let (mut cursors, mut from) = (Vec::new(), Some(Cursor::START));
         while let Some(cursor) = from {
@@ -167,14 +167,16 @@ fn the_effects_of_each_record_begin_in_the_first_database() {
         for database in databases {
             primary.begin_turn(at(0), Mode::Primary);
             primary.select(number(database));
-            primary.write(Effect::set(format!("{databases:?}").as_bytes(), b"v"));
+            primary
+                .write(Effect::set(format!("{databases:?}").as_bytes(), b"v"))
+                .unwrap();
         }
         replica.replay(at(0), &primary.take_effects()).unwrap();
         assert_eq!(dump(&primary), dump(&replica));
     }
     primary.select(number(3));
-    primary.write(Effect::set(b"k", b"v"));
-    primary.write(Effect::set(b"k", b"w"));
+    primary.write(Effect::set(b"k", b"v")).unwrap();
+    primary.write(Effect::set(b"k", b"w")).unwrap();
     let effects = primary.take_effects();
     let selects = Effects::of(&effects).filter(|effect| matches!(effect, Ok(Effect::Select { .. })));
     assert_eq!(selects.count(), 1);
@@ -187,13 +189,15 @@ fn keys_expire_in_every_database() {
     for database in [0, 7, 15] {
         image.select(number(database));
         for key in 0..1_000_u32 {
-            image.write(Effect::Set {
-                key: &key.to_le_bytes(),
-                value: b"v",
-                expires_at: Some(at(1)),
-            });
+            image
+                .write(Effect::Set {
+                    key: &key.to_le_bytes(),
+                    value: b"v",
+                    expires_at: Some(at(1)),
+                })
+                .unwrap();
         }
-        image.write(Effect::set(b"stays", b"v"));
+        image.write(Effect::set(b"stays", b"v")).unwrap();
     }
     image.begin_turn(at(1), Mode::Primary);
     let mut expired = 0;
@@ -220,20 +224,24 @@ fn the_databases_share_the_memory_limit() {
             image.begin_turn(at(0), Mode::Primary);
             image.select(number(database));
             for key in 0..2_000_u32 {
-                image.write(Effect::Set {
-                    key: &key.to_le_bytes(),
-                    value: &[b'v'; 100],
-                    expires_at: Some(at(100_000)),
-                });
+                image
+                    .write(Effect::Set {
+                        key: &key.to_le_bytes(),
+                        value: &[b'v'; 100],
+                        expires_at: Some(at(100_000)),
+                    })
+                    .unwrap();
             }
         }
         // The keys enter new queues meanwhile.
-        image.write(Effect::SwapDatabases {
-            one: number(7),
-            other: number(3),
-        });
+        image
+            .write(Effect::SwapDatabases {
+                one: number(7),
+                other: number(3),
+            })
+            .unwrap();
         image.select(number(9));
-        image.write(Effect::ClearDatabase);
+        image.write(Effect::ClearDatabase).unwrap();
         image.set_limits(Some(image.memory_bytes() / 2), policy);
         let mut random = Random::new(1);
         while image.is_over_limit() {

@@ -519,7 +519,7 @@ proptest! {
     fn any_effects_do_the_same_wherever_they_are_applied(all in vec(parts(), 0..120)) {
         let mut primary = primary();
         for parts in &all {
-            primary.write(effect(parts));
+            primary.write(effect(parts)).unwrap();
         }
         let effects = primary.take_effects();
         let mut replica = Image::new(options());
@@ -528,7 +528,7 @@ proptest! {
         prop_assert_eq!(primary.memory_bytes(), replica.memory_bytes());
         prop_assert_eq!(primary.keyspace().volatile(), replica.keyspace().volatile());
         replica.begin_turn(at(6), Mode::Primary);
-        replica.write(Effect::Clear);
+        replica.write(Effect::Clear).unwrap();
         let libraries_bytes = replica.libraries().memory_bytes();
         prop_assert_eq!(replica.memory_bytes(), Image::new(options()).memory_bytes() + libraries_bytes);
     }
@@ -538,7 +538,7 @@ proptest! {
 fn nothing_of_a_turn_shows_before_its_last_slice() {
     let mut primary = primary();
     for (key, value) in [(b"a", vec![b'v']), (b"b", vec![b'v'; 100])] {
-        primary.write(Effect::set(key, &value));
+        primary.write(Effect::set(key, &value)).unwrap();
     }
     let mut slicing = Slicing::of(primary.take_effects(), 50);
     let (mut replica, mut is_whole) = (Image::new(options()), false);
@@ -586,15 +586,19 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
         })
     };
     let mut image = primary();
-    set(&mut image);
-    image.write(Effect::change(b"k", HashChange::Remove { fields: vec![b"f"] }));
+    set(&mut image).unwrap();
+    image
+        .write(Effect::change(b"k", HashChange::Remove { fields: vec![b"f"] }))
+        .unwrap();
     assert_eq!(image.string(b"k"), Ok(Some(b"v".as_slice())));
-    let applied = image.write(Effect::change(
-        b"k",
-        HashChange::Set {
-            pairs: vec![(b"f", b"v")],
-        },
-    ));
+    let applied = image
+        .write(Effect::change(
+            b"k",
+            HashChange::Set {
+                pairs: vec![(b"f", b"v")],
+            },
+        ))
+        .unwrap();
     assert_eq!(applied.added, 1);
     assert_eq!(
         image
@@ -606,7 +610,9 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
         Some(b"v".as_slice())
     );
     assert_eq!(image.keyspace().volatile(), 0, "the expiry was removed with the string");
-    image.write(Effect::change(b"k", StringChange::Append { suffix: b"new" }));
+    image
+        .write(Effect::change(b"k", StringChange::Append { suffix: b"new" }))
+        .unwrap();
     assert_eq!(image.string(b"k"), Ok(Some(b"new".as_slice())));
 }
 
@@ -614,7 +620,9 @@ fn what_writes_to_another_type_begins_anew_and_what_removes_does_nothing() {
 fn no_record_makes_a_string_longer_than_one_may_be() {
     let mut image = primary();
     for offset in [512 << 20, u64::MAX] {
-        image.write(Effect::change(b"k", StringChange::SetRange { offset, bytes: b"v" }));
+        image
+            .write(Effect::change(b"k", StringChange::SetRange { offset, bytes: b"v" }))
+            .unwrap();
         assert_eq!(image.peek(b"k").unwrap().map(|entry| entry.key().len()), None);
     }
 }
@@ -622,26 +630,30 @@ fn no_record_makes_a_string_longer_than_one_may_be() {
 #[test]
 fn an_expiry_that_cannot_be_stored_is_none_on_the_primary_either() {
     let mut image = primary();
-    image.write(Effect::Set {
-        key: b"k",
-        value: b"v",
-        expires_at: Some(at(0)),
-    });
+    image
+        .write(Effect::Set {
+            key: b"k",
+            value: b"v",
+            expires_at: Some(at(0)),
+        })
+        .unwrap();
     assert_eq!(image.string(b"k"), Ok(Some(b"v".as_slice())));
 }
 
 #[test]
 fn renaming_or_copying_a_key_to_itself_changes_nothing() {
     let mut image = primary();
-    image.write(Effect::change(
-        b"k",
-        HashChange::Set {
-            pairs: vec![(b"f", b"v")],
-        },
-    ));
+    image
+        .write(Effect::change(
+            b"k",
+            HashChange::Set {
+                pairs: vec![(b"f", b"v")],
+            },
+        ))
+        .unwrap();
     let before = dump(&image);
-    image.write(Effect::Rename { from: b"k", to: b"k" });
-    image.write(Effect::Copy { from: b"k", to: b"k" });
+    image.write(Effect::Rename { from: b"k", to: b"k" }).unwrap();
+    image.write(Effect::Copy { from: b"k", to: b"k" }).unwrap();
     assert_eq!(dump(&image), before);
 }
 
@@ -653,21 +665,21 @@ fn what_takes_long_to_free_is_given_away_and_the_rest_is_not() {
     image.discard_by(|_| DISCARDED.set(DISCARDED.get() + 1));
     let (large, small) = (vec![b'x'; 2 << 20], b"x");
     let set = |image: &mut Image, key, value| {
-        image.write(Effect::set(key, value));
+        image.write(Effect::set(key, value)).unwrap();
     };
     set(&mut image, b"large", &large);
     set(&mut image, b"small", small);
-    image.write(Effect::Remove { key: b"small" });
+    image.write(Effect::Remove { key: b"small" }).unwrap();
     assert_eq!(DISCARDED.get(), 0);
-    image.write(Effect::Remove { key: b"large" });
+    image.write(Effect::Remove { key: b"large" }).unwrap();
     assert_eq!(DISCARDED.get(), 1);
     set(&mut image, b"large", &large);
-    image.write(Effect::Clear);
+    image.write(Effect::Clear).unwrap();
     assert_eq!(DISCARDED.get(), 2);
     // The value is kept until the changes are settled.
     set(&mut image, b"large", &large);
     image.begin_undoable();
-    image.write(Effect::Remove { key: b"large" });
+    image.write(Effect::Remove { key: b"large" }).unwrap();
     assert_eq!(DISCARDED.get(), 2);
     image.settle();
     assert_eq!(DISCARDED.get(), 3);

@@ -18,11 +18,13 @@ fn with_policy(policy: EvictionPolicy) -> Image {
     image.set_limits(None, policy);
     for number in 0..KEYS {
         image.begin_turn(at(number), Mode::Primary);
-        image.write(Effect::Set {
-            key: key(number).as_bytes(),
-            value: &[b'v'; 100],
-            expires_at: (number % 2 == 0).then(|| at(1_000_000 - number)),
-        });
+        image
+            .write(Effect::Set {
+                key: key(number).as_bytes(),
+                value: &[b'v'; 100],
+                expires_at: (number % 2 == 0).then(|| at(1_000_000 - number)),
+            })
+            .unwrap();
     }
     image.take_effects();
     image.forget_stats();
@@ -217,7 +219,9 @@ fn the_size_aware_policy_evicts_what_takes_much_memory_for_few_uses() {
     let mut image = with_policy(EvictionPolicy::AllKeysGdsf);
     let large = |number: u64| format!("large {number}");
     for number in 0..100 {
-        image.write(Effect::set(large(number).as_bytes(), &[b'v'; 2_000]));
+        image
+            .write(Effect::set(large(number).as_bytes(), &[b'v'; 2_000]))
+            .unwrap();
     }
     let max = image.memory_bytes() - 150_000;
     image.set_limits(Some(max), EvictionPolicy::AllKeysGdsf);

@@ -17,11 +17,13 @@ fn primary() -> Image {
 }
 
 fn set(image: &mut Image, key: &str, expires_at: Option<WallTime>) {
-    image.write(Effect::Set {
-        key: key.as_bytes(),
-        value: b"v",
-        expires_at,
-    });
+    image
+        .write(Effect::Set {
+            key: key.as_bytes(),
+            value: b"v",
+            expires_at,
+        })
+        .unwrap();
 }
 
 /// Creates a primary with this many keys. The nth key expires after n milliseconds, and one more key never expires.
@@ -131,10 +133,10 @@ fn the_next_expiry_is_never_later_than_the_first_key_that_goes() {
     assert_eq!(image.next_expiry(), Some(at(20)));
     set(&mut image, "b", Some(at(90)));
     assert!(image.next_expiry() <= Some(at(50)));
-    image.write(Effect::ExpireAt { key: b"a", at: at(5) });
+    image.write(Effect::ExpireAt { key: b"a", at: at(5) }).unwrap();
     assert_eq!(image.next_expiry(), Some(at(5)));
-    image.write(Effect::Persist { key: b"a" });
-    image.write(Effect::Remove { key: b"b" });
+    image.write(Effect::Persist { key: b"a" }).unwrap();
+    image.write(Effect::Remove { key: b"b" }).unwrap();
     assert_eq!(image.next_expiry(), None);
     assert_eq!(image.keyspace().volatile(), 0);
 }

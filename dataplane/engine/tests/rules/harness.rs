@@ -88,9 +88,11 @@ impl Shard {
 
     /// Runs a line on the primary only. Its effects are not taken.
     pub(crate) fn run_alone(&mut self, line: &str) -> Result<(), CommandError> {
-        let words = words(line);
-        let command = find(&words).unwrap();
-        self.call(command, &words, &mut TextReply::new(self.protocol))
+        self.run_args_alone(&words(line))
+    }
+
+    pub(crate) fn run_args_alone(&mut self, words: &[Vec<u8>]) -> Result<(), CommandError> {
+        self.call(find(words).unwrap(), words, &mut TextReply::new(self.protocol))
     }
 
     /// Runs a line on the primary only. Returns the bytes of its effects.

@@ -325,10 +325,13 @@ fn what_changes_nothing_writes_nothing() {
 #[test]
 fn a_hash_keeps_its_expiry_and_an_expired_one_begins_anew() {
     let mut shard = after(&["HSET h a 1 b 2"]);
-    shard.primary.write(tenure_engine::Effect::ExpireAt {
-        key: b"h",
-        at: tenure_types::WallTime::from_unix_millis(harness::START_MILLIS + 100),
-    });
+    shard
+        .primary
+        .write(tenure_engine::Effect::ExpireAt {
+            key: b"h",
+            at: tenure_types::WallTime::from_unix_millis(harness::START_MILLIS + 100),
+        })
+        .unwrap();
     shard.check(&[("HSET h a 2", "(integer) 0"), ("HLEN h", "(integer) 2")]);
     shard.pass(100);
     shard.check(&[("HSET h a 3", "(integer) 1"), ("HLEN h", "(integer) 1")]);

@@ -317,7 +317,7 @@ fn the_expiry_of_fields_is_an_event_of_hashes_and_of_expired_keys() {
     for (classes, expected) in [("Ehg", "hexpired del"), ("Ex", "hexpired"), ("El", "")] {
         let mut shard = after(&["HSETEX h PX 10 FIELDS 2 a 1 b 2"]);
         let classes = EventClasses::parse(classes.as_bytes()).unwrap();
-        shard.primary.write(Effect::Notify { classes });
+        shard.primary.write(Effect::Notify { classes }).unwrap();
         shard.pass(10);
         expire_all(&mut shard);
         let messages = shard.primary.take_messages().unwrap_or_default();

@@ -15,12 +15,18 @@ fn image() -> Image {
 
 fn set(image: &mut Image, field: &[u8], value: &[u8]) -> usize {
     let pairs = vec![(field, value)];
-    image.write(Effect::change(b"h", HashChange::Set { pairs })).added
+    image
+        .write(Effect::change(b"h", HashChange::Set { pairs }))
+        .unwrap()
+        .added
 }
 
 fn remove(image: &mut Image, field: &[u8]) -> usize {
     let fields = vec![field];
-    image.write(Effect::change(b"h", HashChange::Remove { fields })).removed
+    image
+        .write(Effect::change(b"h", HashChange::Remove { fields }))
+        .unwrap()
+        .removed
 }
 
 fn hash(image: &mut Image) -> &Hash {

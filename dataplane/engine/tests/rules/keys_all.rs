@@ -173,11 +173,13 @@ fn expired_keys_that_are_too_many_for_a_record_are_hidden_and_go_bit_by_bit() {
             .collect();
         for image in [&mut shard.primary, &mut shard.replica] {
             for name in &names {
-                image.write(Effect::Set {
-                    key: name.as_bytes(),
-                    value: b"v",
-                    expires_at: Some(WallTime::from_unix_millis(START_MILLIS + 10)),
-                });
+                image
+                    .write(Effect::Set {
+                        key: name.as_bytes(),
+                        value: b"v",
+                        expires_at: Some(WallTime::from_unix_millis(START_MILLIS + 10)),
+                    })
+                    .unwrap();
             }
             image.take_effects();
         }

@@ -93,11 +93,14 @@ fn with_credit_for_one_record_commands_on_all_keys_do_not_fail_and_leave_room_in
         let mut shard = Shard::new();
         for number in 0..20 {
             let key = format!("{number}{}", "x".repeat(SLICE_BYTES_MAX / 10));
-            shard.replica.write(Effect::Set {
-                key: key.as_bytes(),
-                value: b"v",
-                expires_at: Some(LATER),
-            });
+            shard
+                .replica
+                .write(Effect::Set {
+                    key: key.as_bytes(),
+                    value: b"v",
+                    expires_at: Some(LATER),
+                })
+                .unwrap();
         }
         shard.replica.take_effects();
         let (reply, effects) = run(&mut shard, Mode::Overdrawn, line);

@@ -15,7 +15,7 @@ fn image() -> Image {
 
 fn set(image: &mut Image, key: &[u8], value: &[u8]) -> usize {
     let expires_at = None;
-    image.write(Effect::Set { key, value, expires_at }).added
+    image.write(Effect::Set { key, value, expires_at }).unwrap().added
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
                 "{key_len} {len} {bytes}"
             );
         }
-        image.write(Effect::Remove { key: &key });
+        image.write(Effect::Remove { key: &key }).unwrap();
         assert_eq!(image.memory_bytes(), empty_bytes);
     }
 }
@@ -80,7 +80,9 @@ fn a_value_of_any_length_is_kept_and_its_memory_given_back() {
 fn a_string_that_grows_byte_by_byte_does_not_move_each_time() {
     let (mut image, mut moves, mut bytes_before) = (image(), 0, 0);
     for len in 1..=100_000 {
-        image.write(Effect::change(b"k", StringChange::Append { suffix: b"x" }));
+        image
+            .write(Effect::change(b"k", StringChange::Append { suffix: b"x" }))
+            .unwrap();
         image.take_effects();
         image.forget_lookups();
         let bytes = image.memory_bytes();

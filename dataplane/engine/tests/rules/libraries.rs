@@ -16,7 +16,7 @@ fn code(name: &str, bytes: usize) -> Vec<u8> {
 
 fn set(image: &mut Image, name: &str, code: &[u8]) {
     let name = name.as_bytes();
-    image.write(Effect::SetLibrary { name, code });
+    image.write(Effect::SetLibrary { name, code }).unwrap();
 }
 
 fn with(codes: &[(&str, usize)]) -> Image {
@@ -81,7 +81,7 @@ fn only_its_own_effects_change_a_library_and_replicas_repeat_them() {
     set(&mut shard.primary, "a", b"old");
     set(&mut shard.primary, "a", &code("a", 0));
     set(&mut shard.primary, "c", &code("c", 0));
-    let applied = shard.primary.write(Effect::RemoveLibrary { name: b"c" });
+    let applied = shard.primary.write(Effect::RemoveLibrary { name: b"c" }).unwrap();
     assert_eq!((applied.added, applied.removed), (0, 1));
     let effects = shard.primary.take_effects();
     let now = WallTime::from_unix_millis(shard.now_millis);
@@ -109,7 +109,7 @@ fn a_reply_that_depends_on_libraries_waits_for_every_change_of_one() {
         let _ = image.libraries().get(b"a");
         assert!(image.lookups().keys.is_empty());
         image.look_at_metadata();
-        image.write(effect);
+        image.write(effect).unwrap();
         assert_eq!(image.lookups().keys.len(), 1);
         assert_eq!(image.lookups().keys, image.written().keys);
         assert!(!image.written().all);
@@ -126,7 +126,7 @@ fn the_revision_tells_whether_libraries_are_the_same() {
     }
     let last = *revisions.last().unwrap();
     image.begin_undoable();
-    image.write(Effect::RemoveLibrary { name: b"b" });
+    image.write(Effect::RemoveLibrary { name: b"b" }).unwrap();
     revisions.push(image.libraries().revision());
     image.roll_back();
     assert_eq!(image.libraries().revision(), last);
@@ -148,11 +148,17 @@ fn libraries_count_towards_the_memory_limit() {
     set(&mut image, "b", &code("b", 60_000));
     assert!(image.is_over_limit());
     // Up to twice the limit may be taken, as by every command.
-    assert!(image.admit_library(b"c", &code("c", 50_000)).is_ok());
-    let error = image.admit_library(b"c", &code("c", 150_000)).unwrap_err();
+    let mut add = |bytes| {
+        image.write(Effect::SetLibrary {
+            name: b"c",
+            code: &code("c", bytes),
+        })
+    };
+    assert!(add(50_000).is_ok());
+    let error = add(150_000).unwrap_err();
     assert!(error.to_string().starts_with("OOM "), "{error}");
-    for name in [b"a", b"b"] {
-        image.write(Effect::RemoveLibrary { name });
+    for name in [b"a", b"b", b"c"] {
+        image.write(Effect::RemoveLibrary { name }).unwrap();
     }
     assert_eq!(image.memory_bytes(), empty_bytes);
 }
@@ -161,21 +167,25 @@ fn libraries_count_towards_the_memory_limit() {
 fn all_libraries_together_have_a_bounded_length() {
     let (max, half) = (Libraries::CODE_BYTES_MAX, Libraries::CODE_BYTES_MAX / 2);
     let image = with(&[("a", half), ("b", 100)]);
-    let admits = |name: &str, bytes: usize| image.admit_library(name.as_bytes(), &code(name, bytes));
+    let admits = |name: &str, bytes: usize| {
+        image
+            .libraries()
+            .admit([(name.as_bytes(), &*code(name, bytes))].into_iter())
+    };
     assert_eq!(admits("c", half - 100), Ok(()));
     let error = admits("c", half - 99).unwrap_err().to_string();
     assert_eq!(
         error,
-        "ERR the libraries of functions would have more than 16777216 bytes of code together"
+        "the libraries of functions would have more than 16777216 bytes of code together"
     );
     // The code that is replaced doesn't count.
     assert_eq!(admits("a", max - 100), Ok(()));
     assert!(admits("a", max - 99).is_err());
     // Several are admitted together or not at all.
     let two = with(&[("c", half - 200), ("d", 101)]);
-    assert!(image.admit_libraries(two.libraries().iter()).is_err());
+    assert!(image.libraries().admit(two.libraries().iter()).is_err());
     let two = with(&[("c", half - 200), ("d", 100)]);
-    assert!(image.admit_libraries(two.libraries().iter()).is_ok());
+    assert!(image.libraries().admit(two.libraries().iter()).is_ok());
 }
 
 #[test]

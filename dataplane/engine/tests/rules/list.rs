@@ -236,30 +236,38 @@ fn effects_on_another_type_begin_anew_or_do_nothing() {
             put: left,
         },
     ] {
-        image.write(effect);
+        image.write(effect).unwrap();
     }
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
-    let applied = image.write(Effect::change(
-        key,
-        ListChange::Push {
-            end: right,
-            elements: vec![element, element],
-        },
-    ));
+    let applied = image
+        .write(Effect::change(
+            key,
+            ListChange::Push {
+                end: right,
+                elements: vec![element, element],
+            },
+        ))
+        .unwrap();
     assert_eq!((applied.added, applied.removed), (2, 0));
     // These indexes don't exist.
     for place in [3, u64::MAX] {
-        image.write(Effect::change(key, ListChange::Insert { index: place, element }));
-        image.write(Effect::change(key, ListChange::Set { index: place, element }));
+        image
+            .write(Effect::change(key, ListChange::Insert { index: place, element }))
+            .unwrap();
+        image
+            .write(Effect::change(key, ListChange::Set { index: place, element }))
+            .unwrap();
     }
     assert_eq!(image.get::<&List>(key).unwrap().unwrap().len(), 2);
-    let applied = image.write(Effect::change(
-        key,
-        ListChange::Pop {
-            end: right,
-            count: u64::MAX,
-        },
-    ));
+    let applied = image
+        .write(Effect::change(
+            key,
+            ListChange::Pop {
+                end: right,
+                count: u64::MAX,
+            },
+        ))
+        .unwrap();
     assert_eq!((applied.added, applied.removed), (0, 2));
     assert!(image.keyspace().is_empty());
     assert_eq!(Effects::of(&image.take_effects()).count(), 12);

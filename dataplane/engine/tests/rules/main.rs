@@ -5,6 +5,8 @@
 #[cfg(test)]
 mod bitmap;
 #[cfg(test)]
+mod ceiling;
+#[cfg(test)]
 mod changes;
 #[cfg(test)]
 mod databases;

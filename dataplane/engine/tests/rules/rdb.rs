@@ -39,43 +39,47 @@ fn write_some(image: &mut Image, random: &mut Random) {
         6 => {
             let name = [b'a' + random.next().to_le_bytes()[0] % 26];
             let code = &[b"#!lua name=", &name[..], b"\n", &text(random)].concat();
-            image.write(Effect::SetLibrary { name: &name, code });
+            image.write(Effect::SetLibrary { name: &name, code }).unwrap();
         }
         0 => {
             let longest = [1, 20, 70, 1_100, 200_000][random.below(5)];
             let (value, expires_at) = (&text(random).repeat(random.below(longest)), None);
-            image.write(Effect::Set { key, value, expires_at });
+            image.write(Effect::Set { key, value, expires_at }).unwrap();
         }
         1 => {
-            image.write(Effect::Remove { key });
+            image.write(Effect::Remove { key }).unwrap();
             let pairs = texts.iter().map(|(field, value)| (&field[..], &value[..])).collect();
-            image.write(Effect::change(key, HashChange::Set { pairs }));
+            image.write(Effect::change(key, HashChange::Set { pairs })).unwrap();
         }
         2 => {
-            image.write(Effect::Remove { key });
+            image.write(Effect::Remove { key }).unwrap();
             let element = |(score, member): &'_ (Vec<u8>, Vec<u8>)| (score.len(), member.clone());
             let elements: Vec<_> = texts.iter().map(element).collect();
             #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
             let score = |length: usize| Score::new(length as f64 / -7.0).unwrap();
             let elements = elements.iter().map(|(length, member)| (score(*length), &member[..]));
             let elements = elements.collect();
-            image.write(Effect::change(key, SortedSetChange::Add { elements }));
+            image
+                .write(Effect::change(key, SortedSetChange::Add { elements }))
+                .unwrap();
         }
         3 => {
-            image.write(Effect::Remove { key });
+            image.write(Effect::Remove { key }).unwrap();
             let elements = texts.iter().flat_map(|(one, other)| [&one[..], other]).collect();
             let end = ListEnd::Left;
-            image.write(Effect::change(key, ListChange::Push { end, elements }));
+            image
+                .write(Effect::change(key, ListChange::Push { end, elements }))
+                .unwrap();
         }
         4 => {
-            image.write(Effect::Remove { key });
+            image.write(Effect::Remove { key }).unwrap();
             let members = texts.iter().map(|(member, _)| &member[..]).collect();
-            image.write(Effect::change(key, SetChange::Add { members }));
+            image.write(Effect::change(key, SetChange::Add { members })).unwrap();
         }
         _ => {
             // Some of these times are in the past.
             let at = WallTime::from_unix_millis(harness::START_MILLIS - 1_000 + random.next() % 2_000);
-            image.write(Effect::ExpireAt { key, at });
+            image.write(Effect::ExpireAt { key, at }).unwrap();
         }
     }
 }
@@ -124,8 +128,8 @@ fn stored_bytes_never_change() {
 fn stored_bytes_of_libraries_never_change() {
     let mut image = Image::new(options());
     let code = b"#!lua name=a\n";
-    image.write(Effect::SetLibrary { name: b"a", code });
-    image.write(Effect::set(b"k", b"v"));
+    image.write(Effect::SetLibrary { name: b"a", code }).unwrap();
+    image.write(Effect::set(b"k", b"v")).unwrap();
     let expected = b"REDIS0010\xfa\ntenure-ver\x050.1.0\xf5\r#!lua name=a\n\xfe\x00\xfb\x01\x00\x00\x01k\x01v\xff";
     let file = written(&image);
     let (found, _checksum) = file.split_at(file.len() - 8);

@@ -157,9 +157,11 @@ fn old_and_packed_values_are_read_as_their_plain_forms() {
         (score(1.5), b"b"),
         (score(f64::INFINITY), b"c"),
     ];
-    expected.write(Effect::change(b"z", SortedSetChange::Add { elements }));
+    expected
+        .write(Effect::change(b"z", SortedSetChange::Add { elements }))
+        .unwrap();
     let pairs = vec![(&b"f"[..], &b"v"[..]), (b"g", b"100")];
-    expected.write(Effect::change(b"h", HashChange::Set { pairs }));
+    expected.write(Effect::change(b"h", HashChange::Set { pairs })).unwrap();
     // Before version 5 there is no checksum, not even an empty one.
     let old = [b"REDIS0001".as_slice(), scores, zipmap, b"\xff"].concat();
     let mut image = Image::new(options());
@@ -181,13 +183,15 @@ fn lists_are_read_in_every_way_in_which_they_were_written() {
         b"\x12\x01l\x02\x01\x01a\x02\x0e\x0e\0\0\0\x03\0\x02\x01\x80\x01\xde\xd4\x02\xff",
     ];
     let mut expected = Image::new(options());
-    expected.write(Effect::change(
-        b"l",
-        ListChange::Push {
-            end: ListEnd::Right,
-            elements: vec![b"a", b"2", b"", b"-300"],
-        },
-    ));
+    expected
+        .write(Effect::change(
+            b"l",
+            ListChange::Push {
+                end: ListEnd::Right,
+                elements: vec![b"a", b"2", b"", b"-300"],
+            },
+        ))
+        .unwrap();
     for section in written {
         let (image, _) = read("REDIS0010", &[section]).unwrap();
         assert_eq!(dump(&image), dump(&expected), "{}", section.escape_ascii());
@@ -370,21 +374,27 @@ fn whole() -> Vec<u8> {
     let mut image = Image::new(options());
     let expires_at = Some(WallTime::from_unix_millis(harness::START_MILLIS));
     let value = b"v";
-    image.write(Effect::Set {
-        key: b"s",
-        value,
-        expires_at,
-    });
+    image
+        .write(Effect::Set {
+            key: b"s",
+            value,
+            expires_at,
+        })
+        .unwrap();
     let pairs = vec![(&b"f"[..], &b"1"[..]), (b"g", b"70000")];
-    image.write(Effect::change(b"h", HashChange::Set { pairs }));
+    image.write(Effect::change(b"h", HashChange::Set { pairs })).unwrap();
     let elements = vec![(Score::ONE, &b"m"[..])];
-    image.write(Effect::change(b"z", SortedSetChange::Add { elements }));
+    image
+        .write(Effect::change(b"z", SortedSetChange::Add { elements }))
+        .unwrap();
     let (end, elements) = (ListEnd::Right, vec![&b"e"[..], b"12"]);
-    image.write(Effect::change(b"l", ListChange::Push { end, elements }));
+    image
+        .write(Effect::change(b"l", ListChange::Push { end, elements }))
+        .unwrap();
     let members = vec![&b"m"[..], b"5"];
-    image.write(Effect::change(b"u", SetChange::Add { members }));
+    image.write(Effect::change(b"u", SetChange::Add { members })).unwrap();
     let (name, code) = (b"a", b"#!lua name=a\n");
-    image.write(Effect::SetLibrary { name, code });
+    image.write(Effect::SetLibrary { name, code }).unwrap();
     let mut file = Vec::new();
     rdb::write(&image, &[("a", "b")], &mut file).unwrap();
     file

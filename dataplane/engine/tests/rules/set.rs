@@ -109,7 +109,10 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
     for number in 0..400 {
         let member = format!("{number:03}{}", "x".repeat(100_000));
         let members = vec![member.as_bytes()];
-        shard.primary.write(Effect::change(b"s", SetChange::Add { members }));
+        shard
+            .primary
+            .write(Effect::change(b"s", SetChange::Add { members }))
+            .unwrap();
     }
     let before = shard.primary.digest();
     shard.primary.begin_undoable();
@@ -243,22 +246,28 @@ fn effects_on_another_type_begin_anew_or_do_nothing() {
     shard.run("SET k x");
     let (image, key) = (&mut shard.primary, b"k".as_slice());
     let members = vec![b"m".as_slice()];
-    image.write(Effect::change(
-        key,
-        SetChange::Remove {
-            members: members.clone(),
-        },
-    ));
-    image.write(Effect::change(key, SetChange::RemoveRandom { count: 1, seed: 1 }));
+    image
+        .write(Effect::change(
+            key,
+            SetChange::Remove {
+                members: members.clone(),
+            },
+        ))
+        .unwrap();
+    image
+        .write(Effect::change(key, SetChange::RemoveRandom { count: 1, seed: 1 }))
+        .unwrap();
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
-    let applied = image.write(Effect::change(key, SetChange::Add { members }));
+    let applied = image.write(Effect::change(key, SetChange::Add { members })).unwrap();
     assert_eq!(applied.added, 1);
     assert_eq!(image.get::<&Set>(key).unwrap().map(Set::len), Some(1));
-    let applied = image.write(Effect::StoreSets {
-        to: key,
-        operation: Operation::Union,
-        sources: vec![b"none"],
-    });
+    let applied = image
+        .write(Effect::StoreSets {
+            to: key,
+            operation: Operation::Union,
+            sources: vec![b"none"],
+        })
+        .unwrap();
     assert_eq!((applied.added, applied.removed), (0, 1));
     assert_eq!(Effects::of(&image.take_effects()).count(), 4);
 }

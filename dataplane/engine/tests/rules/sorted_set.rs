@@ -65,7 +65,8 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
         let elements = vec![(Score::ONE, member.as_bytes())];
         shard
             .primary
-            .write(Effect::change(b"z", SortedSetChange::Add { elements }));
+            .write(Effect::change(b"z", SortedSetChange::Add { elements }))
+            .unwrap();
     }
     shard.primary.begin_undoable();
     let too_large = Err(CommandError::UndoTooLarge { bytes_max: 32 << 20 });
@@ -256,22 +257,28 @@ fn effects_on_another_type_begin_anew_or_do_nothing() {
     shard.run("SET k x");
     let image = &mut shard.primary;
     let (key, ranks) = (b"k".as_slice(), 0..5);
-    image.write(Effect::change(key, SortedSetChange::Remove { members: vec![b"m"] }));
-    image.write(Effect::change(
-        key,
-        SortedSetChange::RemoveRange { ranks: ranks.clone() },
-    ));
+    image
+        .write(Effect::change(key, SortedSetChange::Remove { members: vec![b"m"] }))
+        .unwrap();
+    image
+        .write(Effect::change(
+            key,
+            SortedSetChange::RemoveRange { ranks: ranks.clone() },
+        ))
+        .unwrap();
     assert_eq!(image.string(key), Ok(Some(b"x".as_slice())));
-    let applied = image.write(Effect::change(
-        key,
-        SortedSetChange::Add {
-            elements: vec![(tenure_engine::Score::ONE, b"m")],
-        },
-    ));
+    let applied = image
+        .write(Effect::change(
+            key,
+            SortedSetChange::Add {
+                elements: vec![(tenure_engine::Score::ONE, b"m")],
+            },
+        ))
+        .unwrap();
     assert_eq!(applied.added, 1);
     assert_eq!(image.get::<&SortedSet>(key).unwrap().unwrap().len(), 1);
     let (from, to) = (b"none".as_slice(), key);
-    let applied = image.write(Effect::StoreSortedSetRange { from, to, ranks });
+    let applied = image.write(Effect::StoreSortedSetRange { from, to, ranks }).unwrap();
     assert_eq!((applied.added, applied.removed), (0, 1));
     assert_eq!(Effects::of(&image.take_effects()).count(), 4);
 }

@@ -12,12 +12,14 @@ fn with_hash() -> Shard {
 
     let mut shard = Shard::new();
     for image in [&mut shard.primary, &mut shard.replica] {
-        image.write(Effect::change(
-            b"h",
-            tenure_engine::HashChange::Set {
-                pairs: vec![(b"field", b"value")],
-            },
-        ));
+        image
+            .write(Effect::change(
+                b"h",
+                tenure_engine::HashChange::Set {
+                    pairs: vec![(b"field", b"value")],
+                },
+            ))
+            .unwrap();
         image.take_effects();
     }
     shard

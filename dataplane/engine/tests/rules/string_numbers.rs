@@ -143,12 +143,14 @@ fn another_type_is_not_counted() {
     let wrong_type = "(error) WRONGTYPE Operation against a key holding the wrong kind of value";
     let mut shard = Shard::new();
     for image in [&mut shard.primary, &mut shard.replica] {
-        image.write(tenure_engine::Effect::change(
-            b"h",
-            tenure_engine::HashChange::Set {
-                pairs: vec![(b"field", b"1")],
-            },
-        ));
+        image
+            .write(tenure_engine::Effect::change(
+                b"h",
+                tenure_engine::HashChange::Set {
+                    pairs: vec![(b"field", b"1")],
+                },
+            ))
+            .unwrap();
         image.take_effects();
     }
     shard.check(&[

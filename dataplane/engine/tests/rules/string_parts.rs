@@ -10,12 +10,14 @@ const TOO_LONG: &str = "(error) ERR string exceeds maximum allowed size (proto-m
 fn with_hash() -> Shard {
     let mut shard = Shard::new();
     for image in [&mut shard.primary, &mut shard.replica] {
-        image.write(tenure_engine::Effect::change(
-            b"h",
-            tenure_engine::HashChange::Set {
-                pairs: vec![(b"field", b"value")],
-            },
-        ));
+        image
+            .write(tenure_engine::Effect::change(
+                b"h",
+                tenure_engine::HashChange::Set {
+                    pairs: vec![(b"field", b"value")],
+                },
+            ))
+            .unwrap();
         image.take_effects();
     }
     shard

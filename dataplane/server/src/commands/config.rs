@@ -120,7 +120,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
         Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded.get() => {}
         Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
-            image.write(Effect::Notify { classes });
+            image.write(Effect::Notify { classes })?;
             Ok(())
         })?,
         None => {}

@@ -13,6 +13,12 @@ use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then
 /// Maximum number of commands with [`Flags::WRITES_DIGITS`] in a transaction without an undo log.
 const LONG_NUMBERS_MAX: usize = 200;
 
+/// Memory that a queued byte takes once it is stored, at most: each short argument may become a key or a member.
+const STORED_PER_BYTE_MAX: usize = 32;
+
+/// Memory that tables may take besides, in bytes.
+const STRUCTURES_BYTES: usize = 512 << 10;
+
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::EXEC
         .with(Flags::NOT_QUEUED.and(Flags::RUNS_QUEUE).and(Flags::NEEDS_OWNER))
@@ -58,7 +64,10 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let output_bytes_max = call.replica.clients.output_bytes_max(call.client, all_bytes_max);
     let may_outgrow_output =
         writes && transaction.estimated_reply_bytes(call.turn.image().keyspace()) > output_bytes_max;
-    if (may_fill_turn(transaction) || may_outgrow_output) && !has_plugins(transaction) {
+    let may_reach_ceiling = need != MemoryNeed::None
+        && transaction.memory_bytes().saturating_mul(STORED_PER_BYTE_MAX) + STRUCTURES_BYTES
+            > call.turn.image().room_bytes();
+    if (may_fill_turn(transaction) || may_outgrow_output || may_reach_ceiling) && !has_plugins(transaction) {
         call.turn.begin_undoable();
     }
     call.reply.array(transaction.len());

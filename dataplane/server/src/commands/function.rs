@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use tenure_engine::command::{Flags, specs};
-use tenure_engine::{Effect, Image, Libraries, Reply, glob};
+use tenure_engine::{CommandError, Effect, Image, Libraries, Reply, glob};
 
 use super::argument::to_text;
 use super::container::help;
@@ -47,9 +47,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         }
         replaces = true;
     }
-    let name = Libraries::parse_header(code)
-        .map_err(tenure_engine::CommandError::from)?
-        .name;
+    let name = Libraries::parse_header(code).map_err(CommandError::from)?.name;
     let mut functions = current(call)?;
     functions.remove(name);
     functions.add(&*interpreter(call)?, name, code, Instant::now())?;
@@ -58,8 +56,8 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         return Err(SessionError::LibraryExists { name });
     }
     call.turn.change_metadata(args.bytes(), |image| {
-        image.admit_library(name, code)?;
-        image.write(Effect::SetLibrary { name, code });
+        image.libraries().admit([(name, code)].into_iter())?;
+        image.write(Effect::SetLibrary { name, code })?;
         Ok(())
     })?;
     keep(call, functions);
@@ -93,7 +91,7 @@ const DELETE: SessionCommand = SessionCommand::new(
             return Err(SessionError::LibraryNotFound);
         }
         call.turn.change_metadata(call.args.bytes(), |image| {
-            image.write(Effect::RemoveLibrary { name });
+            image.write(Effect::RemoveLibrary { name })?;
             Ok(())
         })?;
         call.replica.scripts.forget_library(name);
@@ -108,21 +106,23 @@ const FLUSH: SessionCommand = SessionCommand::new(
         .doc("Removes all libraries.", "O(N) for N functions"),
     |call| {
         check_flush_mode(call, "FUNCTION")?;
-        call.turn.change_metadata(0, |image| {
-            remove_all(image);
-            Ok(())
-        })?;
+        call.turn
+            .change_metadata(0, |image| replace_all(image, &Libraries::default()))?;
         keep(call, Functions::default());
         call.reply.ok();
         Ok(Then::GoOn)
     },
 );
 
-fn remove_all(image: &mut Image) {
+/// Removes all libraries, and adds these.
+fn replace_all(image: &mut Image, new: &Libraries) -> Result<(), CommandError> {
     let names: Vec<_> = image.libraries().iter().map(|(name, _)| name.to_vec()).collect();
-    for name in &names {
-        image.write(Effect::RemoveLibrary { name });
-    }
+    let removals = names.iter().map(|name| Effect::RemoveLibrary { name });
+    image.write_all(removals.chain(additions(new)))
+}
+
+fn additions(libraries: &Libraries) -> impl Iterator<Item = Effect<'_>> {
+    libraries.iter().map(|(name, code)| Effect::SetLibrary { name, code })
 }
 
 const DUMP: SessionCommand = SessionCommand::new(
@@ -175,15 +175,10 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.turn.change_metadata(call.args.bytes(), |image| {
         if flushes {
-            image.admit_bytes(restored.memory_bytes())?;
-            remove_all(image);
-        } else {
-            image.admit_libraries(restored.iter())?;
+            return replace_all(image, &restored);
         }
-        for (name, code) in restored.iter() {
-            image.write(Effect::SetLibrary { name, code });
-        }
-        Ok(())
+        image.libraries().admit(restored.iter())?;
+        image.write_all(additions(&restored))
     })?;
     keep(call, functions);
     call.reply.ok();

@@ -296,10 +296,10 @@ impl CallHost {
         self.admit_bytes(key.len().saturating_add(value.len()))?;
         let expires_at = expires_at.map(WallTime::from_unix_millis);
         if expires_at.is_none_or(|at| at > self.image.now()) {
-            self.image.write(Effect::Set { key, value, expires_at });
+            self.image.write(Effect::Set { key, value, expires_at })?;
         } else if self.image.peek(key)?.is_some() {
             // The new value has already expired.
-            self.image.write(Effect::Remove { key });
+            self.image.write(Effect::Remove { key })?;
         }
         self.check_written()
     }

@@ -458,7 +458,7 @@ async fn a_panic_during_a_call_breaks_the_shard() {
 #[tokio::test(flavor = "local")]
 async fn plugins_obey_the_memory_limit_like_native_commands() {
     let spec = ClusterSpec {
-        memory_bytes: 2000,
+        memory_bytes: 3000,
         ..ClusterSpec::default()
     };
     let served = serve(ClusterLayout {
@@ -467,6 +467,12 @@ async fn plugins_obey_the_memory_limit_like_native_commands() {
     })
     .await;
     let mut peer = served.connect().await;
+    let above_ceiling = format!("T2.PUT b {}", "x".repeat(7000));
+    peer.ask(
+        &above_ceiling,
+        "-OOM command not allowed when used memory > 'maxmemory'.\r\n",
+    )
+    .await;
     let mut large = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4000\r\n".to_vec();
     large.extend_from_slice(&[b'x'; 4000]);
     large.extend_from_slice(b"\r\n");

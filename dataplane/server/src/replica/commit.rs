@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use tenure_engine::Effect;
 use tenure_log::{Appended, CallError, Fenced, Unknown, Unsettled};
 use tenure_ownership::{Attempt, Step, TURN_BYTES_MAX};
 use tokio::time::Instant;
@@ -181,7 +180,7 @@ impl Replica {
             if pipeline.ends_with_large_turn(state.image.settled_bytes()) {
                 // The log can trim a large turn only after another record follows it. Such turns could fill the quota of a tenant and
                 // block all of its writes. So this record needs no credit.
-                state.image.write(Effect::Tick);
+                state.image.tick();
             }
             state.wake_released();
             step

@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_engine::Effect;
 use tenure_log::{Fenced, Granted, Release, Renew};
 use tenure_ownership::{LogPosition, Pipeline, Standing};
 use tenure_types::{BootTime, Epoch};
@@ -282,7 +281,7 @@ impl Replica {
             let mut state = self.state.borrow_mut();
             if state.image.drop_open_turn() {
                 // Replicas buffer the incomplete turn until another one starts, and no snapshot can cover it before that.
-                state.image.write(Effect::Tick);
+                state.image.tick();
             }
             if let Some(pipeline) = state.role.pipeline_mut() {
                 pipeline.loaded();
@@ -368,7 +367,7 @@ impl Replica {
             if let Some(pipeline) = state.role.pipeline_mut() {
                 pipeline.resume();
                 // Releases the hazards of an abandoned script.
-                state.image.write(Effect::Tick);
+                state.image.tick();
             }
         }
         self.news.report_now();

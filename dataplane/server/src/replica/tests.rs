@@ -2,6 +2,7 @@
 //! The clock is advanced by hand. The time of tokio is paused, so pauses take no real time.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod ceiling;
 mod chaos;
 mod failover;
 mod handover;
@@ -366,7 +367,7 @@ fn panic_within_the_data(world: &World) {
     let set = commands::all().find(|command| command.spec.name == "set").unwrap();
     let panics: &'static Command = Box::leak(Box::new(Command {
         run: |call| {
-            call.image.write(Effect::Remove { key: b"k" });
+            call.image.write(Effect::Remove { key: b"k" }).unwrap();
             panic!("simulated defect");
         },
         ..*set

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tenure_engine::command::{BorrowedSpec, Call, Command, Flags, Wait};
 use tenure_engine::slices::SLICE_BYTES_MAX;
-use tenure_engine::{Args, CommandError, Effect, Image, Lookups, Message, Mode, Reply, rdb, slices};
+use tenure_engine::{Args, CommandError, Image, Lookups, Message, Mode, Reply, rdb, slices};
 use tenure_ownership::{FULL_TURN_BYTES, Pipeline, Standing, TURN_BYTES_MAX, Ticket};
 use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
@@ -25,8 +25,12 @@ use crate::clocks::Reading;
 use crate::pubsub::Origin;
 use crate::statistics::Stopwatch;
 
-/// Maximum number of keys that are evicted for one command. The next command continues.
+/// Maximum number of keys that are evicted for one command just above the limit. The next command continues.
 const EVICTED_KEYS_MAX: usize = 256;
+
+/// Memory above the limit for which a command evicts one more key, in bytes. Large values that replace small ones would otherwise arrive
+/// faster than these leave, until the ceiling refuses them.
+const EXCESS_BYTES_PER_KEY: usize = 1 << 10;
 
 /// Maximum length of a key that is written to. Snapshots with longer keys couldn't be read.
 const KEY_BYTES_MAX: usize = rdb::Read::KEY_BYTES_MAX;
@@ -244,10 +248,14 @@ impl<'r> Turn<'r> {
         self.transaction.is_some_and(has_changes)
     }
 
-    /// Evicts keys until the memory is below its limit. Fails if it isn't after that: far beyond the limit, this takes several attempts.
+    /// Evicts keys for a transaction. Fails if there are none to evict, or if the memory is still at its ceiling: far beyond the limit, this
+    /// takes several attempts.
     fn make_room(&mut self) -> Result<(), Refusal> {
         self.begin_change(Flags::WRITE);
-        let made = self.evict().and_then(|()| self.state.image.admit_bytes(0));
+        let made = match self.evict() {
+            Ok(()) if self.state.image.room_bytes() == 0 => Err(CommandError::OutOfMemory),
+            made => made,
+        };
         self.note();
         // A script may outlast this turn and even the epoch.
         self.deliver_messages(|| None);
@@ -311,11 +319,11 @@ impl<'r> Turn<'r> {
         self.begin_change(command.spec.flags);
         let (mut outcome, mut wait) = (Ok(()), None);
         if command.spec.flags.has(Flags::DENYOOM) {
-            // Keys were evicted for the transaction at its start, but its commands must still respect the limit.
             outcome = match self.transaction {
                 Some(transaction) if transaction.is_full && !self.has_changes() => Err(CommandError::OutOfMemory),
-                Some(_) => self.state.image.admit_bytes(0),
-                None => self.evict().and_then(|()| admit_large(&self.state.image, args)),
+                // Keys were evicted for it at its start.
+                Some(_) => Ok(()),
+                None => self.evict(),
             };
         }
         let amplifies = command.spec.flags.has(Flags::AMPLIFIES);
@@ -475,7 +483,11 @@ impl<'r> Turn<'r> {
         }
         let mut guest = evictor.as_mut().map(|evictor| evictor.begin(self.replica.clock.boot()));
         let (mut evicted, bytes_max) = (0, image.effects_bytes() + SLICE_BYTES_MAX);
-        while image.is_over_limit() && evicted < EVICTED_KEYS_MAX && image.effects_bytes() < bytes_max {
+        // A guest has a fixed time for each command.
+        let more_keys = guest
+            .as_ref()
+            .map_or(image.excess_bytes() / EXCESS_BYTES_PER_KEY, |_| 0);
+        while image.is_over_limit() && evicted < EVICTED_KEYS_MAX + more_keys && image.effects_bytes() < bytes_max {
             // Check the size after each key, because names may be long.
             image.make_room(random, 1, guest.as_deref_mut())?;
             evicted += 1;
@@ -513,7 +525,7 @@ impl<'r> Turn<'r> {
 
     /// Writes a tick: a record without changes.
     pub(super) fn tick(&mut self) {
-        self.state.image.write(Effect::Tick);
+        self.state.image.tick();
     }
 
     /// Returns the image, for commands that report on it. They must also call [`Turn::look_at_all`].
@@ -620,15 +632,6 @@ fn check_keys(spec: &BorrowedSpec<'_>, args: Args<'_>) -> Result<(), Refusal> {
         return Err(Refusal::KeyTooLong { max: KEY_BYTES_MAX });
     }
     Ok(())
-}
-
-/// Checks that there is memory for the data of a large request, in addition to the data that it replaces. Small requests may exceed the
-/// limit, and the next command evicts keys for them.
-fn admit_large(image: &Image, args: Args<'_>) -> Result<(), CommandError> {
-    match args.bytes() {
-        0..=TURN_BYTES_MAX => Ok(()),
-        bytes => image.admit_bytes(bytes),
-    }
 }
 
 impl Drop for Turn<'_> {

@@ -159,7 +159,7 @@ mod tests {
                 "#!lua name={name}\nlocal large = ('x'):rep(2^20) for f in ('{letters}'):gmatch('.') do redis.register_function(f, type) end"
             );
             let (name, code) = (name.as_bytes(), code.as_bytes());
-            image.write(Effect::SetLibrary { name, code });
+            image.write(Effect::SetLibrary { name, code }).unwrap();
         }
         image
     }

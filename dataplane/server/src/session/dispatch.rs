@@ -586,7 +586,7 @@ impl Dispatch<'_, '_> {
             match self.run_timed(&queued.command, queued.args.as_args()) {
                 Ok(Then::Close) => outcome = Ok(Then::Close),
                 Ok(_) => {}
-                Err(error) if error.undoes_all() && self.turn.roll_back() => {
+                Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {
                     self.session.database = database;
                     let because = Box::new(error);
                     outcome = Err(Rejection::Exec { because });

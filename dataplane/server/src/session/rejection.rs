@@ -98,6 +98,11 @@ impl Rejection {
         Some(*bytes_max)
     }
 
+    /// Whether the memory of the keys is full.
+    pub(super) fn is_out_of_memory(&self) -> bool {
+        matches!(self, Self::Refused(Refusal::Command(CommandError::OutOfMemory)))
+    }
+
     /// Whether the command ran and failed. Otherwise it was refused before it ran.
     pub(super) fn is_failure(&self) -> bool {
         let was_refused = matches!(

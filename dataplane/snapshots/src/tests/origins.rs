@@ -203,16 +203,18 @@ async fn an_import_takes_all_libraries_but_only_keys_of_the_slots_that_have_not_
         ("soon", Some(now + 1000)),
         ("bar", None),
     ] {
-        image.write(Effect::Set {
-            key: key.as_bytes(),
-            value: b"value",
-            expires_at: expires_at.map(WallTime::from_unix_millis),
-        });
+        image
+            .write(Effect::Set {
+                key: key.as_bytes(),
+                value: b"value",
+                expires_at: expires_at.map(WallTime::from_unix_millis),
+            })
+            .unwrap();
     }
     let (name, code) = (b"l", b"#!lua name=l\n");
-    image.write(Effect::SetLibrary { name, code });
+    image.write(Effect::SetLibrary { name, code }).unwrap();
     let classes = EventClasses::parse(b"KA").unwrap();
-    image.write(Effect::Notify { classes });
+    image.write(Effect::Notify { classes }).unwrap();
     let mut file = Vec::new();
     rdb::write(&image, &[], &mut file).unwrap();
     let path = Path::from("imports/dump.rdb");
@@ -273,7 +275,9 @@ async fn a_file_that_unpacks_to_too_much_is_refused_even_if_its_keys_are_of_othe
 async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (StreamId, wire::StreamOrder) {
     let mut image = Image::new(OPTIONS);
     for (key, value_bytes) in keys {
-        image.write(Effect::set(key.as_bytes(), &vec![b'v'; *value_bytes]));
+        image
+            .write(Effect::set(key.as_bytes(), &vec![b'v'; *value_bytes]))
+            .unwrap();
     }
     let (mut file, name) = (Vec::new(), format!("imports/{number}.rdb"));
     rdb::write(&image, &[], &mut file).unwrap();

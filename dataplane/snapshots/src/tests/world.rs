@@ -301,7 +301,7 @@ impl Writer {
     pub(super) async fn write(&mut self, effects: &[Effect<'_>]) {
         self.clock.advance(Duration::from_secs(1));
         for effect in effects {
-            self.image.write(effect.clone());
+            self.image.write(effect.clone()).unwrap();
         }
         let payload = self.image.take_effects().into();
         self.append(payload).await;
@@ -320,7 +320,7 @@ impl Writer {
         for _ in 0..sent {
             let payload = slicing.next_payload().expect("there are as many slices");
             if slicing.bytes_left() == 0 {
-                self.image.write(set.clone());
+                self.image.write(set.clone()).unwrap();
                 drop(self.image.take_effects());
             }
             self.append(payload).await;

@@ -43,7 +43,7 @@ fn expire(call: &mut Call<'_>, command: &'static str, measure: Measure) -> Resul
         Effect::ExpireAt { key, at }
     } else {
         Effect::Remove { key }
-    });
+    })?;
     call.reply.integer(1);
     Ok(())
 }

@@ -32,7 +32,7 @@ fn flush(call: &mut Call<'_>, effect: Option<Effect<'_>>) -> Result<(), CommandE
     }
     call.image.look_at_all();
     if let Some(effect) = effect {
-        call.image.write(effect);
+        call.image.write(effect)?;
     }
     call.reply.ok();
     Ok(())

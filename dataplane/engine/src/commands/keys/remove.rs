@@ -30,7 +30,7 @@ fn remove(call: &mut Call<'_>) -> Result<(), CommandError> {
     let mut removed = 0;
     for key in keys.iter() {
         if call.image.peek(key)?.is_some() {
-            call.image.write(Effect::Remove { key });
+            call.image.write(Effect::Remove { key })?;
             removed += 1;
         }
     }

@@ -2,7 +2,7 @@
 //! Leaves to the server: the check that both keys are in this shard.
 
 use crate::command::{Call, Command, specs};
-use crate::{Args, CommandError, DatabaseNumber, Effect, Entry, Image};
+use crate::{Args, CommandError, DatabaseNumber, Effect, Image};
 
 pub(super) const RENAME: Command = Command::new(
     specs::RENAME.doc(
@@ -13,10 +13,8 @@ pub(super) const RENAME: Command = Command::new(
         let (from, to) = (&call.args[1], &call.args[2]);
         call.image.entry(from)?.ok_or(CommandError::NoSuchKey)?;
         if from != to {
-            if call.image.peek(to)?.is_none() {
-                admit_name(call.image, from, to)?;
-            }
-            call.image.write(Effect::Rename { from, to });
+            call.image.peek(to)?;
+            call.image.write(Effect::Rename { from, to })?;
         }
         call.reply.ok();
         Ok(())
@@ -31,21 +29,12 @@ pub(super) const RENAMENX: Command = Command::new(
         // Renaming a key to its own name returns 0: the name is taken.
         let free = call.image.peek(to)?.is_none();
         if free {
-            admit_name(call.image, from, to)?;
-            call.image.write(Effect::Rename { from, to });
+            call.image.write(Effect::Rename { from, to })?;
         }
         call.reply.integer(i64::from(free));
         Ok(())
     },
 );
-
-/// Checks the memory for the new name of a key, if it is longer than the old one. Redis doesn't, but a name can have megabytes.
-fn admit_name(image: &Image, from: &[u8], to: &[u8]) -> Result<(), CommandError> {
-    match to.len().saturating_sub(from.len()) {
-        0 => Ok(()),
-        more => image.admit_bytes(more),
-    }
-}
 
 pub(super) const COPY: Command = Command::new(
     specs::COPY.doc(
@@ -63,14 +52,13 @@ fn copy(call: &mut Call<'_>) -> Result<(), CommandError> {
     if from == to && database == selected {
         return Err(CommandError::SameKey);
     }
-    let found = call.image.entry(from)?.map(Entry::memory_bytes);
-    let copied = found.is_some() && (is_free(call.image, database, to)? || replace);
+    let found = call.image.entry(from)?.is_some();
+    let copied = found && (is_free(call.image, database, to)? || replace);
     if copied {
-        call.image.admit_bytes(found.unwrap_or(0))?;
         call.image.write(match database == selected {
             true => Effect::Copy { from, to },
             false => Effect::CopyTo { from, to, database },
-        });
+        })?;
     }
     call.reply.integer(i64::from(copied));
     Ok(())
@@ -110,7 +98,7 @@ pub(super) const MOVE: Command = Command::new(
         }
         let moves = call.image.entry(key)?.is_some() && is_free(call.image, database, key)?;
         if moves {
-            call.image.write(Effect::Move { key, database });
+            call.image.write(Effect::Move { key, database })?;
         }
         call.reply.integer(i64::from(moves));
         Ok(())

@@ -15,7 +15,7 @@ pub(super) const SWAPDB: Command = Command::new(
         call.image.look_at_all();
         let is_empty = |number| call.image.keyspace().database(number).is_empty();
         if one != other && !(is_empty(one) && is_empty(other)) {
-            call.image.write(Effect::SwapDatabases { one, other });
+            call.image.write(Effect::SwapDatabases { one, other })?;
         }
         call.reply.ok();
         Ok(())

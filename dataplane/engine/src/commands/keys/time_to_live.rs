@@ -37,7 +37,7 @@ pub(super) const PERSIST: Command = Command::new(specs::PERSIST.doc("Removes the
     let key = &call.args[1];
     let expires = call.image.entry(key)?.is_some_and(|entry| entry.expires_at().is_some());
     if expires {
-        call.image.write(Effect::Persist { key });
+        call.image.write(Effect::Persist { key })?;
     }
     call.reply.integer(i64::from(expires));
     Ok(())

@@ -331,7 +331,7 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
         }
         Change::Select(number) => {
             image.select(database(*number));
-            Applied::default()
+            Ok(Applied::default())
         }
         Change::Move(number, to) => image.write(Effect::Move {
             key: &key(*number),
@@ -342,12 +342,12 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
             to: &key(*to),
             database: database(*other),
         }),
-        Change::CopyTo(..) => Applied::default(),
+        Change::CopyTo(..) => Ok(Applied::default()),
         Change::Fill => {
             for number in 0..1_000_u32 {
-                image.write(Effect::set(&number.to_le_bytes(), &[b'v'; 200]));
+                image.write(Effect::set(&number.to_le_bytes(), &[b'v'; 200])).unwrap();
             }
-            Applied::default()
+            Ok(Applied::default())
         }
         Change::ClearDatabase => image.write(Effect::ClearDatabase),
         Change::Swap(one, other) => image.write(Effect::SwapDatabases {
@@ -361,6 +361,7 @@ fn write(image: &mut Image, change: &Change, salt: usize) -> Applied {
         }),
         Change::RemoveLibrary(name) => image.write(Effect::RemoveLibrary { name: &[*name] }),
     }
+    .unwrap()
 }
 
 fn database(number: u8) -> DatabaseNumber {
@@ -502,7 +503,7 @@ fn what_was_looked_up_stays_noted() {
     image.forget_lookups();
     image.begin_undoable();
     image.peek(b"a").unwrap();
-    image.write(Effect::Remove { key: b"a" });
+    image.write(Effect::Remove { key: b"a" }).unwrap();
     image.roll_back();
     assert_eq!((image.lookups().keys.len(), image.written().keys.len()), (1, 0));
 }
@@ -513,22 +514,28 @@ fn a_large_value_is_moved_into_the_notes_and_never_copied() {
     let large = vec![b'x'; 1 << 20];
     let pairs: Vec<Vec<u8>> = (0..2000_u32).map(|number| number.to_be_bytes().to_vec()).collect();
     let pairs = pairs.iter().map(|field| (&field[..], &field[..])).collect();
-    image.write(Effect::set(b"string", &large));
-    image.write(Effect::change(b"hash", HashChange::Set { pairs }));
+    image.write(Effect::set(b"string", &large)).unwrap();
+    image.write(Effect::change(b"hash", HashChange::Set { pairs })).unwrap();
     let before = seen(&image);
     image.begin_undoable();
     for key in [b"string".as_slice(), b"hash"] {
-        image.write(Effect::ExpireAt {
-            key,
-            at: WallTime::from_unix_millis(900),
-        });
-        image.write(Effect::Rename {
-            from: key,
-            to: b"other",
-        });
-        image.write(Effect::change(b"string", StringChange::Append { suffix: b"abc" }));
-        image.write(Effect::set(b"other", b"small"));
-        image.write(Effect::Remove { key });
+        image
+            .write(Effect::ExpireAt {
+                key,
+                at: WallTime::from_unix_millis(900),
+            })
+            .unwrap();
+        image
+            .write(Effect::Rename {
+                from: key,
+                to: b"other",
+            })
+            .unwrap();
+        image
+            .write(Effect::change(b"string", StringChange::Append { suffix: b"abc" }))
+            .unwrap();
+        image.write(Effect::set(b"other", b"small")).unwrap();
+        image.write(Effect::Remove { key }).unwrap();
     }
     assert!(image.undo_bytes() < 4096, "{}", image.undo_bytes());
     image.roll_back();
@@ -540,20 +547,26 @@ fn what_goes_of_a_large_list_is_moved_into_the_notes_and_counted() {
     let mut image = image();
     let (element, key) = (vec![b'x'; 100_000], b"list".as_slice());
     let end = ListEnd::Right;
-    image.write(Effect::change(
-        key,
-        ListChange::Push {
-            end,
-            elements: vec![element.as_slice(); 400],
-        },
-    ));
+    image
+        .write(Effect::change(
+            key,
+            ListChange::Push {
+                end,
+                elements: vec![element.as_slice(); 400],
+            },
+        ))
+        .unwrap();
     let before = seen(&image);
     let admit_removal = |image: &Image| image.admit_undo(key, |list: &List| std::iter::once(list.memory_bytes()));
     image.begin_undoable();
     assert!(admit_removal(&image).is_err(), "all of it would be copied");
-    image.write(Effect::change(key, ListChange::Pop { end, count: 300 }));
+    image
+        .write(Effect::change(key, ListChange::Pop { end, count: 300 }))
+        .unwrap();
     assert!(image.undo_bytes() > 30_000_000, "{}", image.undo_bytes());
-    image.write(Effect::change(key, ListChange::Pop { end, count: 100 }));
+    image
+        .write(Effect::change(key, ListChange::Pop { end, count: 100 }))
+        .unwrap();
     assert!(admit_removal(&image).is_ok(), "nothing of it is copied any more");
     image.roll_back();
     assert_eq!(seen(&image), before);
@@ -562,20 +575,24 @@ fn what_goes_of_a_large_list_is_moved_into_the_notes_and_counted() {
 #[test]
 fn many_changes_of_one_small_value_are_noted_once() {
     let mut image = image();
-    image.write(Effect::change(
-        b"hash",
-        HashChange::Set {
-            pairs: vec![(b"f", b"v")],
-        },
-    ));
-    image.begin_undoable();
-    for number in 0..10_000_u32 {
-        image.write(Effect::change(
+    image
+        .write(Effect::change(
             b"hash",
             HashChange::Set {
-                pairs: vec![(b"f", &number.to_be_bytes())],
+                pairs: vec![(b"f", b"v")],
             },
-        ));
+        ))
+        .unwrap();
+    image.begin_undoable();
+    for number in 0..10_000_u32 {
+        image
+            .write(Effect::change(
+                b"hash",
+                HashChange::Set {
+                    pairs: vec![(b"f", &number.to_be_bytes())],
+                },
+            ))
+            .unwrap();
     }
     assert!(image.undo_bytes() < 1024, "{}", image.undo_bytes());
 }

@@ -102,6 +102,16 @@ impl ApplyChange for Hash {
         }
     }
 
+    fn elements_added(change: &HashChange<'_>) -> Option<usize> {
+        match change {
+            HashChange::Set { pairs }
+            | HashChange::SetExpiring { pairs, .. }
+            | HashChange::SetKeepingExpiries { pairs } => Some(pairs.len()),
+            HashChange::SetExpiry { fields, at } => at.map(|_| fields.len()),
+            HashChange::Remove { .. } => None,
+        }
+    }
+
     fn event(change: &HashChange<'_>) -> Event {
         Event::hash(match change {
             HashChange::Set { .. } | HashChange::SetExpiring { .. } | HashChange::SetKeepingExpiries { .. } => "hset",

@@ -121,6 +121,14 @@ impl ApplyChange for List {
         }
     }
 
+    fn elements_added(change: &ListChange<'_>) -> Option<usize> {
+        match change {
+            ListChange::Push { elements, .. } => Some(elements.len()),
+            ListChange::Insert { .. } | ListChange::Set { .. } => Some(1),
+            ListChange::Pop { .. } | ListChange::RemoveEqual { .. } => None,
+        }
+    }
+
     fn event(change: &ListChange<'_>) -> Event {
         match change {
             ListChange::Push { end, .. } => end.push_event(),

@@ -64,6 +64,13 @@ impl ApplyChange for Set {
         }
     }
 
+    fn elements_added(change: &SetChange<'_>) -> Option<usize> {
+        match change {
+            SetChange::Add { members } => Some(members.len()),
+            SetChange::Remove { .. } | SetChange::RemoveRandom { .. } => None,
+        }
+    }
+
     fn event(change: &SetChange<'_>) -> Event {
         Event::set(match change {
             SetChange::Add { .. } => "sadd",

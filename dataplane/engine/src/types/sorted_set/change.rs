@@ -65,6 +65,13 @@ impl ApplyChange for SortedSet {
         }
     }
 
+    fn elements_added(change: &SortedSetChange<'_>) -> Option<usize> {
+        match change {
+            SortedSetChange::Add { elements } => Some(elements.len()),
+            SortedSetChange::Remove { .. } | SortedSetChange::RemoveRange { .. } => None,
+        }
+    }
+
     fn event(change: &SortedSetChange<'_>) -> Event {
         Event::sorted_set(match change {
             SortedSetChange::Add { .. } => "zadd",

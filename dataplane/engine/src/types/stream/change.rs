@@ -170,6 +170,20 @@ impl ApplyChange for Stream {
         applied
     }
 
+    fn elements_added(change: &StreamChange<'_>) -> Option<usize> {
+        match change {
+            StreamChange::Add { .. } | StreamChange::SetCounters { .. } | StreamChange::SetGroup { .. } => Some(1),
+            StreamChange::Deliver { deliveries, .. } => Some(1 + deliveries.len()),
+            StreamChange::Delete { .. }
+            | StreamChange::Trim { .. }
+            | StreamChange::TrimThrough { .. }
+            | StreamChange::RemoveGroup { .. }
+            | StreamChange::RemoveConsumer { .. }
+            | StreamChange::Acknowledge { .. }
+            | StreamChange::AcknowledgeInAll { .. } => None,
+        }
+    }
+
     fn event(change: &StreamChange<'_>) -> Event {
         Event::stream(match change {
             StreamChange::Add { .. } => "xadd",

@@ -47,12 +47,17 @@ impl StringChange<'_> {
 
     /// Whether the change of a string of this length leaves it as long as Redis allows. The commands refuse others.
     pub(crate) fn fits(&self, len: usize) -> bool {
-        let fits = |offset: usize, bytes: &[u8]| offset.saturating_add(bytes.len()) <= STRING_BYTES_MAX;
+        self.end(len) <= STRING_BYTES_MAX
+    }
+
+    /// Returns the offset after the last byte that is written to a string of this length. 0 for a HyperLogLog, which has 12 KiB at most.
+    pub(crate) fn end(&self, len: usize) -> usize {
+        let end = |offset: u64, bytes: &[u8]| in_memory(offset).saturating_add(bytes.len());
         match self {
-            Self::Append { suffix } => fits(len, suffix),
-            Self::SetRange { offset, bytes } => fits(in_memory(*offset), bytes),
-            Self::SetRanges { ranges } => ranges.iter().all(|(offset, bytes)| fits(in_memory(*offset), bytes)),
-            Self::RaiseRegisters { .. } => true,
+            Self::Append { suffix } => len.saturating_add(suffix.len()),
+            Self::SetRange { offset, bytes } => end(*offset, bytes),
+            Self::SetRanges { ranges } => ranges.iter().map(|(at, bytes)| end(*at, bytes)).max().unwrap_or(0),
+            Self::RaiseRegisters { .. } => 0,
         }
     }
 

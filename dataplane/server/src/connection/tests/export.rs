@@ -110,7 +110,8 @@ async fn a_client_can_ask_for_the_libraries_alone() {
         .replica
         .begin_turn()
         .image()
-        .write(Effect::SetLibrary { name, code });
+        .write(Effect::SetLibrary { name, code })
+        .unwrap();
     peer.ask("HSETEX h EX 100 FIELDS 1 f v", ":1\r\n").await;
     peer.ask(&format!("{OPTIONS} rdb-filter-only functions"), "+OK\r\n")
         .await;

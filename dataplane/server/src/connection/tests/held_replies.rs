@@ -102,11 +102,13 @@ async fn fall_behind(served: &Served) {
     let value = vec![b'v'; SLICE_BYTES_MAX - 100];
     let write = || {
         let mut turn = served.replica.begin_turn();
-        turn.image().write(tenure_engine::Effect::Set {
-            key: b"k",
-            value: &value,
-            expires_at: None,
-        });
+        turn.image()
+            .write(tenure_engine::Effect::Set {
+                key: b"k",
+                value: &value,
+                expires_at: None,
+            })
+            .unwrap();
         turn.open_ticket()
     };
     fill_appends(served, write).await;
@@ -172,7 +174,7 @@ async fn reads_continue_while_writes_wait_for_the_log() {
 /// Leaves a small effect in a turn.
 fn tick(served: &Served) -> Ticket {
     let mut turn = served.replica.begin_turn();
-    turn.image().write(tenure_engine::Effect::Tick);
+    turn.image().write(tenure_engine::Effect::Tick).unwrap();
     turn.open_ticket()
 }
 
@@ -275,11 +277,16 @@ async fn a_wake_up_is_requested_for_each_full_turn() {
     for asked in 1..=2 {
         // The previous turn is closed and has no verdict.
         until(|| served.replica.begin_turn().image().effects_bytes() == 0).await;
-        served.replica.begin_turn().image().write(tenure_engine::Effect::Set {
-            key: b"k",
-            value: &value,
-            expires_at: None,
-        });
+        served
+            .replica
+            .begin_turn()
+            .image()
+            .write(tenure_engine::Effect::Set {
+                key: b"k",
+                value: &value,
+                expires_at: None,
+            })
+            .unwrap();
         assert!(futures::poll!(&mut connection).is_pending());
         assert_eq!(served.replica.pending_wake_ups(), asked);
     }

@@ -394,25 +394,27 @@ async fn a_transaction_with_a_plugins_command_is_not_stopped_by_the_limit() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_transaction_uses_at_most_twice_the_memory_limit() {
-    const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+async fn a_transaction_that_reaches_the_ceiling_of_the_memory_changes_nothing() {
     let spec = ClusterSpec {
         memory_bytes: 64 << 10,
         ..ClusterSpec::default()
     };
     let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
     let large = "v".repeat(70 << 10);
-    peer.ask("MULTI", "+OK\r\n").await;
-    for words in [
-        format!("SET {{a}}1 {large}"),
-        "SETRANGE {a}2 536870911 x".to_owned(),
-        format!("SET {{a}}3 {large}"),
-        "SET {a}4 v".to_owned(),
-        "DEL {a}1 {a}3".to_owned(),
+    let refused =
+        "-EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.\r\n";
+    for (second, reply, after) in [
+        (format!("SET b {large}"), refused, ":0\r\n"),
+        ("SETRANGE b 536870911 x".to_owned(), refused, ":0\r\n"),
+        // Above the limit, but below the ceiling.
+        ("SET b v".to_owned(), "*2\r\n+OK\r\n+OK\r\n", ":2\r\n"),
     ] {
-        peer.ask(&words, "+QUEUED\r\n").await;
+        peer.ask("MULTI", "+OK\r\n").await;
+        peer.ask(&format!("SET a {large}"), "+QUEUED\r\n").await;
+        peer.ask(&second, "+QUEUED\r\n").await;
+        peer.ask("EXEC", reply).await;
+        peer.ask("EXISTS a b", after).await;
     }
-    peer.ask("EXEC", &format!("*5\r\n+OK\r\n{OOM}+OK\r\n{OOM}:2\r\n")).await;
 }
 
 #[tokio::test(flavor = "local")]

@@ -37,17 +37,7 @@ const SOCKET_BYTES: usize = 1 << 30;
 
 #[test]
 fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
-    let mut table = Vec::new();
-    run(async {
-        let primary = World::serving().await;
-        let mut client = connect(&primary, 1);
-        client
-            .write_all(&[request("COMMAND"), request("QUIT")].concat())
-            .await
-            .unwrap();
-        client.read_to_end(&mut table).await.unwrap();
-    });
-    let generator = Generator::for_replay(&table).unwrap();
+    let generator = generator();
     let mut totals = Totals::default();
     for seed in seeds(SEQUENCES).unwrap() {
         let mut sent = Sent {
@@ -71,6 +61,21 @@ fn a_primary_a_replica_and_a_node_that_loads_a_snapshot_have_the_same_data() {
             "too little was tried: {totals:?}"
         );
     }
+}
+
+/// Returns a generator for the command table of the server.
+pub(super) fn generator() -> Generator {
+    let mut table = Vec::new();
+    run(async {
+        let primary = World::serving().await;
+        let mut client = connect(&primary, 1);
+        client
+            .write_all(&[request("COMMAND"), request("QUIT")].concat())
+            .await
+            .unwrap();
+        client.read_to_end(&mut table).await.unwrap();
+    });
+    Generator::for_replay(&table).unwrap()
 }
 
 /// Number of events in all sequences.
@@ -130,9 +135,9 @@ impl Export {
 }
 
 /// Commands that were sent so far. Printed when the test fails, also by a panic of the server.
-struct Sent {
-    seed: u64,
-    script: String,
+pub(super) struct Sent {
+    pub(super) seed: u64,
+    pub(super) script: String,
 }
 
 impl Drop for Sent {
@@ -214,7 +219,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
 }
 
 /// Advances the clock of the nodes and the paused clock of tokio, and lets all tasks run until they wait.
-async fn pass(primary: &World, millis: u64) {
+pub(super) async fn pass(primary: &World, millis: u64) {
     let time = Duration::from_millis(millis);
     primary.clock.advance(time);
     primary.renew().await;
@@ -222,7 +227,7 @@ async fn pass(primary: &World, millis: u64) {
 }
 
 /// Waits until a node has applied everything that the primary has written, and compares their data.
-async fn assert_same_data(primary: &World, other: &World) {
+pub(super) async fn assert_same_data(primary: &World, other: &World) {
     let has_all = || {
         let (ours, theirs) = (primary.replica.state.borrow(), other.replica.state.borrow());
         let is_drained = ours.image.effects_bytes() == 0 && ours.role.pipeline().unwrap().is_drained();
@@ -234,7 +239,7 @@ async fn assert_same_data(primary: &World, other: &World) {
 }
 
 /// Opens a connection in memory.
-fn connect(world: &World, id: u64) -> DuplexStream {
+pub(super) fn connect(world: &World, id: u64) -> DuplexStream {
     let (address, replica) = (ELSEWHERE.parse().unwrap(), Rc::clone(&world.replica));
     let client = Client::new(id, address, address, replica.clock().boot());
     let (theirs, ours) = duplex(SOCKET_BYTES);

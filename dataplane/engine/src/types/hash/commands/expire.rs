@@ -62,7 +62,7 @@ fn expire(call: &mut Call<'_>, command: &'static str, measure: Measure) -> Resul
         });
     }
     let fields = update.fields;
-    set_expiry(call.image, key, fields, Some(at));
+    set_expiry(call.image, key, fields, Some(at))?;
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn hpersist(call: &mut Call<'_>) -> Result<(), CommandError> {
             });
     }
     let fields = update.fields;
-    set_expiry(call.image, key, fields, None);
+    set_expiry(call.image, key, fields, None)?;
     Ok(())
 }
 
@@ -161,7 +161,7 @@ fn hgetex(call: &mut Call<'_>) -> Result<(), CommandError> {
     }
     call.reply.check_length()?;
     let fields = update.fields;
-    set_expiry(call.image, key, fields, at);
+    set_expiry(call.image, key, fields, at)?;
     Ok(())
 }
 
@@ -213,7 +213,7 @@ fn hsetex(call: &mut Call<'_>) -> Result<(), CommandError> {
         (None, ExpiryOption::Keep) => HashChange::SetKeepingExpiries { pairs },
         (None, _) => HashChange::Set { pairs },
     };
-    call.image.write(Effect::change(key, change));
+    call.image.write(Effect::change(key, change))?;
     if at.is_some() {
         call.image.notify(Event::hash("hexpire"), key);
     }
@@ -284,13 +284,19 @@ impl<'a, 'n> Update<'a, 'n> {
 }
 
 /// Sets or removes the expiry of fields. Deletes them if the time has passed.
-fn set_expiry(image: &mut Image, key: &[u8], fields: BTreeSet<&[u8]>, at: Option<WallTime>) {
+fn set_expiry(
+    image: &mut Image,
+    key: &[u8],
+    fields: BTreeSet<&[u8]>,
+    at: Option<WallTime>,
+) -> Result<(), CommandError> {
     let fields = Vec::from_iter(fields);
     if at.is_some_and(|at| at <= image.now()) {
         image.remove_expired_fields(key, fields);
     } else if !fields.is_empty() {
-        image.write(Effect::change(key, HashChange::SetExpiry { fields, at }));
+        image.write(Effect::change(key, HashChange::SetExpiry { fields, at }))?;
     }
+    Ok(())
 }
 
 fn check_name(name: &[u8]) -> Result<(), CommandError> {

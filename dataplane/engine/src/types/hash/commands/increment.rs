@@ -53,6 +53,6 @@ fn update<T>(
     call.image.remove_expired_fields(key, expired);
     let pairs = vec![(name, text.as_slice())];
     let effect = Effect::change(key, HashChange::SetKeepingExpiries { pairs });
-    call.image.write_as(Event::hash(event), effect);
+    call.image.write_as(Event::hash(event), effect)?;
     Ok((sum, text))
 }

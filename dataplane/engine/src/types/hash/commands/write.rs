@@ -36,7 +36,7 @@ fn set_pairs(call: &mut Call<'_>, command: &str) -> Result<usize, CommandError> 
     let (key, pairs) = (&call.args[1], pairs_of(pairs));
     let expired = Live::of(call.image, key)?.expired(pairs.iter().map(|(name, _)| *name));
     call.image.remove_expired_fields(key, expired);
-    let applied = call.image.write(Effect::change(key, HashChange::Set { pairs }));
+    let applied = call.image.write(Effect::change(key, HashChange::Set { pairs }))?;
     Ok(applied.added)
 }
 
@@ -49,7 +49,7 @@ pub(super) const HSETNX: Command =
             let expired = hash.expired([field].into_iter());
             call.image.remove_expired_fields(key, expired);
             let pairs = vec![(field, &call.args[3])];
-            call.image.write(Effect::change(key, HashChange::Set { pairs }));
+            call.image.write(Effect::change(key, HashChange::Set { pairs }))?;
         }
         call.reply.integer(is_new.into());
         Ok(())
@@ -64,7 +64,7 @@ pub(super) const HDEL: Command = Command::new(
         let hash = Live::of(call.image, &call.args[1])?;
         let named = call.args.from(2).iter();
         let fields = named.filter(|field| hash.get(field).is_some()).collect();
-        let removed = remove(call, fields);
+        let removed = remove(call, fields)?;
         call.reply.integer(removed as i64);
         Ok(())
     },
@@ -86,17 +86,15 @@ pub(super) const HGETDEL: Command = Command::new(
                 .bulk_or_null(hash.value(field).filter(|_| taken.insert(field)));
         }
         call.reply.check_length()?;
-        remove(call, taken.into_iter().collect());
+        remove(call, taken.into_iter().collect())?;
         Ok(())
     },
 );
 
-fn remove(call: &mut Call<'_>, fields: Vec<&[u8]>) -> usize {
+fn remove(call: &mut Call<'_>, fields: Vec<&[u8]>) -> Result<usize, CommandError> {
     if fields.is_empty() {
-        return 0;
+        return Ok(0);
     }
-    let key = &call.args[1];
-    call.image
-        .write(Effect::change(key, HashChange::Remove { fields }))
-        .removed
+    let effect = Effect::change(&call.args[1], HashChange::Remove { fields });
+    Ok(call.image.write(effect)?.removed)
 }

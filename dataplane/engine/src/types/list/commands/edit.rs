@@ -35,7 +35,7 @@ fn linsert(call: &mut Call<'_>) -> Result<(), CommandError> {
     };
     let index = (found + further) as u64;
     call.image
-        .write(Effect::change(key, ListChange::Insert { index, element }));
+        .write(Effect::change(key, ListChange::Insert { index, element }))?;
     call.reply.integer((len + 1) as i64);
     Ok(())
 }
@@ -48,7 +48,7 @@ pub(super) const LSET: Command = Command::new(
         let index = Ranks::one(integer(&call.args[2])?).among(len).next();
         let index = index.ok_or(CommandError::IndexOutOfRange)? as u64;
         call.image
-            .write(Effect::change(key, ListChange::Set { index, element }));
+            .write(Effect::change(key, ListChange::Set { index, element }))?;
         call.reply.ok();
         Ok(())
     },
@@ -73,7 +73,7 @@ fn lrem(call: &mut Call<'_>) -> Result<(), CommandError> {
         let from = if count < 0 { ListEnd::Right } else { ListEnd::Left };
         let count = count.unsigned_abs();
         let change = ListChange::RemoveEqual { from, count, element };
-        call.image.write(Effect::change(key, change)).removed
+        call.image.write(Effect::change(key, change))?.removed
     } else {
         0
     };
@@ -95,7 +95,7 @@ pub(super) const LTRIM: Command = Command::new(
                 [(ListEnd::Left, kept.start), (ListEnd::Right, len - kept.end)]
             };
             for (end, count) in gone.into_iter().filter(|(_, count)| *count > 0) {
-                call.image.write_quietly(&removal(key, end, count, len));
+                call.image.write_quietly(&removal(key, end, count, len))?;
             }
             call.image.notify(Event::list("ltrim"), key);
         }

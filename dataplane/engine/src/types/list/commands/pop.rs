@@ -140,7 +140,7 @@ fn pop(
     call.reply.check_length()?;
     if !places.is_empty() {
         call.image
-            .write_as(end.pop_event(), removal(key, end, places.len(), len));
+            .write_as(end.pop_event(), removal(key, end, places.len(), len))?;
     }
     Ok(true)
 }

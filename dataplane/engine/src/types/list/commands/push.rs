@@ -37,7 +37,7 @@ fn push(call: &mut Call<'_>, end: ListEnd, only_there: bool) -> Result<(), Comma
     } else {
         let elements = call.args.from(2).iter().collect();
         call.image
-            .write(Effect::change(key, ListChange::Push { end, elements }))
+            .write(Effect::change(key, ListChange::Push { end, elements }))?
             .added
     };
     call.reply.integer((len.unwrap_or(0) + added) as i64);

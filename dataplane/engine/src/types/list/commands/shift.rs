@@ -146,7 +146,7 @@ fn shift(call: &mut Call<'_>, (taken, put): Ends, batch: Option<Batch>) -> Resul
         call.image.notify(put.push_event(), to);
         call.image.notify(taken.pop_event(), from);
     } else if count == 1 {
-        call.image.write(Effect::MoveElement { from, to, taken, put });
+        call.image.write(Effect::MoveElement { from, to, taken, put })?;
     } else {
         let count = count as u64;
         call.image.write(Effect::MoveElements {
@@ -156,7 +156,7 @@ fn shift(call: &mut Call<'_>, (taken, put): Ends, batch: Option<Batch>) -> Resul
             put,
             count,
             is_reversed,
-        });
+        })?;
     }
     Ok(true)
 }

@@ -54,12 +54,12 @@ fn spop(call: &mut Call<'_>) -> Result<(), CommandError> {
     let event = Event::set("spop");
     if takes_all {
         // Removing the members one by one would take much longer, and would copy each of them for undo.
-        call.image.write_as(event, Effect::Remove { key });
+        call.image.write_as(event, Effect::Remove { key })?;
     } else if takes_one_of_few {
         let taken: Vec<_> = taken.into_iter().map(Cow::into_owned).collect();
         let members = taken.iter().map(Vec::as_slice).collect();
         call.image
-            .write_as(event, Effect::change(key, SetChange::Remove { members }));
+            .write_as(event, Effect::change(key, SetChange::Remove { members }))?;
     } else if wanted > 0 {
         call.image.admit_undo(key, |set: &Set| {
             let drawn = set.drawn(wanted, seed).into_iter();
@@ -67,7 +67,7 @@ fn spop(call: &mut Call<'_>) -> Result<(), CommandError> {
         })?;
         let count = wanted as u64;
         call.image
-            .write(Effect::change(key, SetChange::RemoveRandom { count, seed }));
+            .write(Effect::change(key, SetChange::RemoveRandom { count, seed }))?;
     }
     Ok(())
 }

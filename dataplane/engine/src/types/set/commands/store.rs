@@ -3,8 +3,6 @@
 
 use super::combine::sources;
 use crate::command::{Call, Command, specs};
-use crate::commands::stored_bytes_max;
-use crate::types::Value;
 use crate::{CommandError, Effect, Operation, Set};
 
 pub(super) const SUNIONSTORE: Command = Command::new(
@@ -34,18 +32,16 @@ fn store(call: &mut Call<'_>, operation: Operation) -> Result<(), CommandError> 
     let sets = sources(call.image, keys, operation)?;
     // Only changes are logged.
     let comes = Set::combined(operation, &sets).next().is_some();
-    let more = stored_bytes_max(sets.iter().map(|set| set.map_or(0, Set::memory_bytes)), operation);
     let mut stored = 0;
     if comes {
-        call.image.admit_bytes(more)?;
         let effect = Effect::StoreSets {
             to,
             operation,
             sources: keys.iter().collect(),
         };
-        stored = call.image.write(effect).added;
+        stored = call.image.write(effect)?.added;
     } else if there {
-        call.image.write(Effect::Remove { key: to });
+        call.image.write(Effect::Remove { key: to })?;
     }
     call.reply.integer(stored as i64);
     Ok(())

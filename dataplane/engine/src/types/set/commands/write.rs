@@ -15,7 +15,7 @@ pub(super) const SADD: Command = Command::new(
         let members: Vec<_> = call.args.from(2).iter().filter(is_new).collect();
         let added = match members.is_empty() {
             true => 0,
-            false => call.image.write(Effect::change(key, SetChange::Add { members })).added,
+            false => call.image.write(Effect::change(key, SetChange::Add { members }))?.added,
         };
         call.reply.integer(added as i64);
         Ok(())
@@ -36,7 +36,7 @@ pub(super) const SREM: Command = Command::new(
             true => 0,
             false => {
                 call.image
-                    .write(Effect::change(key, SetChange::Remove { members }))
+                    .write(Effect::change(key, SetChange::Remove { members }))?
                     .removed
             }
         };
@@ -64,17 +64,14 @@ fn smove(call: &mut Call<'_>) -> Result<(), CommandError> {
     let is_there = source.contains(member);
     let target = call.image.get::<&Set>(to)?;
     let is_at_target = target.is_some_and(|set| set.contains(member));
-    let name_bytes = if target.is_some() { 0 } else { to.len() };
     if is_there && from != to {
         call.image.write(if is_at_target {
             // The target stays the same, so clients that watch it must not see a change.
             let members = vec![member];
             Effect::change(from, SetChange::Remove { members })
         } else {
-            // An existing target can grow too: one member can make a compact set large.
-            call.image.admit_bytes(name_bytes)?;
             Effect::MoveMember { from, to, member }
-        });
+        })?;
     }
     call.reply.integer(i64::from(is_there));
     Ok(())

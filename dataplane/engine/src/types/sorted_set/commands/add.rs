@@ -64,7 +64,7 @@ pub(super) fn add_elements(
     if !new.is_empty() {
         let event = Event::sorted_set(if options.increments { "zincr" } else { "zadd" });
         call.image
-            .write_as(event, Effect::change(key, SortedSetChange::Add { elements: new }));
+            .write_as(event, Effect::change(key, SortedSetChange::Add { elements: new }))?;
     }
     match last {
         _ if !options.increments => {

@@ -6,7 +6,6 @@ use super::interval::{Members, Scores, logged, reversed};
 use crate::command::{Call, Command, specs};
 use crate::commands::{Ranks, Shape};
 use crate::number::integer;
-use crate::types::Value;
 use crate::{Args, CommandError, Effect, SortedSet};
 
 pub(super) const ZRANGE: Command = Command::new(
@@ -87,17 +86,15 @@ fn store(call: &mut Call<'_>) -> Result<(), CommandError> {
     let interval = options.interval(&args[3], &args[4])?;
     let set = call.image.get::<&SortedSet>(from)?;
     let ranks = set.map_or(0..0, |set| options.ranks(interval, set));
-    let more = set.map_or(0, |set| set.memory_bytes() / set.len().max(1) * ranks.len());
     let there = call.image.peek(to)?.is_some();
     if !ranks.is_empty() {
-        call.image.admit_bytes(more)?;
         call.image.write(Effect::StoreSortedSetRange {
             from,
             to,
             ranks: logged(&ranks),
-        });
+        })?;
     } else if there {
-        call.image.write(Effect::Remove { key: to });
+        call.image.write(Effect::Remove { key: to })?;
     }
     call.reply.integer(ranks.len() as i64);
     Ok(())

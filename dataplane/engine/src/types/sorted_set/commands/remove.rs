@@ -23,7 +23,7 @@ pub(super) const ZREM: Command = Command::new(
             true => 0,
             false => {
                 call.image
-                    .write(Effect::change(key, SortedSetChange::Remove { members }))
+                    .write(Effect::change(key, SortedSetChange::Remove { members }))?
                     .removed
             }
         };
@@ -95,13 +95,13 @@ pub(super) fn remove_ranks(
     let event = Event::sorted_set(event);
     if ranks.len() == len {
         // Removing the elements one by one would take much longer, and would copy each of them for undo.
-        image.write_as(event, Effect::Remove { key });
+        image.write_as(event, Effect::Remove { key })?;
         return Ok(());
     }
     image.admit_undo(key, |set: &SortedSet| {
         set.range(ranks.clone()).map(|(_, member)| member.len())
     })?;
     let ranks = logged(ranks);
-    image.write_as(event, Effect::change(key, SortedSetChange::RemoveRange { ranks }));
+    image.write_as(event, Effect::change(key, SortedSetChange::RemoveRange { ranks }))?;
     Ok(())
 }

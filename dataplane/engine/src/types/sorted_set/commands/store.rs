@@ -3,8 +3,6 @@
 
 use super::combine::{Asked, Input, Options};
 use crate::command::{Call, Command, specs};
-use crate::commands::stored_bytes_max;
-use crate::types::sorted_set::AnySet;
 use crate::{CommandError, Effect, Operation, Score};
 
 pub(super) const ZUNIONSTORE: Command = Command::new(
@@ -40,10 +38,7 @@ fn store(call: &mut Call<'_>, name: &'static str, operation: Operation) -> Resul
     let sources = input.sources(call.image, &options.weights, operation)?;
     // Only changes are logged.
     let comes = combination.count(&sources, 1) > 0;
-    let sizes = sources.iter().map(|(set, _)| set.map_or(0, AnySet::memory_bytes));
-    let more = stored_bytes_max(sizes, operation);
     let stored = if comes {
-        call.image.admit_bytes(more)?;
         let weights = options.weights.iter().copied().chain(std::iter::repeat(Score::ONE));
         let sources = weights.zip(input.keys.iter()).collect();
         let effect = Effect::StoreSortedSets {
@@ -51,12 +46,12 @@ fn store(call: &mut Call<'_>, name: &'static str, operation: Operation) -> Resul
             combination,
             sources,
         };
-        call.image.write(effect).added
+        call.image.write(effect)?.added
     } else {
         0
     };
     if !comes && there {
-        call.image.write(Effect::Remove { key: to });
+        call.image.write(Effect::Remove { key: to })?;
     }
     call.reply.integer(stored as i64);
     Ok(())

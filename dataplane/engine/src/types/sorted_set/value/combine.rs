@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::effect::{Decoder, Encoded, encoded_choice};
-use crate::types::{OtherType, Value};
+use crate::types::OtherType;
 use crate::{EffectError, Score, Set, SortedSet, ValueRef};
 
 /// Operation that combines sets or sorted sets.
@@ -98,13 +98,6 @@ impl<'a> AnySet<'a> {
         match self {
             Self::SortedSet(set) => set.len(),
             Self::Set(set) => set.len(),
-        }
-    }
-
-    pub(crate) fn memory_bytes(self) -> usize {
-        match self {
-            Self::SortedSet(set) => set.memory_bytes(),
-            Self::Set(set) => set.memory_bytes(),
         }
     }
 

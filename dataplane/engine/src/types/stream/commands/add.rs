@@ -48,9 +48,9 @@ pub(super) const XADD: Command = Command::new(
         let names = &encode_strings(rest.iter().step_by(2));
         let values = &encode_strings(rest.iter().skip(1).step_by(2));
         call.image
-            .write(Effect::change(key, StreamChange::Add { id, names, values }));
+            .write(Effect::change(key, StreamChange::Add { id, names, values }))?;
         if let Some(trim) = trim {
-            trim.apply(call.image, key);
+            trim.apply(call.image, key)?;
         }
         id.reply(call.reply);
         Ok(())
@@ -133,7 +133,7 @@ pub(super) const XSETID: Command = Command::new(
             entries_added: entries_added.unwrap_or(old.entries_added),
         };
         call.image
-            .write(Effect::change(&args[1], StreamChange::SetCounters { counters }));
+            .write(Effect::change(&args[1], StreamChange::SetCounters { counters }))?;
         call.reply.ok();
         Ok(())
     },

@@ -193,7 +193,7 @@ impl<'a> Claim<'a> {
         delivery.delivered_at = self.options.delivered_at;
         delivery.progress.last_id = delivery.progress.last_id.max(self.options.last_id);
         for (id, deliveries) in self.deliveries {
-            delivery.add(self.group, id, deliveries);
+            delivery.add(id, deliveries);
             delivery.activate();
         }
         Ok((delivery, self.deleted))
@@ -204,7 +204,7 @@ fn write((delivery, ids): (Delivery<'_>, Vec<Id>), args: Args<'_>, image: &mut I
     Delivery::write_all(vec![delivery], image)?;
     if !ids.is_empty() {
         let group = &args[2];
-        image.write_quietly(&Effect::change(&args[1], StreamChange::Acknowledge { group, ids }));
+        image.write_quietly(&Effect::change(&args[1], StreamChange::Acknowledge { group, ids }))?;
     }
     Ok(())
 }

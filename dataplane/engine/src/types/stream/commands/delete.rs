@@ -24,7 +24,7 @@ pub(super) const XDEL: Command = Command::new(
             ids.retain(|id| stream.entries.get(*id).is_some());
         }
         let applied = (!ids.is_empty()).then(|| call.image.write(Effect::change(key, StreamChange::Delete { ids })));
-        reply_number(call.reply, applied.unwrap_or_default().removed);
+        reply_number(call.reply, applied.transpose()?.unwrap_or_default().removed);
         Ok(())
     },
 );
@@ -91,11 +91,11 @@ fn delete(call: &mut Call<'_>, name: Option<&[u8]>) -> Result<(), CommandError> 
             Some(group) => StreamChange::Acknowledge { group, ids },
             None => StreamChange::AcknowledgeInAll { ids },
         };
-        call.image.write_quietly(&Effect::change(key, change));
+        call.image.write_quietly(&Effect::change(key, change))?;
     }
     if !removed.is_empty() {
         call.image
-            .write(Effect::change(key, StreamChange::Delete { ids: removed }));
+            .write(Effect::change(key, StreamChange::Delete { ids: removed }))?;
     }
     Ok(())
 }

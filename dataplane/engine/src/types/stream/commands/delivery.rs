@@ -1,6 +1,7 @@
 //! Deliveries to a consumer. A command collects them while it writes its reply, and writes them once nothing can fail.
 
 use super::check_name;
+use crate::image::Events;
 use crate::types::stream::id::Id;
 use crate::types::stream::value::{Activity, Group, Progress};
 use crate::{CommandError, Effect, Image, StreamChange, StreamError};
@@ -23,8 +24,6 @@ pub(super) struct Delivery<'a> {
     pub(super) activity: Activity,
     pub(super) delivered_at: u64,
     deliveries: Vec<(Id, u64)>,
-    /// Memory that writing takes, in bytes.
-    bytes: usize,
 }
 
 impl<'a> Delivery<'a> {
@@ -45,16 +44,12 @@ impl<'a> Delivery<'a> {
             },
             delivered_at: now,
             deliveries: Vec::new(),
-            bytes: old.map_or_else(|| Group::consumer_bytes(consumer), |_| 0),
         })
     }
 
     /// Makes an entry pending for the consumer, with this number of deliveries.
-    pub(super) fn add(&mut self, group: &Group, id: Id, deliveries: u64) {
+    pub(super) fn add(&mut self, id: Id, deliveries: u64) {
         self.deliveries.push((id, deliveries));
-        if !group.pending().contains_key(&id) {
-            self.bytes += Group::PENDING_BYTES;
-        }
     }
 
     /// Notes that the consumer got entries that it didn't have.
@@ -62,23 +57,18 @@ impl<'a> Delivery<'a> {
         self.activity.active_at = Some(self.activity.seen_at);
     }
 
-    /// Writes deliveries, or none of them if the memory is far beyond its limit. Redis has no such limit. Just above it they are still
-    /// written, because reading is how a full stream is emptied.
+    /// Writes all deliveries, or none.
     pub(super) fn write_all(deliveries: Vec<Self>, image: &mut Image) -> Result<(), CommandError> {
-        let bytes = deliveries.iter().map(|delivery| delivery.bytes).sum();
-        if bytes > 0 {
-            image.admit_bytes(bytes)?;
-        }
-        deliveries.into_iter().for_each(|delivery| delivery.write(image));
-        Ok(())
+        image.write_all_with(deliveries.into_iter().filter_map(Self::effect))
     }
 
-    fn write(self, image: &mut Image) {
+    /// Returns the effect, if there is anything to write.
+    fn effect(self) -> Option<(Events, Effect<'a>)> {
         let (old_progress, old_activity) = self.old;
         let is_unchanged = self.deliveries.is_empty() && self.progress == old_progress;
         let is_recent = |old: Activity| old.seen_at.abs_diff(self.activity.seen_at) < SEEN_INTERVAL_MILLIS;
         if is_unchanged && old_activity.is_some_and(is_recent) {
-            return;
+            return None;
         }
         let change = StreamChange::Deliver {
             group: self.group,
@@ -88,10 +78,7 @@ impl<'a> Delivery<'a> {
             delivered_at: self.delivered_at,
             deliveries: self.deliveries,
         };
-        let effect = Effect::change(self.key, change);
-        match old_activity {
-            Some(_) => image.write_quietly(&effect),
-            None => image.write(effect),
-        };
+        let events = old_activity.map_or(Events::Usual, |_| Events::None);
+        Some((events, Effect::change(self.key, change)))
     }
 }

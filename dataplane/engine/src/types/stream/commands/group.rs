@@ -39,7 +39,7 @@ const CREATE: Command = Command::new(
         check_name(group)?;
         let progress = Progress { last_id, entries_read };
         let effect = Effect::change(key, StreamChange::SetGroup { group, progress });
-        call.image.write_as(Event::stream("xgroup-create"), effect);
+        call.image.write_as(Event::stream("xgroup-create"), effect)?;
         call.reply.ok();
         Ok(())
     },
@@ -61,7 +61,7 @@ const SETID: Command = Command::new(
         };
         let (group, progress) = (&args[3], Progress { last_id, entries_read });
         call.image
-            .write(Effect::change(&args[2], StreamChange::SetGroup { group, progress }));
+            .write(Effect::change(&args[2], StreamChange::SetGroup { group, progress }))?;
         call.reply.ok();
         Ok(())
     },
@@ -77,7 +77,7 @@ const DESTROY: Command = Command::new(
         let exists = existing(call.image, call.args)?.group(group).is_some();
         if exists {
             call.image
-                .write(Effect::change(key, StreamChange::RemoveGroup { group }));
+                .write(Effect::change(key, StreamChange::RemoveGroup { group }))?;
         }
         call.reply.integer(exists.into());
         Ok(())
@@ -110,7 +110,7 @@ const DELCONSUMER: Command = Command::new(
         let consumers = group_of_subcommand(existing(call.image, args)?, args)?.consumers();
         let effect = Effect::change(key, StreamChange::RemoveConsumer { group, consumer });
         let applied = consumers.contains_key(consumer).then(|| call.image.write(effect));
-        reply_number(call.reply, applied.unwrap_or_default().removed);
+        reply_number(call.reply, applied.transpose()?.unwrap_or_default().removed);
         Ok(())
     },
 );

@@ -22,7 +22,7 @@ pub(super) const XACK: Command = Command::new(
         }
         let effect = (!ids.is_empty()).then(|| Effect::change(key, StreamChange::Acknowledge { group, ids }));
         let applied = effect.map(|effect| call.image.write_quietly(&effect));
-        reply_number(call.reply, applied.unwrap_or_default().removed);
+        reply_number(call.reply, applied.transpose()?.unwrap_or_default().removed);
         Ok(())
     },
 );

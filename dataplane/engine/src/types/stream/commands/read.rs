@@ -113,7 +113,7 @@ fn read_as_consumer(call: &mut Call<'_>) -> Result<(), CommandError> {
                     call.reply.array(pending.clone().count());
                     for (id, pending) in pending {
                         if reply_pending(call.reply, stream, *id)? {
-                            delivery.add(group, *id, COUNTER_MAX.min(pending.deliveries.saturating_add(1)));
+                            delivery.add(*id, COUNTER_MAX.min(pending.deliveries.saturating_add(1)));
                         }
                     }
                 }
@@ -233,7 +233,7 @@ impl<'a> Request<'a> {
         for entry in entries {
             delivery.progress = stream.advance(delivery.progress, entry.id);
             if self.needs_acknowledgement {
-                delivery.add(group, entry.id, 1);
+                delivery.add(entry.id, 1);
                 delivery.activate();
             }
         }

@@ -22,7 +22,7 @@ pub(super) const XTRIM: Command = Command::new(
         }
         let (trim, key) = (options.finish()?, &call.args[1]);
         call.image.get::<&Stream>(key)?;
-        let removed = trim.map_or(0, |trim| trim.apply(call.image, key));
+        let removed = trim.map_or(Ok(0), |trim| trim.apply(call.image, key))?;
         reply_number(call.reply, removed);
         Ok(())
     },
@@ -103,9 +103,9 @@ impl TrimOptions {
 
 impl Trim {
     /// Trims the stream at a key that the command has looked up. Returns the number of removed entries.
-    pub(super) fn apply(self, image: &mut Image, key: &[u8]) -> usize {
+    pub(super) fn apply(self, image: &mut Image, key: &[u8]) -> Result<usize, CommandError> {
         let Some(stream @ Stream { entries, .. }) = image.live::<&Stream>(key) else {
-            return 0;
+            return Ok(0);
         };
         let mut removed = match self.threshold {
             Threshold::MaxLen(len) => entries.len().saturating_sub(len),
@@ -124,7 +124,7 @@ impl Trim {
                 .last_to_remove(stream, removed)
                 .map(|last| StreamChange::TrimThrough { last, references }),
         };
-        change.map_or(0, |change| image.write(Effect::change(key, change)).removed)
+        change.map_or(Ok(0), |change| Ok(image.write(Effect::change(key, change))?.removed))
     }
 
     /// Returns the last of up to `count` entries that DELREF or ACKED removes. Stops early at the limit of work, because XADD has already

@@ -64,15 +64,14 @@ fn run(call: &mut Call<'_>, operations: &[Operation]) -> Result<(), CommandError
     call.reply.check_length()?;
     let words = draft.words;
     if !words.is_empty() {
-        call.image.admit_bytes(more)?;
         let ranges = words
             .iter()
             .map(|(index, word)| (*index as u64 * 8, &word[..(len - index * 8).min(8)]));
         let ranges = ranges.collect();
         let effect = Effect::change(key, StringChange::SetRanges { ranges });
         match has_event {
-            true => call.image.write(effect),
-            false => call.image.write_quietly(&effect),
+            true => call.image.write(effect)?,
+            false => call.image.write_quietly(&effect)?,
         };
     }
     Ok(())

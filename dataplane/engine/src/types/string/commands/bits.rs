@@ -23,13 +23,12 @@ pub(super) const SETBIT: Command = Command::new(
             _ => return Err(CommandError::invalid("bit is not an integer or out of range")),
         };
         let string = call.image.string(key)?.unwrap_or_default();
-        let (old, len, was_set) = (string.get(bit / 8).copied(), string.len(), bitmap::get(string, bit));
+        let (old, was_set) = (string.get(bit / 8).copied(), bitmap::get(string, bit));
         let new = old.unwrap_or(0) & !bitmap::mask(bit) | value;
         if old != Some(new) {
-            call.image.admit_bytes((bit / 8).saturating_sub(len))?;
             let (offset, bytes) = (bit as u64 / 8, &[new]);
             let effect = Effect::change(key, StringChange::SetRange { offset, bytes });
-            call.image.write_as(Event::string("setbit"), effect);
+            call.image.write_as(Event::string("setbit"), effect)?;
         }
         call.reply.integer(was_set.into());
         Ok(())
@@ -131,13 +130,10 @@ pub(super) const BITOP: Command = Command::new(
         let len = lens.max().unwrap_or(0);
         let exists = call.image.peek(to)?.is_some();
         if len > 0 {
-            // ONE needs a second buffer.
-            call.image
-                .admit_bytes(len << u8::from(operation == BitOperation::One))?;
             let sources = keys.iter().collect();
-            call.image.write(Effect::StoreBits { to, operation, sources });
+            call.image.write(Effect::StoreBits { to, operation, sources })?;
         } else if exists {
-            call.image.write(Effect::Remove { key: to });
+            call.image.write(Effect::Remove { key: to })?;
         }
         call.reply.integer(len as i64);
         Ok(())

@@ -41,7 +41,7 @@ pub(super) const DELEX: Command = Command::new(
 
 fn delete_if(call: &mut Call<'_>, holds: bool) -> Result<(), CommandError> {
     if holds {
-        call.image.write(Effect::Remove { key: &call.args[1] });
+        call.image.write(Effect::Remove { key: &call.args[1] })?;
     }
     call.reply.integer(holds.into());
     Ok(())

@@ -22,7 +22,7 @@ pub(super) const GETSET: Command = Command::new(
         let (key, value) = (&call.args[1], &call.args[2]);
         call.reply.bulk_or_null(call.image.string(key)?);
         call.reply.check_length()?;
-        call.image.write(Effect::set(key, value));
+        call.image.write(Effect::set(key, value))?;
         Ok(())
     },
 );
@@ -35,7 +35,7 @@ pub(super) const GETDEL: Command = Command::new(
         call.reply.bulk_or_null(value);
         call.reply.check_length()?;
         if value.is_some() {
-            call.image.write(Effect::Remove { key });
+            call.image.write(Effect::Remove { key })?;
         }
         Ok(())
     },
@@ -66,7 +66,7 @@ fn getex(call: &mut Call<'_>) -> Result<(), CommandError> {
     call.reply.bulk(value);
     call.reply.check_length()?;
     if let Some(effect) = effect {
-        call.image.write(effect);
+        call.image.write(effect)?;
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ pub(super) const PFADD: Command = Command::new(
         let changes = old.is_none() || !registers.is_empty();
         if changes {
             let change = StringChange::RaiseRegisters { registers };
-            call.image.write(Effect::change(key, change));
+            call.image.write(Effect::change(key, change))?;
         }
         call.reply.integer(changes.into());
         Ok(())
@@ -56,7 +56,7 @@ pub(super) const PFMERGE: Command = Command::new(
         if old == Some(value) {
             call.image.notify(event, key);
         } else {
-            call.image.write_as(event, Effect::Set { key, value, expires_at });
+            call.image.write_as(event, Effect::Set { key, value, expires_at })?;
         }
         call.reply.ok();
         Ok(())

@@ -42,7 +42,7 @@ fn add(call: &mut Call<'_>, increment: i64) -> Result<(), CommandError> {
             value: &number::write_i64(sum),
             expires_at,
         },
-    );
+    )?;
     call.reply.integer(sum);
     Ok(())
 }
@@ -66,7 +66,7 @@ fn incrbyfloat(call: &mut Call<'_>) -> Result<(), CommandError> {
             value: &sum,
             expires_at,
         },
-    );
+    )?;
     call.reply.bulk(&sum);
     Ok(())
 }

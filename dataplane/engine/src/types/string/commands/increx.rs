@@ -55,11 +55,11 @@ fn increment<N: Number>(call: &mut Call<'_>, by: N, options: &Options<'_>) -> Re
     let value = &new.to_text();
     if expires_at.is_some_and(|at| at <= now) {
         if call.image.live::<&[u8]>(key).is_some() {
-            call.image.write(Effect::Remove { key });
+            call.image.write(Effect::Remove { key })?;
         }
         return Ok(());
     }
-    call.image.write_as(N::EVENT, Effect::Set { key, value, expires_at });
+    call.image.write_as(N::EVENT, Effect::Set { key, value, expires_at })?;
     if expires_at != old_expiry || (asked.is_some() && !options.only_first_expiry) {
         let name = if expires_at.is_some() { "expire" } else { "persist" };
         call.image.notify(Event::generic(name), key);

@@ -4,6 +4,7 @@
 use crate::command::{Call, Command, Spec, newer, specs};
 use crate::commands::ExpiryOption;
 use crate::event::Event;
+use crate::image::Events;
 use crate::number::natural;
 use crate::{Args, CommandError, Effect, Entry, Image};
 
@@ -27,7 +28,7 @@ pub(super) const MSET: Command = Command::new(
     specs::MSET.doc("Sets several keys to strings.", "O(N) for N keys"),
     |call| {
         let pairs = Pairs::read(call.args, "mset")?;
-        pairs.write(call.image);
+        pairs.write(call.image)?;
         call.reply.ok();
         Ok(())
     },
@@ -51,7 +52,7 @@ pub(super) const MSETNX: Command = Command::new(
                 return Ok(());
             }
         }
-        pairs.write(call.image);
+        pairs.write(call.image)?;
         call.reply.integer(1);
         Ok(())
     },
@@ -95,13 +96,13 @@ fn msetex(call: &mut Call<'_>) -> Result<(), CommandError> {
                 .filter(|_| matches!(expiry, ExpiryOption::Keep)),
         );
     }
-    for ((key, value), kept) in pairs.iter().zip(kept) {
-        let set = |expires_at| Effect::Set { key, value, expires_at };
-        match kept {
-            Some(_) => call.image.write_as(Event::SET, set(kept)),
-            None => call.image.write(set(expires_at)),
-        };
-    }
+    let effects = pairs.iter().zip(kept).map(|((key, value), kept)| {
+        // Without the event `expire` if the key keeps its expiry.
+        let events = kept.map_or(Events::Usual, |_| Events::Instead(Event::SET));
+        let expires_at = kept.or(expires_at);
+        (events, Effect::Set { key, value, expires_at })
+    });
+    call.image.write_all_with(effects)?;
     call.reply.integer(1);
     Ok(())
 }
@@ -127,9 +128,7 @@ impl<'a> Pairs<'a> {
     }
 
     /// Writes the pairs in order. If a key is named twice, the last value stays.
-    fn write(self, image: &mut Image) {
-        for (key, value) in self.iter() {
-            image.write(Effect::set(key, value));
-        }
+    fn write(self, image: &mut Image) -> Result<(), CommandError> {
+        image.write_all(self.iter().map(|(key, value)| Effect::set(key, value)))
     }
 }

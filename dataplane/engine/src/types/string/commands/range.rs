@@ -18,8 +18,7 @@ pub(super) const APPEND: Command = Command::new(
         let length = checked_length(old.unwrap_or(0) as u64, suffix)?;
         // Appending nothing to a missing key creates an empty string, which is a change.
         if old.is_none() || !suffix.is_empty() {
-            call.image.admit_bytes(suffix.len())?;
-            call.image.write(Effect::change(key, StringChange::Append { suffix }));
+            call.image.write(Effect::change(key, StringChange::Append { suffix }))?;
         } else {
             call.image.notify(Event::string("append"), key);
         }
@@ -45,10 +44,8 @@ fn setrange(call: &mut Call<'_>) -> Result<(), CommandError> {
         return Ok(());
     }
     let end = checked_length(offset, bytes)?;
-    let more = usize::try_from(end.saturating_sub(old)).unwrap_or(usize::MAX);
-    call.image.admit_bytes(more)?;
     call.image
-        .write(Effect::change(key, StringChange::SetRange { offset, bytes }));
+        .write(Effect::change(key, StringChange::SetRange { offset, bytes }))?;
     call.reply.integer(old.max(end) as i64);
     Ok(())
 }

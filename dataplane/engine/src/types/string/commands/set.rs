@@ -44,7 +44,7 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
                 value,
                 expires_at: until,
             },
-        )),
+        )?),
         ExpiryOption::At(_) | ExpiryOption::None | ExpiryOption::Persist => write(call.image, key, value, until)?,
     }
     Ok(())
@@ -56,9 +56,9 @@ fn set(call: &mut Call<'_>) -> Result<(), CommandError> {
 /// difference.
 fn write(image: &mut Image, key: &[u8], value: &[u8], expires_at: Option<WallTime>) -> Result<(), CommandError> {
     if expires_at.is_none_or(|at| at > image.now()) {
-        image.write(Effect::Set { key, value, expires_at });
+        image.write(Effect::Set { key, value, expires_at })?;
     } else if image.peek(key)?.is_some() {
-        image.write(Effect::Remove { key });
+        image.write(Effect::Remove { key })?;
     }
     Ok(())
 }
