@@ -87,6 +87,12 @@ pub(crate) trait ApplyChange: Value {
     /// Returns the maximum number of elements that a change adds or makes larger. `None`: it only removes, so it is never refused for memory.
     fn elements_added(change: &Self::Change<'_>) -> Option<usize>;
 
+    /// Returns the length of each element that a change adds to the tables of a large value. None if the type has no tables, which would
+    /// stay larger after an undo.
+    fn new_in_tables(&self, _: &Self::Change<'_>) -> Vec<usize> {
+        Vec::new()
+    }
+
     /// Returns the keyspace event of a change. A command that has another one names it.
     fn event(change: &Self::Change<'_>) -> Event;
 
@@ -194,6 +200,14 @@ macro_rules! define {
                 match self {
                     Self::String(_) => Some(usize::MAX),
                     $(Self::$Type(change) => $Type::elements_added(change)),*
+                }
+            }
+
+            /// See [`ApplyChange::new_in_tables`].
+            pub(crate) fn new_in_tables(&self, value: ValueRef<'_>) -> Vec<usize> {
+                match (self, value) {
+                    $((Self::$Type(change), ValueRef::$Type(value)) if !value.is_small() => value.new_in_tables(change),)*
+                    _ => Vec::new(),
                 }
             }
 

@@ -17,7 +17,7 @@ use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError};
 use self::cache::Cache;
 pub(crate) use self::cache::Retention;
 pub(crate) use self::functions::Functions;
-use crate::budget::Budget;
+use crate::budget::{Budget, Share};
 use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
@@ -89,6 +89,11 @@ impl Scripts {
             self.budget.memory_bytes.replace(before, now);
             self.charged_bytes.set(now);
         }
+    }
+
+    /// Takes further memory from the tenant's budget, unless that would exceed its limit.
+    pub(crate) fn take_memory(&self, bytes: usize) -> Option<Share> {
+        self.budget.memory_bytes.take(bytes)
     }
 
     /// Returns a cached script by its SHA-1 in hexadecimal digits, in either case.

@@ -154,6 +154,13 @@ impl Image {
         self.undo.as_ref().map_or(0, |undo| undo.copied_bytes)
     }
 
+    /// Memory of the undoable changes, in bytes: their effects and messages, and what their notes take beyond the data at the beginning.
+    pub fn undoable_bytes(&self) -> usize {
+        let Some(undo) = &self.undo else { return 0 };
+        let notes_bytes = (undo.copied_bytes + undo.moved_bytes).saturating_sub(undo.data_bytes);
+        notes_bytes + (self.effects.len() - undo.effects.0) + self.messages.bytes()
+    }
+
     /// Fails if the notes take far more memory than the data had at the beginning. Removed values no longer count as data, so commands that
     /// copy and remove a value again and again could fill any amount of memory.
     pub fn check_undo(&self) -> Result<(), CommandError> {

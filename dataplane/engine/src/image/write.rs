@@ -9,8 +9,8 @@
 //!   above the ceiling:  nothing
 //! ```
 //!
-//! No estimate refuses an effect. A generous one only proves that it fits, as nearly all effects do. Any other is applied, measured and
-//! undone first.
+//! A generous bound proves that nearly all effects fit. Any other is applied, measured and undone first, unless it is plain that it adds too
+//! much.
 
 use super::Image;
 use super::compute::Computed;
@@ -32,6 +32,9 @@ const TRANSIENT_BYTES: usize = 16 << 20;
 
 /// Upper bound of the memory that a key, field, member or entry takes besides its content, in bytes.
 const ELEMENT_BYTES: usize = 320;
+
+/// Memory that a key, field or member takes in a table that has just grown, besides its content, in bytes.
+const IN_TABLE_BYTES: usize = 96;
 
 /// Upper bound of the memory that the structure of a value takes to grow by one step, or to become that of a large value, in bytes.
 const STRUCTURE_BYTES: usize = 64 << 10;
@@ -173,11 +176,12 @@ impl Image {
 
     /// Applies effects, measures the memory, and undoes them. Returns whether they stayed below the ceiling or added nothing.
     #[cold]
-    fn fits<'a, 'e: 'a>(&mut self, effects: impl Iterator<Item = &'a Effect<'e>>, growth: Growth) -> bool {
+    fn fits<'a, 'e: 'a>(&mut self, effects: impl Iterator<Item = &'a Effect<'e>> + Clone, growth: Growth) -> bool {
         let (before, room) = (self.memory_bytes(), self.room_bytes());
-        // A table may stay larger after an undo. Above the ceiling, refused effects must not add up that way.
-        let has_leaked = room == 0 && self.leaked_bytes > STRUCTURE_BYTES;
-        if has_leaked || growth.allocated_bytes > room.saturating_add(TRANSIENT_BYTES) {
+        // Tables stay larger after an undo. So new elements that have no room aren't tried, and what others leave must not add up.
+        let new_bytes: usize = effects.clone().map(|effect| self.new_in_tables_bytes(effect)).sum();
+        let has_leaked = room == 0 && self.leaked_bytes > KEYSPACE_BYTES;
+        if new_bytes > room || has_leaked || growth.allocated_bytes > room.saturating_add(TRANSIENT_BYTES) {
             return false;
         }
         let outer = self.undo.take();
@@ -193,6 +197,22 @@ impl Image {
             1.. => 0,
         };
         fits
+    }
+
+    /// Estimates the memory of the key, or of the fields or members of a large value, that an effect adds.
+    fn new_in_tables_bytes(&self, effect: &Effect<'_>) -> usize {
+        let lens = if let Effect::Change { key, change } = effect
+            && let Some(value) = self.peek_stored(key)
+        {
+            change.new_in_tables(value)
+        } else if let Effect::Set { key, value, .. } = effect
+            && self.peek_stored(key).is_none()
+        {
+            vec![key.len() + value.len()]
+        } else {
+            Vec::new()
+        };
+        lens.iter().map(|len| len + IN_TABLE_BYTES).sum()
     }
 
     /// Returns the memory that an effect can take besides the bytes that it contains. `None`: it is never refused.

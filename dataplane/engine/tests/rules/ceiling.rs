@@ -146,17 +146,39 @@ fn a_refusal_within_undoable_changes_leaves_them_undoable() {
 }
 
 #[test]
+fn refused_elements_leave_no_table_larger() {
+    // Words of one new element.
+    for (command, element) in [
+        ("HSET k", "f# v"),
+        ("ZADD k", "1 m#"),
+        ("SADD k", "m#"),
+        ("MSET", "k# v"),
+    ] {
+        let line = |numbers| command.to_owned() + &many(numbers, |number| element.replace('#', &number.to_string()));
+        let mut shard = Shard::new();
+        shard.run_alone(&line(0..3000)).unwrap();
+        let before = shard.primary.memory_bytes();
+        shard
+            .primary
+            .set_limits(Some(before / 4 * 3), EvictionPolicy::NoEviction);
+        assert_eq!(shard.run_alone(&line(3000..6000)), Err(CommandError::OutOfMemory));
+        assert_eq!(shard.primary.memory_bytes(), before, "{command}");
+        // The same elements again need no memory.
+        shard.run_alone(&line(0..3000)).unwrap();
+    }
+}
+
+#[test]
 fn refused_commands_do_not_add_up() {
     let mut shard = Shard::new();
-    let members = |numbers| many(numbers, |member| format!("m{member}"));
-    (0..400).for_each(|key| shard.run_alone(&format!("HSET {key}{}", members(0..260))).unwrap());
+    // New scores split the nodes at one end of the order, and leave too much at the other for them to be joined.
+    let scored = |step, score: usize| many(0..2000 / step, |at| format!("{} m{}", score + at, at * step));
+    (0..100).for_each(|key| shard.run_alone(&format!("ZADD {key}{}", scored(1, 0))).unwrap());
     let before = shard.primary.memory_bytes();
     shard.primary.set_limits(Some(1), EvictionPolicy::NoEviction);
-    for key in 0..400 {
-        assert!(shard.run_alone(&format!("HSET {key}{}", members(1000..1600))).is_err());
-    }
+    (0..100).for_each(|key| drop(shard.run_alone(&format!("ZADD {key}{}", scored(4, 500)))));
     let grown = shard.primary.memory_bytes().saturating_sub(before);
-    assert!(grown <= 80 << 10, "{grown}");
+    assert!(grown <= 300 << 10, "{grown}");
 }
 
 #[test]

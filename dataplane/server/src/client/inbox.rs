@@ -24,7 +24,7 @@ pub(crate) const LINK_UNREAD_BYTES_MAX: usize = 2 * UNREAD_BYTES_MAX;
 const MONITOR_UNREAD_BYTES_MAX: usize = 8 << 20;
 
 /// Size of an inbox, in bytes, up to which a push is accepted whatever other connections use. Larger messages are shared.
-pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
+const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// Maximum size that the encoding adds to a word, in bytes.
 const WORD_BYTES_MAX: usize = 16;
@@ -209,9 +209,10 @@ impl Clients {
             inbox.pushes.push(push.clone());
             inbox.bytes += bytes;
             inbox.shared_bytes += push.shared.len();
-            // `relieve` closes slow subscribers before it comes to this. But it runs only between two polls, and one request could fill any
-            // amount of memory.
-            let is_too_much = inbox.bytes + inbox.shared_bytes > SMALL_BYTES_MAX && self.is_over(all_bytes_max);
+            // Above the limit, `relieve` closes the largest connections. But it runs only between two polls, and one request could fill any
+            // amount of memory before.
+            let is_too_much = inbox.bytes + inbox.shared_bytes > SMALL_BYTES_MAX
+                && self.is_over(all_bytes_max.saturating_add(all_bytes_max / 8));
             drop(inbox);
             if is_slow || is_too_much {
                 self.cut_off(client);

@@ -1,12 +1,11 @@
 //! Memory of a replica's connections: requests, replies, transactions, subscriptions and messages. Its ceiling is `maxmemory-clients`.
 //! Guarantees that it passes the ceiling by no more than one poll of one connection adds, however many connections there are: the largest
-//! ones are closed, and no other reads or runs requests until they have ended. `inbox` holds the same ceiling within a poll.
+//! ones are closed, and no other reads or runs requests until they have ended. Within a poll, `inbox` lets messages pass it by an eighth.
 
 use std::cmp::Reverse;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use super::inbox::SMALL_BYTES_MAX;
 use super::{Client, Clients, End};
 use crate::budget::MEMORY_BYTES_GUARANTEED;
 use crate::output::OUTPUT_BYTES_AHEAD;
@@ -91,16 +90,13 @@ impl Clients {
         !self.shedding.borrow().is_empty()
     }
 
-    /// Closes the largest connections if all of them together exceed their memory, but unauthenticated ones before any other. Slow
-    /// subscribers are closed a little earlier, so that there is space for the next messages to fast ones.
+    /// Closes the largest connections if all of them together exceed their memory, but unauthenticated ones before any other.
     pub(crate) fn relieve(&self, all_bytes_max: usize) {
-        let relieved_bytes = all_bytes_max / 8 * 7;
-        if !self.is_over(relieved_bytes) || self.is_shedding() {
+        if !self.is_over(all_bytes_max) || self.is_shedding() {
             return;
         }
-        let is_over = self.is_over(all_bytes_max);
         let mut candidates = self.list();
-        candidates.retain(|client| client.held_bytes() > 0 && (is_over || client.is_slow_subscriber()));
+        candidates.retain(|client| client.held_bytes() > 0);
         if candidates.iter().any(|client| client.is_unauthenticated.get()) {
             candidates.retain(|client| client.is_unauthenticated.get());
         }
@@ -122,12 +118,5 @@ impl Client {
     /// Memory that it keeps from being freed, in bytes.
     fn held_bytes(&self) -> usize {
         self.memory_bytes.get().max(self.unread_bytes())
-    }
-
-    /// Whether it gets pushes, and has fallen behind.
-    fn is_slow_subscriber(&self) -> bool {
-        let info = self.info.borrow();
-        let gets_pushes = info.is_link || info.is_monitor || info.subscriptions != [0; 3];
-        gets_pushes && self.unread_bytes() > SMALL_BYTES_MAX
     }
 }

@@ -13,6 +13,7 @@ use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, Scr
 use tracing::debug;
 
 use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
+use crate::budget::Share;
 use crate::layout::limit;
 use crate::output::Writer;
 use crate::replica::{MemoryNeed, Refusal, ScriptInfo};
@@ -20,6 +21,9 @@ use crate::statistics::{self, Excerpt};
 
 /// Time after which a script pauses.
 const SLICE: Duration = Duration::from_millis(5);
+
+/// Memory of a paused script's changes that isn't counted, in bytes.
+const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 
 /// Script that a session has begun.
 #[derive(Debug)]
@@ -36,6 +40,8 @@ pub(crate) struct RunningScript {
     /// Its request, with which a paused script appears in the statistics. `None` before the first pause.
     request: Option<(Registered, Rc<OwnedArgs>)>,
     took: Duration,
+    /// Memory of its changes while it is paused, taken from that of the tenant's connections.
+    changes: Option<Share>,
 }
 
 impl RunningScript {
@@ -56,6 +62,7 @@ impl RunningScript {
             database,
             request: None,
             took: Duration::ZERO,
+            changes: None,
         })
     }
 
@@ -284,8 +291,19 @@ impl Dispatch<'_, '_> {
             }
             (_, Some(stopped)) => Err(stopped),
             (Progress::Ended(Ok(answer)), None) => self.write_answer(&answer),
-            (Progress::Paused, None) => return None,
+            (Progress::Paused, None) => Err(self.count_changes(script).err()?),
         })
+    }
+
+    /// Takes memory for the changes of a script that pauses. Each shard of a tenant can have such a script.
+    fn count_changes(&mut self, script: &mut RunningScript) -> Result<(), Rejection> {
+        script.changes = None;
+        let bytes = self.turn.image().undoable_bytes();
+        if bytes > UNCOUNTED_BYTES_MAX {
+            let refused = SessionError::NoMemoryForChanges { bytes };
+            script.changes = Some(self.replica.scripts.take_memory(bytes).ok_or(refused)?);
+        }
+        Ok(())
     }
 
     /// Continues the paused script of this client.
@@ -358,6 +376,7 @@ impl Rejection {
             ) | Self::Session(
                 SessionError::Script(ScriptError::Stopped(_))
                     | SessionError::ScriptRefused(_)
+                    | SessionError::NoMemoryForChanges { .. }
                     | SessionError::ScriptsOff
                     | SessionError::Refused(
                         Refusal::TurnFull { .. } | Refusal::Command(CommandError::UndoTooLarge { .. })

@@ -112,6 +112,17 @@ impl ApplyChange for Hash {
         }
     }
 
+    fn new_in_tables(&self, change: &HashChange<'_>) -> Vec<usize> {
+        let (HashChange::Set { pairs }
+        | HashChange::SetExpiring { pairs, .. }
+        | HashChange::SetKeepingExpiries { pairs }) = change
+        else {
+            return Vec::new();
+        };
+        let new = pairs.iter().filter(|(name, _)| self.get(name).is_none());
+        new.map(|(name, value)| name.len() + value.len()).collect()
+    }
+
     fn event(change: &HashChange<'_>) -> Event {
         Event::hash(match change {
             HashChange::Set { .. } | HashChange::SetExpiring { .. } | HashChange::SetKeepingExpiries { .. } => "hset",

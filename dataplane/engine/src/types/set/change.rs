@@ -71,6 +71,14 @@ impl ApplyChange for Set {
         }
     }
 
+    fn new_in_tables(&self, change: &SetChange<'_>) -> Vec<usize> {
+        let SetChange::Add { members } = change else {
+            return Vec::new();
+        };
+        let new = members.iter().filter(|member| !self.contains(member));
+        new.map(|member| member.len()).collect()
+    }
+
     fn event(change: &SetChange<'_>) -> Event {
         Event::set(match change {
             SetChange::Add { .. } => "sadd",

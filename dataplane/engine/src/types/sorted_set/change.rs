@@ -72,6 +72,14 @@ impl ApplyChange for SortedSet {
         }
     }
 
+    fn new_in_tables(&self, change: &SortedSetChange<'_>) -> Vec<usize> {
+        let SortedSetChange::Add { elements } = change else {
+            return Vec::new();
+        };
+        let new = elements.iter().filter(|(_, member)| self.score(member).is_none());
+        new.map(|(_, member)| member.len()).collect()
+    }
+
     fn event(change: &SortedSetChange<'_>) -> Event {
         Event::sorted_set(match change {
             SortedSetChange::Add { .. } => "zadd",

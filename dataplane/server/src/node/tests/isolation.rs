@@ -86,6 +86,11 @@ async fn scripts_of_one_tenant_use_no_more_than_its_share_of_the_memory() {
     let fill = "local t = {} for i = 1, 20 do t[i] = ('x'):rep(2^20) .. i end";
     red.send(eval(fill)).await;
     red.expect("-ERR the script needs more than").await;
+    // Removed values wait for the end of the script.
+    let mut red = connect(address(&clusters[0])).await;
+    let undo = "for i = 1, 20 do redis.call('setrange', i, 2^20, 'x') redis.call('flushdb') end while true do end";
+    red.send(eval(undo)).await;
+    red.expect("-ERR the node has too little memory").await;
     let mut blue = connect(address(&clusters[1])).await;
     blue.send(eval("return #('x'):rep(2^23)")).await;
     blue.expect(":8388608\r\n").await;
