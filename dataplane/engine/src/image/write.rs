@@ -45,9 +45,9 @@ const KEYSPACE_BYTES: usize = 256 << 10;
 /// Keyspace events that are published for an effect.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Events {
-    /// Those of the effect's usual command.
+    /// The events of the effect's usual command.
     Usual,
-    /// This one, for the effect's key.
+    /// Another event for the effect's key.
     Instead(Event),
     None,
 }

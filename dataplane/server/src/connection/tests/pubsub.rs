@@ -262,7 +262,7 @@ async fn a_subscriber_that_keeps_up_is_not_closed_for_the_memory_of_others() {
     let (served, mut publisher) = serve_peer(with_little_memory()).await;
     let (mut fast, mut others) = (subscriber(&served, "news").await, Vec::new());
     let (unfinished, text) = (format!("*1\r\n$900000\r\n{}", "x".repeat(50_000)), "x".repeat(30_000));
-    // They fill the memory in small steps, and then beyond its limit.
+    // Unfinished requests fill the memory in small steps, and then beyond its limit.
     for _ in 0..LIMIT_BYTES / 40_000 {
         others.push(served.connect().await);
         others.last_mut().unwrap().send(&unfinished).await;
