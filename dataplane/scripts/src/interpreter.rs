@@ -23,7 +23,7 @@ use crate::compiler::{CODE_BYTES_MAX, CompileError, Compiler};
 use crate::error::{ScriptError, Stopped};
 use crate::header::{self, Flags};
 use crate::host::{Host, Requests};
-use crate::libraries::{bits, json, msgpack, structs};
+use crate::libraries::{bits, json, msgpack, search, structs};
 use crate::limits::{GLOBALS_SOURCE, Limits, Slice};
 
 /// Source of the global variables and of `redis`.
@@ -382,6 +382,7 @@ fn natives(lua: &Lua, options: Options<'_>, limits: &Rc<Limits>) -> mlua::Result
     natives.set("bit", bits::table(lua)?)?;
     natives.set("cjson", json::table(lua)?)?;
     natives.set("cmsgpack", msgpack::table(lua)?)?;
+    natives.set("search", search::table(lua)?)?;
     natives.set("struct", structs::table(lua)?)?;
     natives.set("version", version)?;
     let numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));

@@ -7,6 +7,7 @@
 pub(crate) mod bits;
 pub(crate) mod json;
 pub(crate) mod msgpack;
+pub(crate) mod search;
 pub(crate) mod structs;
 
 #[cfg(test)]

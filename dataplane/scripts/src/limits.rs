@@ -9,8 +9,8 @@ use mlua::{Error, Lua, Thread, VmState};
 
 use crate::error::Stopped;
 
-/// Maximum time for which scripts run without a pause. A shard is given up when its thread doesn't respond for 10 s.
-pub(crate) const UNPAUSED_MAX: Duration = Duration::from_secs(5);
+/// Maximum time for which a script or transaction runs without a pause. A shard is given up when its thread doesn't respond for 10 s.
+pub const UNPAUSED_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum time for which the code of a library runs when it is loaded.
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);

@@ -1,13 +1,22 @@
 -- What scripts see: the global variables, and the functions of `redis`.
 -- Runs once for each interpreter. Receives the functions and libraries that are written in Rust, and returns functions for the interpreter.
+-- Guarantees that no function works for much longer than it takes to read the interpreter's memory, without an interrupt. Luau has one at
+-- each call and each iteration in Lua, and at each position where it tries a pattern.
 
 local natives = ...
 local raw_pcall, raw_xpcall, error, type, rawget, select, tostring = pcall, xpcall, error, type, rawget, select, tostring
 local info, running, yield, collect = debug.info, coroutine.running, coroutine.yield, collectgarbage
 local create, wrap, freeze = coroutine.create, coroutine.wrap, table.freeze
+local find, gsub, match = string.find, string.gsub, string.match
 
 -- Maximum number of arguments of a function in Rust. Redis accepts about 8,000.
 local ARGUMENTS_MAX = 32768
+-- Number of arguments of a function up to which their length isn't checked.
+local FEW_ARGUMENTS = 8
+-- Maximum length of more arguments together, in bytes. They may all be the same long string, which is read each time.
+local ARGUMENT_BYTES_MAX = 2 ^ 27
+-- Maximum product of the lengths of a text and a pattern for which any search is quick.
+local QUICK_SEARCH_MAX = 2 ^ 26
 -- Maximum length of the name of a function, in bytes.
 local NAME_BYTES_MAX = 256
 -- Maximum length of the text of an error, in bytes. The rest is dropped.
@@ -27,8 +36,22 @@ local function fail(text)
     error({ err = "ERR " .. text }, 0)
 end
 
--- Returns the text of an error that was raised in Rust, and any other error as it is.
+-- Returns the innermost place of the script on the stack.
+local function place()
+    for level = 2, 20 do
+        local source, line = info(level, "sl")
+        if source == "user_script" or source == "user_function" then
+            return `{source}:{line}`
+        end
+    end
+    return "user_script:0"
+end
+
+-- Returns the text of an error that was raised in Rust, and any other error as it is. Replaces a place in this file by that of the script.
 local function text_of(problem)
+    if type(problem) == "string" then
+        return if find(problem, "^redis:%d+: ") then place() .. match(problem, ": .*") else problem
+    end
     return if type(problem) == "userdata" and problem ~= natives.cjson.null then natives.message(problem) else problem
 end
 
@@ -49,11 +72,22 @@ local function returned(level, succeeded, ...)
     error(catch((...)), level)
 end
 
+-- Raises an error if many arguments are too long together.
+local function check_arguments(...)
+    local bytes = 0
+    for _, value in { ... } do
+        bytes += if type(value) == "string" then #value else 0
+    end
+    if select("#", ...) > ARGUMENTS_MAX or bytes > ARGUMENT_BYTES_MAX then
+        error("too many arguments", 3)
+    end
+end
+
 -- Wraps a function in Rust, so that its errors are strings. Otherwise a script could collect them, and they use memory outside of the limit.
 local function guarded(native)
     return function(...)
-        if select("#", ...) > ARGUMENTS_MAX then
-            error("too many arguments", 2)
+        if select("#", ...) > FEW_ARGUMENTS then
+            check_arguments(...)
         end
         return returned(3, raw_pcall(native, ...))
     end
@@ -338,19 +372,79 @@ end
 keep(coroutine, "create resume running status wrap yield")
 keep(string, "byte char find format gmatch gsub len lower match rep reverse sub upper")
 keep(table, "concat foreach foreachi getn insert maxn remove sort")
-string.gfind = string.gmatch
 math.mod = math.fmod
 
-local gsub = string.gsub
+-- These take any number of arguments.
+for library, names in { [math] = { "max", "min" }, [string] = { "char", "format" } } do
+    for _, name in names do
+        local native = library[name]
+        library[name] = function(...)
+            if select("#", ...) > FEW_ARGUMENTS then
+                check_arguments(...)
+                -- Only Luau has this option. It calls `__tostring`.
+                if name == "format" and find(gsub(..., "%%%%", ""), "%*", 1, true) then
+                    error("invalid option '%*' to 'format'", 2)
+                end
+            end
+            return native(...)
+        end
+    end
+end
+
+local function is_less(one, other)
+    return one < other
+end
+
+-- Whether Luau can sort a list in little time: it has only numbers, or strings that aren't too long together.
+local function is_quick_to_sort(list)
+    local bytes = 0
+    for index = 1, if type(list) == "table" then rawlen(list) else 0 do
+        local value = rawget(list, index)
+        bytes += if type(value) == "number" then 0 elseif type(value) == "string" then #value else math.huge
+    end
+    return bytes <= ARGUMENT_BYTES_MAX
+end
+
+-- These call a function for each element. If it is built in, too, there would be no interrupt.
+for _, name in { "foreach", "foreachi", "sort" } do
+    local native = table[name]
+    table[name] = function(list, visit)
+        if type(visit) == "function" and info(visit, "s") == "[C]" then
+            return native(list, function(...)
+                return visit(...)
+            end)
+        end
+        return native(list, if visit == nil and name == "sort" and not is_quick_to_sort(list) then is_less else visit)
+    end
+end
+
+local search = guarded_library(natives.search)
+
+for _, name in { "find", "gmatch", "gsub", "match" } do
+    local native = string[name]
+    string[name] = function(...)
+        local text, pattern, from, is_plain = ...
+        if type(text) == "string" and type(pattern) == "string" and #text * #pattern > QUICK_SEARCH_MAX then
+            if native == find and (is_plain or not find(pattern, "[$^*+?.([%%-]")) then
+                return search.find(text, pattern, from)
+            end
+            search.check_pattern(text, pattern)
+        end
+        return native(...)
+    end
+end
+
+string.gfind = string.gmatch
+local checked_gsub = string.gsub
 
 -- Lua 5.1 ignores a `%` before any other character than a digit, and Luau refuses it.
 function string.gsub(text, pattern, replacement, count)
-    if type(replacement) == "string" and replacement:find("%%[^%d%%]") then
+    if type(replacement) == "string" and find(replacement, "%%[^%d%%]") then
         replacement = gsub(replacement, "%%(.)", function(escaped)
-            return not escaped:find("[%d%%]") and escaped
+            return not find(escaped, "[%d%%]") and escaped
         end)
     end
-    return gsub(text, pattern, replacement, count)
+    return checked_gsub(text, pattern, replacement, count)
 end
 
 -- Coroutines catch errors, too.
@@ -424,15 +518,7 @@ local function describe(problem)
     local text = if type(problem) == "table" then rawget(problem, "err") else "ERR " .. tostring(problem)
     text = if type(text) == "string" then text:sub(1, ERROR_BYTES_MAX) else "ERR unknown error"
     -- Applications compare this text, which Redis begins with a capital letter.
-    local found = { err = text:gsub("attempt to modify a readonly", "Attempt to modify a readonly"), place = "user_script:0" }
-    for level = 2, 20 do
-        local source, line = info(level, "sl")
-        if source == "user_script" or source == "user_function" then
-            found.place = `{source}:{line}`
-            break
-        end
-    end
-    return found
+    return { err = gsub(text, "attempt to modify a readonly", "Attempt to modify a readonly"), place = place() }
 end
 
 return {

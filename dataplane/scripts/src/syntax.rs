@@ -1,6 +1,8 @@
 //! Syntax of Lua 5.1: checks code, and writes it again for Luau.
 //! Guarantees that Luau reads only text that was written here, token by token, on the same lines. So nothing that Luau has added to the
 //! language reaches it: types, attributes, operators, statements, forms of numbers and strings, or options in comments.
+//! Guarantees that the code reaches an interrupt after a few operations on any path. Luau has them only at calls, returns and iterations,
+//! and one comparison of long strings takes milliseconds. So calls are added to long stretches without one.
 //!
 //! The grammar is that of the Lua 5.1 Reference Manual, section 8. Errors have the texts of Redis.
 
@@ -12,6 +14,12 @@ use self::lexer::{Lexer, Token};
 
 /// Maximum depth of nested blocks and expressions, as in Lua 5.1.
 const DEPTH_MAX: usize = 200;
+
+/// Number of variables and fields that code may access without a call, before one is added.
+const ACCESSES_MAX: usize = 32;
+
+/// Start of an added call. It returns its arguments.
+const CALL: &str = "(function(...) return ... end)(";
 
 const UNARY_OPERATORS: [&str; 3] = ["-", "#", "not"];
 const BINARY_OPERATORS: [&str; 15] = [
@@ -36,6 +44,8 @@ pub(crate) fn translate(code: &[u8]) -> Result<String, SyntaxError> {
         output: String::with_capacity(code.len()),
         output_line: 1,
         depth: 0,
+        accesses: 0,
+        accesses_peak: 0,
         scope: Scope {
             has_varargs: true,
             is_in_loop: false,
@@ -61,6 +71,10 @@ struct Parser<'c> {
     /// Line of the last token that was consumed.
     output_line: usize,
     depth: usize,
+    /// Number of accesses to variables and fields since the last call, on the path with the most.
+    accesses: usize,
+    /// Highest such number within the innermost [`Parser::branching`].
+    accesses_peak: usize,
     scope: Scope,
 }
 
@@ -84,15 +98,21 @@ type Parsed<T = ()> = Result<T, SyntaxError>;
 /// Statements.
 impl Parser<'_> {
     fn block(&mut self) -> Parsed {
-        self.nested(|parser| {
-            let mut is_last = false;
-            while !is_last && !parser.is_at_end_of_block() {
-                is_last = parser.is_at(&["return", "break"]);
-                parser.statement()?;
-                parser.accept(";")?;
+        self.nested(|parser| parser.branching(Self::statements))
+    }
+
+    fn statements(&mut self) -> Parsed {
+        let mut is_last = false;
+        while !is_last && !self.is_at_end_of_block() {
+            is_last = self.is_at(&["return", "break"]);
+            self.add_call(self.output.len(), ");");
+            self.statement()?;
+            // After an added call, a statement that begins with a parenthesis would be taken for arguments.
+            if !self.accept(";")? {
+                self.output.push(';');
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
     fn is_at_end_of_block(&self) -> bool {
@@ -102,7 +122,7 @@ impl Parser<'_> {
     fn statement(&mut self) -> Parsed {
         let line = self.lexer.line();
         if self.accept("if")? {
-            self.branches()?;
+            self.branching(Self::branches)?;
             self.close("end", "if", line)
         } else if self.accept("while")? {
             self.expression()?;
@@ -234,12 +254,20 @@ impl Parser<'_> {
 impl Parser<'_> {
     fn expression(&mut self) -> Parsed {
         self.nested(|parser| {
+            let (outer_peak, mut may_skip) = (std::mem::take(&mut parser.accesses_peak), false);
             loop {
                 while parser.is_at(&UNARY_OPERATORS) {
                     parser.advance()?;
                 }
+                let start = parser.output.len();
                 parser.operand()?;
+                parser.add_call(start, ")");
+                may_skip |= parser.is_at(&["and", "or"]);
+                if may_skip {
+                    parser.accesses = parser.accesses.max(parser.accesses_peak);
+                }
                 if !parser.is_at(&BINARY_OPERATORS) {
+                    parser.accesses_peak = parser.accesses_peak.max(outer_peak);
                     return Ok(());
                 }
                 parser.advance()?;
@@ -317,6 +345,7 @@ impl Parser<'_> {
         } else {
             return Ok(false);
         }
+        self.accesses = 0;
         Ok(true)
     }
 
@@ -339,6 +368,33 @@ impl Parser<'_> {
     }
 }
 
+/// Interrupts.
+impl Parser<'_> {
+    /// Consumes a rule of which any part may be skipped at run time, with the calls in it.
+    fn branching(&mut self, rule: fn(&mut Self) -> Parsed) -> Parsed {
+        let outer_peak = std::mem::replace(&mut self.accesses_peak, self.accesses);
+        rule(self)?;
+        self.accesses = self.accesses_peak;
+        self.accesses_peak = self.accesses_peak.max(outer_peak);
+        Ok(())
+    }
+
+    /// Makes the output from this offset on the argument of a call, if one is due.
+    fn add_call(&mut self, start: usize, end: &str) {
+        if self.accesses >= ACCESSES_MAX {
+            let line_breaks = self
+                .output
+                .bytes()
+                .skip(start)
+                .take_while(|byte| *byte == b'\n')
+                .count();
+            self.output.insert_str(start + line_breaks, CALL);
+            self.output.push_str(end);
+            self.accesses = 0;
+        }
+    }
+}
+
 /// Tokens.
 impl Parser<'_> {
     /// Writes the token, and reads the next one.
@@ -346,6 +402,8 @@ impl Parser<'_> {
         let line = self.lexer.line();
         self.output.extend((self.output_line..line).map(|_| '\n'));
         self.output_line = line;
+        self.accesses += usize::from(self.is_at_name() || self.is_at(&["..."]));
+        self.accesses_peak = self.accesses_peak.max(self.accesses);
         self.token.write_to(&mut self.output);
         self.output.push(' ');
         self.token = self.ahead.take().map_or_else(|| self.lexer.next(), Ok)?;

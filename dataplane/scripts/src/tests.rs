@@ -180,6 +180,16 @@ fn errors_have_the_text_of_redis_and_name_the_place() {
     let interpreter = interpreter();
     for (code, text, line) in [
         ("\nerror('x')", "ERR user_script:2: x", 2),
+        (
+            "\nstring.find('a', '%')",
+            "ERR user_script:2: malformed pattern (ends with '%')",
+            2,
+        ),
+        (
+            "\ntable.sort({{}, {}})",
+            "ERR user_script:2: attempt to compare table < table",
+            2,
+        ),
         ("error()", "ERR nil", 1),
         ("error({err = 'My thing'})", "My thing", 1),
         ("error({a = 1})", "ERR unknown error", 1),
@@ -445,6 +455,127 @@ fn a_script_that_can_not_pause_is_stopped_whatever_it_catches() {
         );
     }
     assert_eq!(reply(&interpreter, "return 1"), "(integer) 1");
+}
+
+/// Slice that ends soon after it has begun.
+const NEARLY_OVER: Slice = Slice {
+    pause_after: None,
+    busy_for: crate::limits::UNPAUSED_MAX.saturating_sub(Duration::from_millis(200)),
+};
+
+/// Each of these calls would take minutes or hours in some function. The test fails by its timeout.
+#[test]
+fn no_function_of_a_library_runs_for_long_without_an_interrupt() {
+    let interpreter = interpreter();
+    let names = "local names = {}
+        for _, library in ipairs{'bit', 'cjson', 'cmsgpack', 'math', 'string', 'struct', 'table'} do
+            for name, value in pairs(_G[library]) do
+                if type(value) == 'function' then names[#names + 1] = library .. '.' .. name end
+            end
+        end
+        return table.concat(names, ' ')";
+    let names = reply(&interpreter, names);
+    assert!(names.contains("string.find") && names.contains("table.sort"), "{names}");
+    // A function keeps these values, so that the time of a call isn't spent on making them.
+    let library = "#!lua name=x
+        local spaces = (' '):rep(2^22)
+        local one, two, needle = spaces .. 1, spaces .. 2, spaces:sub(2^21) .. 'x'
+        local set, many = '[' .. ('a'):rep(2^20) .. ' ]*x', {}
+        local calls = {{spaces, needle}, {spaces, needle, 1, true}, {spaces, set, ''}, many, {many}, {many, math.max}}
+        redis.register_function('call', function(_, args)
+            for i = 1, 30000 do many[i] = i % 3 == 0 and one or two end
+            calls[7], calls[8] = {('%d'):rep(29999), unpack(many, 2)}, {('i'):rep(29999), unpack(many, 2)}
+            local library, name = args[1]:match('(.*)%.(.*)')
+            local result = _G[library][name](unpack(calls[tonumber(args[2])]))
+            return type(result) == 'function' and result()
+        end)";
+    let functions = interpreter.load_library(library.as_bytes(), Instant::now()).unwrap();
+    for name in names.trim_matches('"').split(' ') {
+        for call in 1..=8 {
+            interpreter.collect_garbage();
+            let (keys, args): (_, OwnedArgs) = (OwnedArgs::default(), [name, &call.to_string()].iter().collect());
+            let mut execution = interpreter
+                .begin(&functions[0], keys.as_args(), args.as_args())
+                .unwrap();
+            let progress = interpreter.resume(&mut execution, &mut Echo::default(), NEARLY_OVER);
+            assert!(matches!(progress, Progress::Ended(_)), "{name} {call}");
+        }
+    }
+}
+
+#[test]
+fn code_without_calls_and_loops_is_stopped_on_any_path() {
+    let interpreter = interpreter();
+    let setup = "local s = (' '):rep(2^20) .. 1 local x = 0";
+    let skipped = "x = x x = x ".repeat(10);
+    for code in [
+        "x = s + 1 ".repeat(1000),
+        format!("x = {{{}}}", "s + 1, ".repeat(1000)),
+        format!(
+            "x = {}",
+            format!("x < 0 and {{{}}} or s + 1 < 0 or ", "x, ".repeat(40)).repeat(200)
+        ) + "x",
+        format!("x = s + 1 if x < 0 then {skipped} end ").repeat(1000),
+        format!("while true do x = s + 1 if x > 0 then break end {skipped} end ").repeat(1000),
+    ] {
+        // Without time, a script is stopped at its ninth interrupt. The setup and the end have fewer.
+        let over = Slice {
+            busy_for: crate::limits::UNPAUSED_MAX,
+            ..NEARLY_OVER
+        };
+        let (result, _) = run_in(over, &interpreter, &format!("{setup} {code}"));
+        assert_eq!(result, Err(Stopped::Stuck.into()), "{}", &code[..80]);
+        assert_eq!(run_in(over, &interpreter, setup).0.unwrap(), "(nil)");
+    }
+}
+
+#[test]
+fn added_calls_change_no_result() {
+    let interpreter = interpreter();
+    // One of these lengths puts a call around each operand.
+    for accesses in 0..40 {
+        let before = format!("local a, t = 2, {{}} t = {{{}}}", "a, ".repeat(accesses));
+        let code = "local function f(...) t = {a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a, a}
+                return {-a ^ a, a and nil or a, #{a, ...}, #{(...)}}
+            end
+            local b = a, a, a, a, 1
+            (f)(1)
+            local results = f(1, 2, 3)
+            results[5] = select(2, pcall(function() return a,
+                t.x.y end)):match('^%S+')
+            return results";
+        let expected = "[(integer) -4 (integer) 2 (integer) 4 (integer) 1 \"user_script:8:\"]";
+        let code = code.replace("t = {a, ", &format!("t = {{{}", "a, ".repeat(accesses)));
+        assert_eq!(reply(&interpreter, &format!("{before} {code}")), expected, "{accesses}");
+    }
+}
+
+#[test]
+fn a_search_in_a_long_text_finds_the_same() {
+    let interpreter = interpreter();
+    let setup = "local needle = ('n'):rep(100) local text = ('x'):rep(2^20) .. needle .. '.' .. needle";
+    for (call, expected) in [
+        ("text:find(needle)", "1048577 1048676"),
+        ("text:find('.' .. needle, 1, true)", "1048677 1048777"),
+        ("text:find('.' .. needle)", "1048576 1048676"),
+        ("text:find(needle, 1048578)", "1048678 1048777"),
+        ("text:find(needle, -100)", "1048678 1048777"),
+        ("text:find(needle, -2^30)", "1048577 1048676"),
+        ("text:find(needle, -99)", ""),
+        ("text:find(needle, 2^30)", ""),
+        ("#text:match('^[' .. needle .. 'x]+')", "1048676"),
+    ] {
+        let code = format!("{setup} return table.concat({{{call}}}, ' ')");
+        assert_eq!(reply(&interpreter, &code), format!("\"{expected}\""), "{call}");
+    }
+    let error = reply(
+        &interpreter,
+        &format!("{setup} text:find('%b[x[]' .. needle:rep(20) .. ']*')"),
+    );
+    assert!(
+        error.contains("user_script:1: pattern too complex: a set of 2003 bytes"),
+        "{error}"
+    );
 }
 
 #[test]

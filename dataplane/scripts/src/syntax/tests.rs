@@ -43,7 +43,7 @@ fn luau_gets_no_comment_and_only_plain_numbers_and_strings() {
         (b"f'\0\xff\\\\'", r#"f "\000\255\092" "#),
         (b"f[=[\r\n]]\n\r]=]", "f \n\n\"]]\\010\" "),
     ] {
-        assert_eq!(translate(code).unwrap(), expected);
+        assert_eq!(translate(code).unwrap(), format!("{expected};"));
     }
 }
 
