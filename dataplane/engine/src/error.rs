@@ -235,7 +235,7 @@ pub enum CommandError {
         "ERR the values are too large for one command, which may read {steps_max} elements and {keys_max} keys at most"
     )]
     TooMuchWork {
-        /// Maximum number of elements. An element counts as often as it is read.
+        /// Maximum number of elements. An element counts as often as it is read, and a long one once for each 256 bytes.
         steps_max: usize,
         /// Maximum number of keys. A key counts as often as it is named.
         keys_max: usize,

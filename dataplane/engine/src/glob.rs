@@ -87,6 +87,7 @@ fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
         if let [b'*', behind @ ..] = pattern {
+            *steps = steps.checked_sub(1)?;
             pattern = behind;
             retry = Some((behind, text));
             continue;

@@ -10,6 +10,9 @@ const STEPS_MAX: usize = 8 << 20;
 /// Maximum number of keys that one command may name. The effect of a command that stores its result contains all of them.
 const KEYS_MAX: usize = 64 << 10;
 
+/// Length of long members that counts as one step, in bytes. They are hashed or compared each time that they are read.
+const BYTES_PER_STEP: usize = 256;
+
 /// Work that a command may still do. A step takes about as long as reading an element of a set.
 pub(crate) struct Steps(usize);
 
@@ -39,15 +42,16 @@ pub(crate) fn check_keys(keys: usize) -> Result<(), CommandError> {
     if keys > KEYS_MAX { Err(too_much()) } else { Ok(()) }
 }
 
-/// Checks the number of elements to read, given the length of each source. A key that is named twice counts twice.
-pub(crate) fn check_steps(lens: &[usize], operation: Operation) -> Result<(), CommandError> {
-    let sources = lens.len();
-    let steps = match operation {
-        Operation::Union => lens.iter().sum::<usize>(),
-        Operation::Intersection => lens.iter().min().map_or(0, |len| len.saturating_mul(sources)),
-        Operation::Difference => lens.first().map_or(0, |len| len.saturating_mul(sources)),
+/// Checks the work to combine sets, given the length and the memory of each. A key that is named twice counts twice.
+pub(crate) fn check_steps(sets: &[(usize, usize)], operation: Operation) -> Result<(), CommandError> {
+    let steps_of = |(len, memory_bytes): &(usize, usize)| (memory_bytes / BYTES_PER_STEP).max(*len);
+    // Each member of one set is looked up in all others.
+    let looked_up = match operation {
+        Operation::Union => return Steps::new().spend(sets.iter().map(steps_of).sum()),
+        Operation::Intersection => sets.iter().min_by_key(|(len, _)| len),
+        Operation::Difference => sets.first(),
     };
-    Steps::new().spend(steps)
+    Steps::new().spend(looked_up.map_or(0, steps_of).saturating_mul(sets.len()))
 }
 
 fn too_much() -> CommandError {

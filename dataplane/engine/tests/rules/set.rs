@@ -132,8 +132,12 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
 #[test]
 fn a_combination_that_would_look_at_too_much_is_refused_and_stores_nothing() {
     let mut shard = shard_with("s", 10_000);
+    shard.run(&format!("SADD long {}", "x".repeat(1 << 20)));
     let times = |times: usize, key: &str| format!(" {key}").repeat(times);
     for line in [
+        format!("SINTERSTORE to{}", times(3000, "long")),
+        format!("ZUNIONSTORE to 3000{}", times(3000, "long")),
+        format!("SDIFF long{}", times(3000, "s")),
         format!("SUNION{}", times(900, "s")),
         format!("SUNIONSTORE to{}", times(900, "s")),
         format!("SINTERCARD 900{}", times(900, "s")),

@@ -3,6 +3,7 @@
 use crate::command::{Call, Command, newer, specs};
 use crate::commands::{check_keys, check_steps};
 use crate::number::natural;
+use crate::types::Value;
 use crate::{Args, CommandError, Image, Operation, Set};
 
 pub(super) const SUNION: Command = Command::new(
@@ -42,8 +43,8 @@ pub(super) fn sources<'i>(
 ) -> Result<Vec<Option<&'i Set>>, CommandError> {
     check_keys(keys.len())?;
     let sets = image.get_all(keys.iter())?;
-    let lens: Vec<_> = sets.iter().map(|set| set.map_or(0, Set::len)).collect();
-    check_steps(&lens, operation)?;
+    let size = |set: &Option<&Set>| set.map_or((0, 0), |set| (set.len(), set.memory_bytes()));
+    check_steps(&sets.iter().map(size).collect::<Vec<_>>(), operation)?;
     Ok(sets)
 }
 

@@ -91,8 +91,8 @@ impl<'a> Input<'a> {
     ) -> Result<Vec<Source<'i>>, CommandError> {
         check_keys(self.keys.len())?;
         let sets = image.get_all(self.keys.iter())?;
-        let lens: Vec<_> = sets.iter().map(|set| set.map_or(0, AnySet::len)).collect();
-        check_steps(&lens, operation)?;
+        let sizes: Vec<_> = sets.iter().map(|set| set.map_or((0, 0), AnySet::size)).collect();
+        check_steps(&sizes, operation)?;
         let weights = weights.iter().copied().chain(std::iter::repeat(Score::ONE));
         Ok(sets.into_iter().zip(weights).collect())
     }

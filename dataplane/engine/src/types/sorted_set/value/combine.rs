@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::effect::{Decoder, Encoded, encoded_choice};
 use crate::types::OtherType;
+use crate::types::Value;
 use crate::{EffectError, Score, Set, SortedSet, ValueRef};
 
 /// Operation that combines sets or sorted sets.
@@ -98,6 +99,14 @@ impl<'a> AnySet<'a> {
         match self {
             Self::SortedSet(set) => set.len(),
             Self::Set(set) => set.len(),
+        }
+    }
+
+    /// Returns the number of members, and the memory in bytes.
+    pub(crate) fn size(self) -> (usize, usize) {
+        match self {
+            Self::SortedSet(set) => (set.len(), set.memory_bytes()),
+            Self::Set(set) => (set.len(), set.memory_bytes()),
         }
     }
 
