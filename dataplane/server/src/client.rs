@@ -105,6 +105,9 @@ pub(crate) enum End {
     /// The client reads pushes more slowly than they arrive.
     #[error("the client has too many unread messages")]
     PushesUnread,
+    /// The messages of one request could not be delivered in time, so the client may have missed some.
+    #[error("messages take too long to deliver")]
+    DeliveryTooSlow,
     /// The client has stopped reading an RDB file.
     #[error("the client stopped reading")]
     ExportUnread,

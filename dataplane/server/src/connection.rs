@@ -20,7 +20,7 @@ use std::io::ErrorKind;
 use std::mem::discriminant;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
@@ -186,7 +186,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 Ok(())
             }
-            Some(reason @ (End::PushesUnread | End::KeepsMostMemory)) => {
+            Some(reason @ (End::PushesUnread | End::DeliveryTooSlow | End::KeepsMostMemory)) => {
                 if self.session.subscriber.is_some() || self.client.info.borrow().is_monitor {
                     self.replica.tallies.slow_subscribers.update(|count| count + 1);
                 }
@@ -515,6 +515,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.client.set_waker(cx.waker());
+        ready!(self.replica.pulse.poll_answered(cx));
         match self.step(cx) {
             Ok(has_more) => {
                 if has_more {

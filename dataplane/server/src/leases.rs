@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
 pub(crate) use self::observe::{Observed, Watcher, Watchers, observe_all};
-pub(crate) use self::pulse::Pulse;
+pub(crate) use self::pulse::{Pulse, STUCK_AFTER};
 use crate::clocks::Clocks;
 
 /// Epochs that the node owns. Shared by the threads of its tenants and the thread that renews.

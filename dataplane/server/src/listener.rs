@@ -128,7 +128,7 @@ impl Running {
 impl Listener {
     /// Serves clients until `stop` is set, and then until every connection has ended. Dropping the future ends them at once.
     pub(crate) async fn serve(self, listener: TcpListener, mut stop: watch::Receiver<bool>) {
-        let mut running = Running::default();
+        let (mut running, mut is_open) = (Running::default(), true);
         loop {
             let may_accept = running.beginning() < HANDSHAKES_MAX && !self.replica.clients.awaits_ended_clients();
             tokio::select! {
@@ -138,8 +138,10 @@ impl Listener {
                 Some(ended) = running.connections.join_next() => log_panic(ended),
                 Some(read) = running.headers.join_next() => self.header_read(read, &mut running),
                 Some(done) = running.handshakes.join_next() => self.handshake_done(done, &mut running),
-                accepted = listener.accept(), if may_accept => match accepted {
+                accepted = listener.accept(), if is_open && may_accept => match accepted {
                     Ok((stream, address)) => self.accepted(stream, address, &mut running),
+                    // The node has closed the port. Its order to stop follows.
+                    Err(error) if error.kind() == ErrorKind::InvalidInput => is_open = false,
                     Err(error) => pause_after(&error).await,
                 },
             }
@@ -323,6 +325,12 @@ pub(crate) fn open(address: SocketAddr) -> io::Result<net::TcpListener> {
     // The standard library chooses a short queue. Another call changes that.
     SockRef::from(&listener).listen(BACKLOG.into())?;
     Ok(listener)
+}
+
+/// Closes the port of a replica, although its worker still has handles of it. Linux then lets another socket listen there.
+pub(crate) fn close(listener: &net::TcpListener) {
+    // Fails only if it is closed already.
+    let _ = SockRef::from(listener).shutdown(net::Shutdown::Both);
 }
 
 /// Sets the options of a client's socket.

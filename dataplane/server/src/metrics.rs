@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use prometheus::{IntGauge, PullingGauge, Registry};
+use prometheus::{IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
 use tenure_ownership::{MeasuredOwner, Standing};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use self::families::{Families, Family, Label, Series, counter, gauge, histogram};
@@ -25,7 +25,7 @@ pub(crate) use self::plugins::register_plugins;
 use crate::commands::info::VERSION as REDIS_VERSION;
 use crate::replica::Measured;
 use crate::statistics::CommandTotals;
-use crate::worker::Order;
+use crate::worker::{Order, WorkerHandle};
 
 /// Timeout for the measurements of a worker. A worker that exceeds it counts as silent, and its shards are omitted.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -375,10 +375,11 @@ impl Series<'_> {
 /// Measures the shards of a node for its metrics, by asking its workers.
 #[derive(Clone)]
 pub struct Measurer {
-    workers: watch::Receiver<Vec<mpsc::WeakSender<Order>>>,
+    workers: watch::Receiver<Vec<WorkerHandle>>,
     newest: Newest,
     count: IntGauge,
     silent: IntGauge,
+    stuck: IntGaugeVec,
 }
 
 /// Latest measurements.
@@ -387,7 +388,7 @@ type Newest = Arc<Mutex<Vec<Measured>>>;
 impl Measurer {
     /// Registers the metrics of these workers. There are no measurements yet.
     pub(crate) fn register(
-        workers: watch::Receiver<Vec<mpsc::WeakSender<Order>>>,
+        workers: watch::Receiver<Vec<WorkerHandle>>,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
         let count = IntGauge::new(
@@ -398,6 +399,9 @@ impl Measurer {
             "tenure_workers_silent",
             "Threads that were busy with one command for a second, so that the metrics of their shards are missing.",
         )?;
+        let help = "Threads of a tenant that have been busy with one request for more than 10 s.";
+        let stuck = IntGaugeVec::new(Opts::new("tenure_workers_stuck", help), &["tenant"])?;
+        registry.register(Box::new(stuck.clone()))?;
         registry.register(Box::new(count.clone()))?;
         registry.register(Box::new(silent.clone()))?;
         let newest = Newest::default();
@@ -414,21 +418,23 @@ impl Measurer {
             newest,
             count,
             silent,
+            stuck,
         })
     }
 
     /// Measures all shards. Waits a second at most, and omits the shards of workers that don't answer by then.
     pub async fn measure(&self) {
-        let workers: Vec<_> = self
-            .workers
-            .borrow()
-            .iter()
-            .filter_map(mpsc::WeakSender::upgrade)
-            .collect();
+        let mut workers = self.workers.borrow().clone();
+        workers.retain(|worker| worker.orders.strong_count() > 0);
         let answers = join_all(workers.iter().map(ask)).await;
         let silent = answers.iter().filter(|answer| answer.is_none()).count();
         self.count.set(i64::try_from(workers.len()).unwrap_or(i64::MAX));
         self.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
+        self.stuck.reset();
+        for WorkerHandle { watched, .. } in &workers {
+            let of_tenant = self.stuck.with_label_values(&[&watched.tenant_name]);
+            of_tenant.add(watched.is_stuck().into());
+        }
         let measured = answers.into_iter().flatten().flatten().collect();
         // A panic can't leave a part of the measurements behind, because they are replaced as a whole.
         *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = measured;
@@ -442,7 +448,9 @@ impl fmt::Debug for Measurer {
 }
 
 /// Asks a worker for measurements. `None` if it didn't answer in time, or has ended.
-async fn ask(worker: &mpsc::Sender<Order>) -> Option<Vec<Measured>> {
+async fn ask(worker: &WorkerHandle) -> Option<Vec<Measured>> {
+    // The queue of a stuck worker must keep room for removals.
+    let worker = worker.orders.upgrade().filter(|_| !worker.watched.is_stuck())?;
     let (answer, answered) = oneshot::channel();
     let asking = async {
         worker.send(Order::Measure(answer)).await.ok()?;

@@ -34,6 +34,7 @@ use self::service::Service;
 use crate::budget::Pools;
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
+use crate::cluster_name::ClusterName;
 use crate::engines::Engines;
 use crate::forwarded::Forwarders;
 use crate::gateway::Gateway;
@@ -44,7 +45,9 @@ use crate::plugin::{Attached, PluginReport};
 use crate::replica::ReplicaReport;
 use crate::snapshots::Snapshots;
 use crate::tls::TlsError;
-use crate::worker::{self, NewReplica, Order, Reports, Shared, WorkerId, WorkerParts};
+use crate::worker::{
+    self, DEMOTE_AFTER, NewReplica, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, watch_all,
+};
 
 /// Creates the node's client of the log. The first runtime is for data, the second for lease renewals and queries, so
 /// that large writes don't delay these.
@@ -56,7 +59,7 @@ pub type LogFactoryError = Box<dyn std::error::Error + Send + Sync>;
 /// Timeout for workers when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for the removal of a replica whose port or stream is needed by another one. Longer than a removal may take.
+/// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of pending orders to a worker.
@@ -84,6 +87,8 @@ pub struct DataNodeOptions {
     pub clients_memory_bytes_max: usize,
     /// Maximum time that a reply waits for the log before its connection is closed. Default 10 s. Since 0.1.
     pub reply_deadline: Duration,
+    /// Processor time that a stuck thread may use before it gets the lowest priority. Default 60 s. Since 0.1.
+    pub demote_after: Duration,
     /// Engine version of the records that the node writes, and the newest that it reads. Default: the newest one. Other values are only for
     /// tests of upgrades. Since 0.1.
     pub engine_version: EngineVersion,
@@ -107,6 +112,7 @@ impl DataNodeOptions {
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
             reply_deadline: Duration::from_secs(10),
+            demote_after: DEMOTE_AFTER,
             engine_version: ENGINE_VERSION,
             seed,
             layout,
@@ -163,14 +169,15 @@ pub struct DataNode {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
     hosted: Mutex<Inventory>,
-    /// Channels for orders to the workers.
-    workers: watch::Sender<Vec<mpsc::WeakSender<Order>>>,
+    workers: watch::Sender<Vec<WorkerHandle>>,
     /// Streams of its replicas, without those that are being removed.
-    streams: watch::Sender<Vec<StreamId>>,
+    streams: watch::Sender<BTreeMap<StreamId, ClusterName>>,
     /// Plugins that run on the node.
     plugins: watch::Sender<Vec<Arc<Attached>>>,
     /// Closed when all workers have ended, since each has a sender.
     workers_alive: (mpsc::Sender<Infallible>, mpsc::Receiver<Infallible>),
+    /// Runtime that restarts workers.
+    supervisor: Handle,
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     /// Dropped after the workers, which need the log until they have ended.
@@ -198,7 +205,8 @@ impl DataNode {
     ) -> Result<Self, StartError> {
         let mut layout = options.layout;
         let stable_addresses = std::mem::take(&mut layout.gateway);
-        let (hosted, replicas) = Inventory::begin(options.node, options.workers, layout)?;
+        let mut hosted = Inventory::new(options.workers);
+        let replicas = hosted.bind_all(options.node, layout)?;
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let shared = Arc::new(Shared {
@@ -229,6 +237,9 @@ impl DataNode {
         });
         let (log, watchers) = (Arc::clone(&shared.log), Arc::clone(&shared.watchers));
         for_leases.run(move || observe_all(Arc::clone(&log), Arc::clone(&watchers), every));
+        let (workers, watched) = watch::channel(Vec::new());
+        let watching = Arc::clone(&shared);
+        for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
         let runtime = for_clients.runtime().clone();
         let gateway = Arc::new(Gateway::new(runtime, options.host, &shared.watchers, &shared.pools));
         let observing = Arc::clone(&gateway);
@@ -236,55 +247,58 @@ impl DataNode {
         let mut node = Self {
             shared,
             stop: watch::Sender::new(false),
-            workers: watch::Sender::default(),
+            workers,
             streams: watch::Sender::default(),
             plugins: watch::Sender::new(hosted.plugins()),
-            hosted: Mutex::new(hosted),
+            hosted: Mutex::new(Inventory::new(options.workers)),
+            supervisor: for_leases.runtime().clone(),
             workers_alive: mpsc::channel(1),
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             _services: [for_data, for_leases, for_clients],
         };
-        node.start_workers(replicas)?;
+        for (id, replicas) in replicas {
+            let tenant_name = replicas.first().map(|first| first.cluster.tenant_name.clone());
+            node.start_worker(&mut hosted, id, &tenant_name.unwrap_or_default(), replicas)?;
+        }
+        node.publish(&hosted);
+        node.hosted = Mutex::new(hosted);
         // An error was logged. The next call of `apply` tries again.
         let _ = node.forward(stable_addresses);
         Ok(node)
     }
 
-    fn start_workers(&mut self, replicas: Vec<(WorkerId, NewReplica)>) -> Result<(), StartError> {
-        let mut workers = BTreeMap::<WorkerId, Vec<NewReplica>>::new();
-        for (id, hosted) in replicas {
-            workers.entry(id).or_default().push(hosted);
-        }
-        let mut started = BTreeMap::new();
-        for (id, hosted) in workers {
-            started.insert(id, self.start_worker(id, hosted)?);
-        }
-        let inventory = self.hosted.get_mut();
-        inventory.workers = started;
-        let (workers, streams) = (inventory.orders(), inventory.streams());
-        self.workers.send_replace(workers);
-        self.streams.send_replace(streams);
-        Ok(())
-    }
-
-    /// Starts a worker with these replicas.
-    fn start_worker(&self, id: WorkerId, hosted: Vec<NewReplica>) -> Result<mpsc::Sender<Order>, StartError> {
-        let (orders, received) = mpsc::channel(ORDERS_MAX);
+    /// Starts a worker with these replicas. Returns the channel for its orders.
+    fn start_worker(
+        &self,
+        inventory: &mut Inventory,
+        id: WorkerId,
+        tenant_name: &str,
+        hosted: Vec<NewReplica>,
+    ) -> Result<mpsc::Sender<Order>, StartError> {
+        let ((orders, received), watched) = (mpsc::channel(ORDERS_MAX), Watched::new(tenant_name));
         let parts = WorkerParts {
             id,
             shared: Arc::clone(&self.shared),
+            watched: Arc::clone(&watched),
+            supervisor: self.supervisor.clone(),
             stop: self.stop.subscribe(),
             orders: received,
             alive: self.workers_alive.0.clone(),
         };
         worker::start(parts, hosted).map_err(StartError::Thread)?;
+        let handle = WorkerHandle {
+            orders: orders.downgrade(),
+            watched,
+        };
+        inventory.handles.insert(id, handle);
+        inventory.workers.insert(id, orders.clone());
         Ok(orders)
     }
 
     /// Publishes the streams and workers of the node.
     fn publish(&self, inventory: &Inventory) {
-        self.workers.send_replace(inventory.orders());
+        self.workers.send_replace(inventory.handles.values().cloned().collect());
         self.streams.send_replace(inventory.streams());
     }
 
@@ -298,9 +312,9 @@ impl DataNode {
         &self.shared.engines
     }
 
-    /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete.
+    /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete, or their worker is stuck.
     pub fn report(&self) -> Vec<ReplicaReport> {
-        self.shared.reports.list()
+        self.shared.reports.list(&self.streams.borrow())
     }
 
     /// Registers the metrics of its shards and plugins. Shards show their last measurements, see [`Measurer::measure`].
@@ -340,7 +354,7 @@ impl DataNode {
                 let mut replicas = report.iter();
                 replicas.any(|replica| replica.stream == *stream && replica.has_settled)
             };
-            if self.streams.borrow().iter().all(has_settled) {
+            if self.streams.borrow().keys().all(has_settled) {
                 return;
             }
             tokio::select! {

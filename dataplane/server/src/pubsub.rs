@@ -1,7 +1,7 @@
 //! Pub/sub on one replica: its subscribers, and the delivery of messages to them.
 //! Guarantees that a subscriber gets each message at most once for each of its subscriptions, and in the order of delivery. A publisher
-//! never waits for a subscriber. Leaves to the turn when a message is delivered, to `client` the limits of unread messages, and to `relay`
-//! the messages of other replicas.
+//! never waits for a subscriber. A delivery ends by its [`Deadline`]. Leaves to the turn when a message is delivered, to `client`
+//! the limits of unread messages, and to `relay` the messages of other replicas.
 //!
 //! ```text
 //!   PUBLISH, writes ──▶ Image ──▶ end of the request ──▶ deliver ──▶ inbox of each subscriber ──▶ output, held until the ticket
@@ -9,6 +9,7 @@
 //!                                  own links to others ─────┘
 //! ```
 
+mod deadline;
 mod links;
 mod subscriber;
 
@@ -20,9 +21,10 @@ use tenure_engine::glob::Pattern;
 use tenure_engine::{Message, MessageKind};
 use tenure_ownership::Ticket;
 
+pub(crate) use self::deadline::{Deadline, TooSlow};
 pub(crate) use self::links::Links;
 pub(crate) use self::subscriber::{SUBSCRIPTION_BYTES, Subscriber};
-use crate::client::{Client, Clients, Push};
+use crate::client::{Client, Clients, End, Push};
 
 /// Subscriptions of all clients of a replica.
 #[derive(Debug, Default)]
@@ -73,15 +75,22 @@ pub(crate) enum Origin {
 
 impl Channels {
     /// Returns the number of times that clients of this replica would get a message.
-    pub(crate) fn count(&self, message: Message<'_>) -> usize {
+    pub(crate) fn count(&self, message: Message<'_>, deadline: &mut Deadline<'_>) -> Result<usize, TooSlow> {
         let mut count = 0;
-        self.matching(message, |_, receivers| count += receivers.len());
-        count
+        self.matching(message, deadline, |_, receivers| count += receivers.len())?;
+        Ok(count)
     }
 
     /// Encodes a message for each name that it matches, and queues it for the subscribers of that name. `all_bytes_max`: the memory limit of
     /// all connections.
-    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin, clients: &Clients, all_bytes_max: usize) {
+    pub(crate) fn deliver(
+        &self,
+        message: Message<'_>,
+        origin: Origin,
+        clients: &Clients,
+        all_bytes_max: usize,
+        deadline: &mut Deadline<'_>,
+    ) -> Result<(), TooSlow> {
         let body = LazyCell::new(|| clients.body(message));
         let ticket = match origin {
             Origin::Here(ticket) => ticket,
@@ -98,33 +107,49 @@ impl Channels {
                 all_bytes_max,
             );
         };
-        self.matching(message, &mut send);
+        self.matching(message, deadline, &mut send)?;
         let name = kind_name(message.kind);
         if origin != Origin::Elsewhere
             && let Some(links) = self.tables.borrow()[Topic::Relay as usize].get(name)
         {
             send(&[name], links);
         }
+        Ok(())
     }
 
     /// Visits the names that a message matches, with the words that precede its channel for their subscribers.
-    fn matching(&self, message: Message<'_>, mut visit: impl FnMut(&[&[u8]], &Receivers)) {
+    fn matching(
+        &self,
+        message: Message<'_>,
+        deadline: &mut Deadline<'_>,
+        mut visit: impl FnMut(&[&[u8]], &Receivers),
+    ) -> Result<(), TooSlow> {
         let [channels, patterns, shard_channels, _] = &*self.tables.borrow();
-        if message.kind == MessageKind::Sharded {
-            let found = shard_channels.get(message.channel).into_iter();
-            return found.for_each(|receivers| visit(&[b"smessage"], receivers));
-        }
-        if let Some(receivers) = channels.get(message.channel) {
-            visit(&[b"message"], receivers);
+        let (names, word, patterns): (_, &[u8], _) = match message.kind {
+            MessageKind::Sharded => (shard_channels, b"smessage", None),
+            MessageKind::Plain | MessageKind::Event => (channels, b"message", Some(patterns)),
+        };
+        if let Some(receivers) = names.get(message.channel) {
+            deadline.check(message.channel, receivers)?;
+            visit(&[word], receivers);
         }
         // Patterns that are made to be slow share one limit, beyond which they don't match.
         let mut pattern = Pattern::default();
-        for (bytes, receivers) in patterns {
+        for (bytes, receivers) in patterns.into_iter().flatten() {
+            deadline.check(message.channel, receivers)?;
             pattern.replace(bytes);
             if pattern.matches(message.channel) {
                 visit(&[b"pmessage", bytes], receivers);
             }
         }
+        Ok(())
+    }
+
+    /// Closes all subscribers, and the links of other replicas.
+    pub(crate) fn end_subscribers(&self) {
+        let tables = self.tables.borrow();
+        let subscribers = tables.iter().flat_map(BTreeMap::values).flat_map(Receivers::values);
+        subscribers.for_each(|client| client.end(End::DeliveryTooSlow));
     }
 
     /// Returns the names of a topic that have subscribers and are wanted, in ascending order.

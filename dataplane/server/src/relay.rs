@@ -280,11 +280,12 @@ impl Link {
             let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
             let kind = kinds.into_iter().find(|kind| words.get(0) == Some(kind_name(*kind)))?;
             let (channel, payload) = (words.get(1)?, words.get(2)?);
-            replica.deliver(Message { kind, channel, payload }, Origin::Elsewhere);
+            replica.deliver([Message { kind, channel, payload }], Origin::Elsewhere);
             Some(())
         };
         loop {
             self.next(deliver).await?;
+            replica.give_way().await;
         }
     }
 

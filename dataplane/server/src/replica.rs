@@ -41,12 +41,13 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use tenure_engine::{CommandError, Image, ImageOptions, Message, Mode, Random};
 use tenure_log::{EngineVersion, Log, StreamStatus};
 use tenure_ownership::{LogPosition, Pipeline, Standing, Ticket};
-use tenure_scripts::Compiler;
+use tenure_scripts::{Compiler, UNPAUSED_MAX};
 use tenure_types::{BootTime, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 use tokio::sync::{Notify, watch as channel};
 
@@ -66,7 +67,7 @@ use crate::engines::Engines;
 use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::leases::{Leases, Pulse};
 use crate::plugin::{Evictor, PluginError, Plugins};
-use crate::pubsub::{Channels, Links, Origin, Topic};
+use crate::pubsub::{Channels, Deadline, Links, Origin, Topic};
 use crate::scripts::Scripts;
 use crate::snapshots::Snapshots;
 use crate::statistics::{CommandStatistics, Statistics};
@@ -106,6 +107,8 @@ pub(crate) enum Refusal {
     NoCredit,
     #[error("ERR The transaction or script writes more than {max} bytes")]
     TurnFull { max: usize },
+    #[error("ERR The transaction ran for more than {} s. Split it, or use faster commands", UNPAUSED_MAX.as_secs())]
+    TooSlow,
     #[error("ERR A key may have at most {max} bytes, nothing was executed")]
     KeyTooLong { max: usize },
     #[error("BUSY The shard is running a script. Wait for it, or stop it with {kill} KILL")]
@@ -173,7 +176,7 @@ pub(crate) struct Replica {
     restore_window: bool,
     clock: Arc<Clocks>,
     leases: Arc<Leases>,
-    pulse: Arc<Pulse>,
+    pub(crate) pulse: Arc<Pulse>,
     log: Arc<dyn Log>,
     snapshots: Option<Arc<dyn Snapshots>>,
     engine_version: EngineVersion,
@@ -421,10 +424,15 @@ impl Replica {
         self.slots_crossed_at.set(Some(self.clock.wall()));
     }
 
-    /// Sends a message to its subscribers.
-    pub(crate) fn deliver(&self, message: Message<'_>, origin: Origin) {
+    /// Sends messages to their subscribers.
+    pub(crate) fn deliver<'m>(&self, messages: impl IntoIterator<Item = Message<'m>>, origin: Origin) {
         let all_bytes_max = limit(self.cluster().spec.clients_memory_bytes());
-        self.channels.deliver(message, origin, &self.clients, all_bytes_max);
+        let (channels, mut deadline) = (&self.channels, Deadline::new(&self.clock));
+        let deliver = |message| channels.deliver(message, origin, &self.clients, all_bytes_max, &mut deadline);
+        if messages.into_iter().try_for_each(deliver).is_err() {
+            // A subscriber must not miss a message without noticing.
+            channels.end_subscribers();
+        }
     }
 
     /// Queues a push for clients.
@@ -443,6 +451,11 @@ impl Replica {
             polled
         })
         .await
+    }
+
+    /// Lets the thread give a sign of life, if one is requested. For loops whose steps may be slow.
+    pub(crate) async fn give_way(&self) {
+        poll_fn(|cx| self.pulse.poll_answered(cx)).await;
     }
 
     /// Returns the clocks of the node.
@@ -749,11 +762,20 @@ impl Replica {
     }
 }
 
-/// Frees a value on another thread. With millions of elements this takes seconds, and clients wait for this thread.
+/// Frees a value on another thread. With millions of elements this takes seconds, and clients wait for this thread. Each thread has one such
+/// helper, and frees the value itself while that is behind.
 pub(crate) fn drop_in_background<T: Send + 'static>(large: T) {
-    let thread = std::thread::Builder::new().name("forget".to_owned());
-    // If no thread can be started, `spawn` drops the closure, and the value with it.
-    let _ = thread.spawn(move || drop(large));
+    const BACKLOG_MAX: usize = 256;
+    thread_local! {
+        static HELPER: SyncSender<Box<dyn Send>> = {
+            let (sender, values) = sync_channel(BACKLOG_MAX);
+            let thread = std::thread::Builder::new().name("forget".to_owned());
+            let _ = thread.spawn(move || values.into_iter().for_each(drop));
+            sender
+        };
+    }
+    // Each of the errors contains the value.
+    let _ = HELPER.try_with(|helper| helper.try_send(Box::new(large)));
 }
 
 fn random_incarnation(random: &mut Random) -> Incarnation {

@@ -1,10 +1,11 @@
 //! Worker: a thread of one tenant, which runs its replicas with all their connections.
 //! Guarantees that a replica uses no other thread. So a tenant with slow commands doesn't block others, because the operating system
 //! shares the processor between threads. Replicas can be added and removed without disturbing the others. When the node stops or the last
-//! replica was removed, the worker releases its epochs and ends within a limited time.
+//! replica was removed, the worker releases its epochs and ends within a limited time. Leaves to [`watchdog`] a worker that doesn't answer.
 
 mod hosting;
 mod report;
+mod watchdog;
 
 use std::convert::Infallible;
 use std::io;
@@ -13,6 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -21,20 +23,21 @@ use tenure_log::{EngineVersion, Log};
 use tenure_ownership::Standing;
 use tenure_scripts::Compiler;
 use tenure_types::{LeaseLength, NodeId, StreamId, TenantId};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::LocalSet;
-use tracing::error;
+use tracing::{error, warn};
 
 use self::hosting::Hosting;
 pub(crate) use self::report::Reports;
+pub(crate) use self::watchdog::{DEMOTE_AFTER, Stuck, Watched, watch_all};
 use crate::budget::Pools;
 use crate::client::{ClientIds, End};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
 use crate::forwarded::Forwarders;
 use crate::layout::{ClusterLayout, ShardLayout, limit};
-use crate::leases::{Leases, Pulse, Watcher, Watchers};
+use crate::leases::{Leases, Watcher, Watchers};
 use crate::plugin::Attached;
 use crate::replica::{Measured, Replica, apply_observations};
 use crate::snapshots::Snapshots;
@@ -80,10 +83,20 @@ pub(crate) struct WorkerId {
     pub(crate) number: usize,
 }
 
+/// Handle of a worker that doesn't keep it alive.
+#[derive(Debug, Clone)]
+pub(crate) struct WorkerHandle {
+    pub(crate) orders: mpsc::WeakSender<Order>,
+    pub(crate) watched: Arc<Watched>,
+}
+
 /// Arguments of [`start`].
 pub(crate) struct WorkerParts {
     pub(crate) id: WorkerId,
     pub(crate) shared: Arc<Shared>,
+    pub(crate) watched: Arc<Watched>,
+    /// Runtime whose threads have the normal priority.
+    pub(crate) supervisor: Handle,
     pub(crate) stop: watch::Receiver<bool>,
     /// Orders from the node. The worker ends when the channel is closed.
     pub(crate) orders: mpsc::Receiver<Order>,
@@ -93,7 +106,7 @@ pub(crate) struct WorkerParts {
 
 /// Replica to be added to a worker, with its bound port.
 pub(crate) struct NewReplica {
-    pub(crate) listener: TcpListener,
+    pub(crate) listener: Arc<TcpListener>,
     pub(crate) cluster: Arc<ClusterLayout>,
     pub(crate) shard: ShardLayout,
     pub(crate) tls: Option<Arc<ServerConfig>>,
@@ -104,48 +117,94 @@ pub(crate) struct NewReplica {
 pub(crate) enum Order {
     /// Adds a replica. The worker must have none of the same stream.
     Host(Box<NewReplica>),
-    /// Stops and removes a replica. Answered when the removal is complete.
-    Remove(StreamId, oneshot::Sender<()>),
+    /// Stops and removes a replica.
+    Remove(StreamId, Removing),
     /// Changes the layout of a cluster, the TLS configuration for new connections, and the plugins.
     Cluster(Arc<ClusterLayout>, Option<Arc<ServerConfig>>, Vec<Arc<Attached>>),
     /// Requests the measurements of all replicas.
     Measure(oneshot::Sender<Vec<Measured>>),
 }
 
+/// Dropped when the removal of a replica is complete.
+pub(crate) struct Removing {
+    pub(crate) _done: oneshot::Sender<Infallible>,
+    /// Keeps the worker open for orders. Otherwise a tenant could get a new thread while its old one is stuck.
+    pub(crate) _orders: mpsc::Sender<Order>,
+}
+
+/// Worker before it runs on a thread.
+struct Worker {
+    parts: WorkerParts,
+    runtime: Runtime,
+    hosted: Vec<NewReplica>,
+}
+
 /// Starts a worker with these replicas.
-pub(crate) fn start(parts: WorkerParts, mut hosted: Vec<NewReplica>) -> io::Result<()> {
-    let pulse = Arc::<Pulse>::default();
-    let (parks, wakes) = (Arc::clone(&pulse), Arc::clone(&pulse));
+pub(crate) fn start(parts: WorkerParts, hosted: Vec<NewReplica>) -> io::Result<()> {
+    let (parks, wakes) = (Arc::clone(&parts.watched.pulse), Arc::clone(&parts.watched.pulse));
     let runtime = Builder::new_current_thread()
         .enable_all()
         .on_thread_park(move || parks.set_awake(false))
         .on_thread_unpark(move || wakes.set_awake(true))
         .build()?;
-    let tenant = parts.id.tenant;
+    // The thread waits for this.
+    let _ = start_thread()?.send(Worker { parts, runtime, hosted });
+    Ok(())
+}
+
+/// Starts a thread that runs the worker which it is sent. The thread has the priority of the caller.
+fn start_thread() -> io::Result<SyncSender<Worker>> {
+    let (sender, worker) = sync_channel(1);
     let thread = thread::Builder::new()
         // All workers have the same name, because thread names are label values of a metric. Other metrics have the
         // processor time of each tenant.
         .name("worker".to_owned())
         .stack_size(STACK_BYTES);
-    let body = move || {
-        let mut parts = parts;
-        loop {
-            let mut hosting = Hosting::new(Arc::clone(&parts.shared), tenant, Arc::clone(&pulse));
-            let running = run(&mut parts, &mut hosting, hosted, Arc::clone(&pulse));
-            // Unwind safety: after a panic only the list of replicas is used, not their state.
-            let ended = catch_unwind(AssertUnwindSafe(|| LocalSet::new().block_on(&runtime, running)));
-            if let Ok(Ended::Stopped) = ended {
-                break;
+    thread.spawn(move || worker.recv().map(work))?;
+    Ok(sender)
+}
+
+fn work(worker: Worker) {
+    let Worker {
+        mut parts,
+        runtime,
+        mut hosted,
+    } = worker;
+    let watched = Arc::clone(&parts.watched);
+    watched.enter();
+    loop {
+        let mut hosting = Hosting::new(Arc::clone(&parts.shared), parts.id.tenant, Arc::clone(&watched));
+        let running = async {
+            // The sign of life is given here and not by a task, so that orders are taken with each one.
+            tokio::select! {
+                biased;
+                () = watched.demoted() => Ended::Demoted,
+                never = watched.pulse.beat() => never,
+                ended = run(&mut parts, &mut hosting, hosted) => ended,
             }
-            // All connections of this thread have ended. Writes without a verdict may be lost, committed ones are in the log.
-            error!(worker = ?parts.id, "a worker panicked, restarting it");
-            hosted = hosting.into_replicas();
-            thread::sleep(RESTART_DELAY);
+        };
+        // Unwind safety: after a panic only the list of replicas is used, not their state.
+        let ended = catch_unwind(AssertUnwindSafe(|| LocalSet::new().block_on(&runtime, running)));
+        // All connections of this thread have ended. Writes without a verdict may be lost, committed ones are in the log.
+        hosted = hosting.into_replicas();
+        match ended.unwrap_or(Ended::ByDefect) {
+            Ended::Stopped => break,
+            Ended::ByDefect => {
+                error!(worker = ?parts.id, "a worker panicked, restarting it");
+                thread::sleep(RESTART_DELAY);
+            }
+            Ended::Demoted => match runtime.block_on(parts.supervisor.spawn(async { start_thread() })) {
+                Ok(Ok(thread)) => {
+                    warn!(worker = ?parts.id, "restarting a worker that was stuck");
+                    return drop(thread.send(Worker { parts, runtime, hosted }));
+                }
+                failed => error!(worker = ?parts.id, ?failed, "a worker that was stuck keeps the lowest priority"),
+            },
         }
-        runtime.shutdown_timeout(LAST_REPLIES_TIMEOUT);
-        drop(parts.alive);
-    };
-    thread.spawn(body).map(drop)
+    }
+    watched.pulse.set_awake(false);
+    runtime.shutdown_timeout(LAST_REPLIES_TIMEOUT);
+    drop(parts.alive);
 }
 
 /// Reason why a worker ended.
@@ -154,16 +213,17 @@ enum Ended {
     Stopped,
     /// A task that all replicas need has panicked.
     ByDefect,
+    /// The thread was stuck, and has the lowest priority now.
+    Demoted,
 }
 
-async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<NewReplica>, pulse: Arc<Pulse>) -> Ended {
+async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<NewReplica>) -> Ended {
     let shared = Arc::clone(&parts.shared);
     hosted.into_iter().for_each(|hosted| hosting.host(hosted));
     let watcher = Watcher::new(&shared.watchers);
     let observing = apply_observations(watcher, Rc::clone(hosting.replicas()), shared.lease.as_duration() / 6);
     let mut observing = tokio::task::spawn_local(observing);
     let mut reporting = tokio::task::spawn_local(hosting.reporting());
-    tokio::task::spawn_local(async move { pulse.beat().await });
     let defect = loop {
         tokio::select! {
             // A dropped sender means that the node has stopped.

@@ -620,6 +620,23 @@ tests:
               description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
               runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
 
+  - name: TenureTenantThreadStuck
+    interval: 15s
+    input_series:
+      - {series: 'tenure_workers_stuck{instance="data-1", tenant="red"}', values: '0 1x20'}
+      # One slow command, twice.
+      - {series: 'tenure_workers_stuck{instance="data-1", tenant="blue"}', values: '0 1 1 0 0 1 1 1 1 0x12'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TenureTenantThreadStuck}
+      - eval_time: 2m
+        alertname: TenureTenantThreadStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: data-1, tenant: red}
+            exp_annotations:
+              summary: "A thread of tenant red on data node data-1 does not answer."
+              description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
+              runbook: ops/docs/alerts.md#tenuretenantthreadstuck
+
   - name: TenureControlPlaneDown
     interval: 15s
     input_series:

@@ -326,6 +326,17 @@ groups:
           description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
           runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
 
+      # One command on a very large value can take longer than 10 s, but not a minute.
+      - alert: TenureTenantThreadStuck
+        expr: sum by (instance, zone, tenant) (tenure_workers_stuck) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A thread of tenant {{ $labels.tenant }} on data node {{ $labels.instance }} does not answer."
+          description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
+          runbook: ops/docs/alerts.md#tenuretenantthreadstuck
+
       # Without targets, Prometheus has not reached a control plane since its own start. A control plane whose database fails does
       # nothing either. It retries once a second, so ten failures are not a coincidence.
       - alert: TenureControlPlaneDown

@@ -205,8 +205,9 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     let functions = current(call)?;
     let libraries = call.turn.image().libraries();
-    let is_wanted = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name));
-    let wanted: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();
+    let pattern = glob::Pattern::new(pattern.unwrap_or(b"*"))?;
+    let wanted: Vec<_> = libraries.iter().filter(|(name, _)| pattern.matches(name)).collect();
+    pattern.check()?;
     let reply = &mut *call.reply;
     reply.array(wanted.len());
     for (name, code) in wanted {

@@ -4,6 +4,7 @@
 use tenure_engine::command::{Flags, specs};
 use tenure_engine::{Message, MessageKind};
 
+use crate::pubsub::Deadline;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const PUBLISH: SessionCommand = SessionCommand::new(
@@ -25,8 +26,9 @@ pub(super) const SPUBLISH: SessionCommand = SessionCommand::new(
 fn publish(call: &mut SessionCall<'_, '_>, kind: MessageKind) -> Result<Then, SessionError> {
     let (channel, payload) = (&call.args[1], &call.args[2]);
     let message = Message { kind, channel, payload };
+    let mut deadline = Deadline::new(call.replica.clock());
+    let receivers = call.replica.channels.count(message, &mut deadline)?;
     call.turn.publish(message)?;
-    let receivers = call.replica.channels.count(message);
     call.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
     Ok(Then::GoOn)
 }

@@ -14,5 +14,6 @@ mod pubsub;
 mod requests;
 mod routing;
 mod scripts;
+mod slow;
 mod statistics;
 mod transactions;

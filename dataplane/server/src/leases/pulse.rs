@@ -1,7 +1,9 @@
-//! Watchdog: detects from another thread whether a thread is stuck.
-//! An idle thread is never woken for this.
+//! Sign of life of a thread: shows another thread whether it is stuck.
+//! Guarantees that a thread with many slow tasks answers between any two of them. An idle thread is never woken for this.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tenure_ownership::AtomicTime;
@@ -19,6 +21,8 @@ pub(crate) struct Pulse {
     /// Time of a request for a sign of life that was not answered yet.
     requested_at: AtomicTime,
     request: Notify,
+    /// Tasks that wait for the answer, in the order in which they continue.
+    waiting: Mutex<Vec<Waker>>,
 }
 
 impl Pulse {
@@ -28,11 +32,24 @@ impl Pulse {
     }
 
     /// Answers requests for a sign of life. Runs on the observed thread. Never returns.
-    pub(crate) async fn beat(&self) {
+    pub(crate) async fn beat<T>(&self) -> T {
         loop {
             self.request.notified().await;
             self.requested_at.set(None);
+            let waiting = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+            waiting.into_iter().for_each(Waker::wake);
         }
+    }
+
+    /// Pending while a sign of life is requested. Tasks of the observed thread call this before work that may be slow. The runtime would
+    /// otherwise run dozens of them before it looks at orders, sockets and timers.
+    pub(crate) fn poll_answered(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.requested_at.get().is_none() {
+            return Poll::Ready(());
+        }
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.push(cx.waker().clone());
+        Poll::Pending
     }
 
     /// Whether the thread has been busy with a single task for longer than [`STUCK_AFTER`]. Must be called more often than that.
@@ -70,7 +87,7 @@ mod tests {
         assert!(!pulse.is_stuck(at(100)) && !pulse.is_stuck(at(110)));
         assert!(pulse.is_stuck(at(111)));
         // The thread reaches its next task.
-        let _ = tokio::time::timeout(Duration::ZERO, pulse.beat()).await;
+        let _ = tokio::time::timeout(Duration::ZERO, pulse.beat::<()>()).await;
         assert!(!pulse.is_stuck(at(112)) && !pulse.is_stuck(at(122)));
     }
 }

@@ -97,7 +97,7 @@ fn an_owner_whose_thread_is_busy_keeps_its_lease_until_the_thread_counts_as_stuc
     let world = World::new();
     world.thread.set_awake(true);
     let step = LENGTH.as_duration() / 6;
-    let steps = pulse::STUCK_AFTER.as_nanos() / step.as_nanos();
+    let steps = STUCK_AFTER.as_nanos() / step.as_nanos();
     for _ in 0..=steps {
         world.renew();
         assert_eq!(world.owned.lease_start(), Some(world.clock.boot()));

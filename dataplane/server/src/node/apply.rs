@@ -5,7 +5,6 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tenure_types::StreamId;
@@ -13,27 +12,24 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::hosted::{HostedCluster, HostedReplica, Identity, Inventory, Removal};
+use super::hosted::{HostedCluster, HostedReplica, Identity, Inventory};
 use super::{DataNode, StartError};
 use crate::cluster_name::ClusterName;
 use crate::gateway::ClosedPorts;
 use crate::layout::{GatewayLayout, Layout, ShardLayout};
+use crate::listener;
 use crate::replica::{Refused, error_chain};
-use crate::worker::Order;
+use crate::worker::{Order, Removing, Stuck};
 
 /// Reason why a replica isn't hosted.
 #[derive(Debug, thiserror::Error)]
 enum HostError {
-    /// The removal of another replica isn't complete yet.
-    #[error("shard {shard} of cluster {cluster} waits for the removal of {stream} at {address}, retrying")]
-    Blocked {
-        cluster: String,
-        shard: String,
-        /// Stream of the removed replica.
-        stream: StreamId,
-        /// Address of the removed replica.
-        address: SocketAddr,
-    },
+    /// The removal of an earlier replica of the shard isn't complete yet.
+    #[error("shard {shard} of cluster {cluster} waits for the removal of its earlier replica, retrying")]
+    Blocked { cluster: String, shard: String },
+    /// The tenant's thread is stuck.
+    #[error(transparent)]
+    Stuck(#[from] Stuck),
     /// The queue of the tenant's thread is full.
     #[error("the tenant's thread is busy with a command, retrying")]
     Busy,
@@ -50,7 +46,7 @@ fn order(orders: &mpsc::Sender<Order>, order: Order) -> Result<(), HostError> {
 impl DataNode {
     /// Hosts what the layout says. Returns the parts that were refused, which can succeed in a later call. `unchanged`:
     /// clusters with an invalid new configuration, which keep their current one. Waits for the removal of a replica only if
-    /// its port or stream is needed, and at most for 10 s.
+    /// its stream is needed, and at most for 10 s.
     pub async fn apply(&self, mut layout: Layout, unchanged: &BTreeSet<ClusterName>) -> Vec<Refused> {
         let mut inventory = self.hosted.lock().await;
         let mut refused = Vec::new();
@@ -132,7 +128,8 @@ impl DataNode {
                 continue;
             }
             let workers = inventory.workers.iter().filter(|(id, _)| id.tenant == name.tenant);
-            let results = workers.map(|(_, orders)| {
+            let results = workers.map(|(id, orders)| {
+                inventory.check_answers(*id)?;
                 order(
                     orders,
                     Order::Cluster(
@@ -161,7 +158,7 @@ impl DataNode {
     ) {
         inventory
             .removals
-            .retain_mut(|removal| matches!(removal.done.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
+            .retain(|_, done| matches!(done.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
         let is_wanted = |stream: &StreamId, replica: &HostedReplica| {
             wanted
                 .get(stream)
@@ -173,19 +170,22 @@ impl DataNode {
             .filter(|(stream, replica)| !is_wanted(stream, replica));
         let unwanted: Vec<_> = unwanted.map(|(stream, replica)| (*stream, replica.clone())).collect();
         for (stream, replica) in unwanted {
-            let (results, done) = oneshot::channel();
-            let orders = inventory.workers.get(&replica.worker);
-            if let Some(Err(error)) = orders.map(|orders| order(orders, Order::Remove(stream, results))) {
+            let (_done, done) = oneshot::channel();
+            let remove = |orders: &mpsc::Sender<Order>| {
+                let _orders = orders.clone();
+                order(orders, Order::Remove(stream, Removing { _done, _orders }))
+            };
+            if let Some(Err(error)) = inventory.workers.get(&replica.worker).map(remove) {
                 refused.push(Refused::new(replica.identity.cluster, Some(stream), &error));
                 continue;
             }
             info!(cluster = %replica.identity.cluster.name, %stream, "removing a shard");
             inventory.replicas.remove(&stream);
-            inventory.removals.push(Removal {
-                stream,
-                address: replica.identity.address,
-                done,
-            });
+            // The worker may be busy for long, and another tenant may be given the port.
+            if let Some(listener) = replica.listener.upgrade() {
+                listener::close(&listener);
+            }
+            inventory.removals.insert(stream, done);
         }
         inventory.stop_idle_workers();
         self.publish(inventory);
@@ -207,37 +207,34 @@ impl DataNode {
         {
             return Ok(());
         }
-        let blocks = |removal: &Removal| removal.stream == stream || removal.address == identity.address;
-        for removal in inventory.removals.iter_mut().filter(|removal| blocks(removal)) {
-            // An earlier replica may already have waited for this removal.
-            if removal.done.is_terminated() {
-                continue;
-            }
-            // Two replicas of one stream would conflict: the removal of the first would also remove the second.
-            let has_left = tokio::time::timeout_at(deadline, &mut removal.done).await.is_ok();
-            if !has_left {
-                return Err(HostError::Blocked {
-                    cluster: cluster.layout.name.clone(),
-                    shard: shard.name.clone(),
-                    stream: removal.stream,
-                    address: removal.address,
-                });
-            }
-        }
-        inventory
-            .removals
-            .retain(|removal| !blocks(removal) || !removal.done.is_terminated());
-        let hosted = inventory.bind(cluster, shard, identity)?;
         let worker = inventory.least_loaded_worker(identity.cluster.tenant);
-        let orders = match inventory.workers.entry(worker) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(free) => free.insert(self.start_worker(worker, Vec::new())?),
+        inventory.check_answers(worker)?;
+        // Two replicas of one stream would conflict: the removal of the first would also remove the second.
+        if let Some(done) = inventory.removals.get_mut(&stream) {
+            let blocked = |_| HostError::Blocked {
+                cluster: cluster.layout.name.clone(),
+                shard: shard.name.clone(),
+            };
+            let _closed = tokio::time::timeout_at(deadline, done).await.map_err(blocked)?;
+            inventory.removals.remove(&stream);
+        }
+        let hosted = inventory.bind(cluster, shard, identity)?;
+        let listener = Arc::downgrade(&hosted.listener);
+        let running = inventory
+            .handles
+            .get(&worker)
+            .and_then(|handle| handle.orders.upgrade());
+        let orders = match running {
+            Some(orders) => orders,
+            None => self.start_worker(inventory, worker, &cluster.layout.tenant_name, Vec::new())?,
         };
-        order(orders, Order::Host(Box::new(hosted)))?;
+        order(&orders, Order::Host(Box::new(hosted)))?;
+        inventory.workers.insert(worker, orders);
         inventory.replicas.insert(
             stream,
             HostedReplica {
                 worker,
+                listener,
                 identity: identity.clone(),
             },
         );
@@ -295,11 +292,7 @@ fn check_clusters(
 
 /// Sorts replicas that wait for a removal last.
 fn unblocked_first(inventory: &Inventory, wanted: BTreeMap<StreamId, Wanted>) -> Vec<(StreamId, Wanted)> {
-    let waits = |stream: StreamId, identity: &Identity| {
-        let mut removals = inventory.removals.iter();
-        removals.any(|removal| removal.stream == stream || removal.address == identity.address)
-    };
     let mut wanted: Vec<_> = wanted.into_iter().collect();
-    wanted.sort_by_key(|(stream, (identity, ..))| waits(*stream, identity));
+    wanted.sort_by_key(|(stream, _)| inventory.removals.contains_key(stream));
     wanted
 }

@@ -2,9 +2,10 @@
 //! Plain data with queries. Binds ports, but sends no orders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::convert::Infallible;
+use std::net::{SocketAddr, TcpListener};
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use rustls::ServerConfig;
 use tenure_plugin_abi::Fault;
@@ -15,7 +16,7 @@ use super::StartError;
 use crate::cluster_name::ClusterName;
 use crate::layout::{ClusterLayout, Layout, ShardLayout};
 use crate::plugin::Attached;
-use crate::worker::{NewReplica, Order, WorkerId};
+use crate::worker::{NewReplica, Order, Stuck, WorkerHandle, WorkerId};
 use crate::{listener, tls};
 
 /// Clusters, replicas and workers of a node.
@@ -23,11 +24,14 @@ use crate::{listener, tls};
 pub(super) struct Inventory {
     /// Maximum number of workers for each tenant.
     workers_max: usize,
-    /// Order channel of each worker. A worker ends when it is removed here.
+    /// Order channel of each worker with replicas. A worker ends when it is removed here, and its removals are complete.
     pub(super) workers: BTreeMap<WorkerId, mpsc::Sender<Order>>,
+    /// All workers that may still run.
+    pub(super) handles: BTreeMap<WorkerId, WorkerHandle>,
     pub(super) clusters: BTreeMap<ClusterName, HostedCluster>,
     pub(super) replicas: BTreeMap<StreamId, HostedReplica>,
-    pub(super) removals: Vec<Removal>,
+    /// Replicas that are being removed. The channel closes when that is complete.
+    pub(super) removals: BTreeMap<StreamId, oneshot::Receiver<Infallible>>,
 }
 
 /// Cluster with its current configuration.
@@ -42,9 +46,10 @@ pub(super) struct HostedCluster {
 }
 
 /// Replica and its worker.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(super) struct HostedReplica {
     pub(super) worker: WorkerId,
+    pub(super) listener: Weak<TcpListener>,
     pub(super) identity: Identity,
 }
 
@@ -58,30 +63,25 @@ pub(super) struct Identity {
     seed: u64,
 }
 
-/// Replica that is being removed.
-#[derive(Debug)]
-pub(super) struct Removal {
-    pub(super) stream: StreamId,
-    pub(super) address: SocketAddr,
-    /// Notified or closed when the removal is complete.
-    pub(super) done: oneshot::Receiver<()>,
-}
-
 impl Inventory {
-    /// Binds the ports of a layout's shards. Returns each replica with its worker.
-    pub(super) fn begin(
-        node: NodeId,
-        workers_max: NonZeroUsize,
-        layout: Layout,
-    ) -> Result<(Self, Vec<(WorkerId, NewReplica)>), StartError> {
-        let mut inventory = Self {
+    pub(super) fn new(workers_max: NonZeroUsize) -> Self {
+        Self {
             workers_max: workers_max.get(),
             workers: BTreeMap::new(),
+            handles: BTreeMap::new(),
             clusters: BTreeMap::new(),
             replicas: BTreeMap::new(),
-            removals: Vec::new(),
-        };
-        let mut all = Vec::new();
+            removals: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the first layout, and binds the ports of its shards. Returns the replicas of each worker.
+    pub(super) fn bind_all(
+        &mut self,
+        node: NodeId,
+        layout: Layout,
+    ) -> Result<BTreeMap<WorkerId, Vec<NewReplica>>, StartError> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
         layout.check()?;
         for cluster in layout.clusters {
             let cluster = HostedCluster::of(cluster, None)?;
@@ -89,16 +89,22 @@ impl Inventory {
                 let Some(identity) = Identity::of(&cluster.layout, shard, node) else {
                     continue;
                 };
-                let hosted = inventory.bind(&cluster, shard, &identity)?;
-                let worker = inventory.least_loaded_worker(identity.cluster.tenant);
-                inventory
-                    .replicas
-                    .insert(shard.stream, HostedReplica { worker, identity });
-                all.push((worker, hosted));
+                let hosted = self.bind(&cluster, shard, &identity)?;
+                let worker = self.least_loaded_worker(identity.cluster.tenant);
+                let listener = Arc::downgrade(&hosted.listener);
+                self.replicas.insert(
+                    shard.stream,
+                    HostedReplica {
+                        worker,
+                        listener,
+                        identity,
+                    },
+                );
+                all.entry(worker).or_default().push(hosted);
             }
-            inventory.clusters.insert(ClusterName::of(&cluster.layout), cluster);
+            self.clusters.insert(ClusterName::of(&cluster.layout), cluster);
         }
-        Ok((inventory, all))
+        Ok(all)
     }
 
     /// Binds the port of a replica.
@@ -122,7 +128,7 @@ impl Inventory {
             source,
         })?;
         Ok(NewReplica {
-            listener,
+            listener: Arc::new(listener),
             cluster: Arc::clone(&cluster.layout),
             shard: shard.clone(),
             tls: cluster.tls.clone(),
@@ -148,11 +154,16 @@ impl Inventory {
         let replicas = &self.replicas;
         self.workers
             .retain(|id, _| replicas.values().any(|replica| replica.worker == *id));
+        self.handles.retain(|_, handle| handle.orders.strong_count() > 0);
     }
 
-    /// Returns the order channels of all workers, without keeping the workers alive.
-    pub(super) fn orders(&self) -> Vec<mpsc::WeakSender<Order>> {
-        self.workers.values().map(mpsc::Sender::downgrade).collect()
+    /// Fails if a worker is stuck. Its queue must keep room for removals.
+    pub(super) fn check_answers(&self, worker: WorkerId) -> Result<(), Stuck> {
+        let is_stuck = self
+            .handles
+            .get(&worker)
+            .is_some_and(|handle| handle.watched.is_stuck());
+        if is_stuck { Err(Stuck) } else { Ok(()) }
     }
 
     /// Returns the plugins of all clusters that have a replica here.
@@ -164,9 +175,12 @@ impl Inventory {
         all.filter(|attached| attached.module().is_some()).cloned().collect()
     }
 
-    /// Returns the streams of all replicas.
-    pub(super) fn streams(&self) -> Vec<StreamId> {
-        self.replicas.keys().copied().collect()
+    /// Returns the streams of all replicas, with their clusters.
+    pub(super) fn streams(&self) -> BTreeMap<StreamId, ClusterName> {
+        let replicas = self.replicas.iter();
+        replicas
+            .map(|(stream, replica)| (*stream, replica.identity.cluster.clone()))
+            .collect()
     }
 }
 

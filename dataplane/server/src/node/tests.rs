@@ -4,6 +4,7 @@
 mod gateway;
 mod isolation;
 mod relay;
+mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -682,13 +683,10 @@ async fn two_replicas_can_exchange_their_ports_even_if_one_removal_is_slow() {
     ) = ports;
     let clusters = vec![first, second.clone()];
     log.close();
-    assert_eq!(
-        apply(&node, clusters.clone()).await.len(),
-        2,
-        "both ports are still in use"
-    );
+    let refused = apply(&node, clusters.clone()).await;
+    assert!(refused.iter().any(|refused| refused.cluster.name == "second"));
     log.open();
-    reported(&node, <[_]>::is_empty).await;
+    node.removal_timeout = SOON;
     assert_eq!(apply(&node, clusters).await, []);
     reported(&node, |report| report.iter().any(is_primary)).await;
     connect(address(&second)).await.ask("SET k v", "+OK\r\n").await;
@@ -730,7 +728,7 @@ async fn a_worker_refuses_a_second_replica_of_a_stream() {
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
     let second = NewReplica {
-        listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(),
+        listener: Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()),
         cluster: Arc::new(layout.clone()),
         shard: layout.shards[0].clone(),
         tls: None,

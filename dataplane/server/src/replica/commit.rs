@@ -37,6 +37,8 @@ pub(super) enum EpochEnd {
     Halted(Halted),
     /// The log has had no space for the rest of a turn for too long.
     Starved,
+    /// A transaction was stopped half-way. The image is discarded, and the replica is loading already.
+    Spoiled,
     /// The replica can't continue.
     Broken(Broken),
 }

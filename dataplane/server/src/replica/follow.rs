@@ -146,7 +146,7 @@ async fn read_while(replica: &Replica, more: impl Fn(LogPosition) -> bool) -> Re
             };
             match batch {
                 Ok(batch) => {
-                    replica.apply(&batch, &more)?;
+                    replica.apply(&batch, &more).await?;
                     (pause, silence) = (PAUSE_MIN, SILENCE_MIN);
                     if !more(replica.position()) {
                         return Ok(());
@@ -198,8 +198,9 @@ impl Replica {
         matches!(self.state.borrow().role, Role::Loading)
     }
 
-    fn apply(&self, batch: &TailBatch, more: &impl Fn(LogPosition) -> bool) -> Result<(), Halted> {
+    async fn apply(&self, batch: &TailBatch, more: &impl Fn(LogPosition) -> bool) -> Result<(), Halted> {
         for (lsn, record) in batch.numbered() {
+            self.give_way().await;
             let LogPosition { tail, chain } = self.position();
             // An owner reads up to its fence, not further.
             if !more(LogPosition { tail, chain }) {

@@ -98,6 +98,10 @@ pub(super) async fn own(
                 give_up_starved(replica, granted.epoch).await;
                 Ok(Ended::Abandoned)
             }
+            EpochEnd::Spoiled => {
+                warn!(?replica, epoch = %granted.epoch, "a transaction took too long, giving up the shard without it");
+                Ok(Ended::Abandoned)
+            }
             EpochEnd::Broken(broken) => Err(broken),
         };
     }

@@ -2,6 +2,7 @@
 //! Guarantees that the lease is checked once, when the turn starts, after the last read of its requests, and that all commands of a turn
 //! see the same time of day. Its changes are committed atomically, possibly together with those of other turns (see `group_commit` in `dataplane/ownership`).
 
+mod overdue;
 mod plugin_call;
 mod script;
 
@@ -16,6 +17,7 @@ use tenure_ownership::{FULL_TURN_BYTES, Pipeline, Standing, TURN_BYTES_MAX, Tick
 use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
 
+use self::overdue::Spoiled;
 pub(crate) use self::plugin_call::ReplyTo;
 pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
 use super::role::Role;
@@ -88,6 +90,8 @@ pub(crate) struct Turn<'r> {
     /// Whether a client has changed data.
     has_written: bool,
     stopwatch: Stopwatch,
+    /// Set if the image holds a part of a transaction. Dropped after `state`, which it needs.
+    spoiled: Option<Spoiled<'r>>,
 }
 
 /// Transaction or script that is running. Keys were evicted for it at its start.
@@ -144,6 +148,7 @@ impl<'r> Turn<'r> {
             hold: None,
             has_written: false,
             stopwatch: Stopwatch::start(now),
+            spoiled: None,
         }
     }
 
@@ -418,9 +423,7 @@ impl<'r> Turn<'r> {
         };
         let written = self.state.role.pipeline().filter(|_| self.has_written);
         let origin = Origin::Here(hold().max(written.map(Pipeline::open_ticket)));
-        messages
-            .iter()
-            .for_each(|message| self.replica.deliver(message, origin));
+        self.replica.deliver(messages.iter(), origin);
     }
 
     /// Wakes a client once a ticket is released, as [`Replica::wake_when_released`] does outside of a turn.

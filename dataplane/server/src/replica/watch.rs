@@ -3,7 +3,7 @@
 //! aborted without need, but never runs after a change.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use tenure_engine::{Lookups, Position};
@@ -13,13 +13,14 @@ use super::Replica;
 /// Watches of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
-    keys: BTreeMap<Position, Vec<Rc<Cell<bool>>>>,
+    /// Flags by key, and by their addresses.
+    keys: BTreeMap<(Position, usize), Rc<Cell<bool>>>,
 }
 
 impl Watches {
     /// Sets the flags of all watches.
     pub(super) fn touch_all(&self) {
-        self.keys.values().flatten().for_each(|flag| flag.set(true));
+        self.keys.values().for_each(|flag| flag.set(true));
     }
 
     /// Sets the flags of the watches of these keys.
@@ -30,8 +31,17 @@ impl Watches {
         if written.all {
             return self.touch_all();
         }
-        let watched = written.keys.iter().filter_map(|key| self.keys.get(key));
-        watched.flatten().for_each(|flag| flag.set(true));
+        let flags_of = |key: &Position| self.keys.range((*key, 0)..=(*key, usize::MAX));
+        // One command can write a key a million times, and thousands of clients can watch it.
+        let watched: BTreeSet<_> = written
+            .keys
+            .iter()
+            .filter(|key| flags_of(key).next().is_some())
+            .collect();
+        watched
+            .into_iter()
+            .flat_map(flags_of)
+            .for_each(|(_, flag)| flag.set(true));
     }
 }
 
@@ -70,11 +80,13 @@ impl Watch {
 
     pub(super) fn add(&mut self, key: Position) {
         let flags = &mut self.table.borrow_mut().keys;
-        let flags = flags.entry(key).or_default();
-        if !flags.iter().any(|flag| Rc::ptr_eq(flag, &self.touched)) {
-            flags.push(Rc::clone(&self.touched));
+        if flags.insert(self.entry(key), Rc::clone(&self.touched)).is_none() {
             self.keys.keys.push(key);
         }
+    }
+
+    fn entry(&self, key: Position) -> (Position, usize) {
+        (key, Rc::as_ptr(&self.touched).addr())
     }
 }
 
@@ -82,12 +94,7 @@ impl Drop for Watch {
     fn drop(&mut self) {
         let mut table = self.table.borrow_mut();
         for key in &self.keys.keys {
-            if let Some(flags) = table.keys.get_mut(key) {
-                flags.retain(|flag| !Rc::ptr_eq(flag, &self.touched));
-                if flags.is_empty() {
-                    table.keys.remove(key);
-                }
-            }
+            table.keys.remove(&self.entry(*key));
         }
     }
 }

@@ -30,6 +30,9 @@ const SHORT_REPLY_BYTES: usize = 8 << 10;
 /// Maximum size of a quick command's request and reply together, in bytes. Only reads with the flag `fast` are quick.
 const QUICK_BYTES_MAX: usize = 4 << 10;
 
+/// Time after which the remaining blocked clients are served in a later turn. One write can make thousands of them run again.
+const SERVING_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// Runs the requests of one connection in one turn.
 pub(crate) struct Dispatch<'a, 'r> {
     pub(crate) session: &'a mut Session,
@@ -104,9 +107,10 @@ impl Dispatch<'_, '_> {
 
     /// Serves the clients that are blocked on keys which were just changed.
     pub(super) fn serve_blocked(&mut self) {
-        if self.turn.paused_script().is_some() {
+        if self.turn.paused_script().is_some() || self.turn.standing() == Standing::Loading {
             return;
         }
+        let began = self.turn.looked_at();
         while let Some((position, any)) = self.replica.blocked.next_changed() {
             let mut last: Option<Rc<BlockedRequest>> = None;
             while let type_name = self.type_at(position, &any)
@@ -115,6 +119,9 @@ impl Dispatch<'_, '_> {
                 if request.client.must_end().is_some() {
                     // It could lose the element.
                     self.replica.blocked.remove(&request);
+                } else if self.turn.looked_at().elapsed_since(began) > SERVING_TIME_MAX {
+                    self.replica.blocked.postpone(&request);
+                    return request.client.wake();
                 } else if !self.replica.blocked.is_tried(&request) && !self.serve(&request) {
                     // Those behind it must not overtake it.
                     break;
@@ -582,14 +589,16 @@ impl Dispatch<'_, '_> {
         let database = self.session.database;
         self.session.runs_queue = true;
         for queued in transaction.queue() {
+            if let Err(refusal) = self.turn.stop_if_overdue() {
+                outcome = Err(refusal.into());
+                break;
+            }
             let start = self.output.len();
             match self.run_timed(&queued.command, queued.args.as_args()) {
                 Ok(Then::Close) => outcome = Ok(Then::Close),
                 Ok(_) => {}
                 Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {
-                    self.session.database = database;
-                    let because = Box::new(error);
-                    outcome = Err(Rejection::Exec { because });
+                    outcome = Err(error);
                     break;
                 }
                 Err(error) => {
@@ -608,14 +617,17 @@ impl Dispatch<'_, '_> {
             && let Err(refusal) = self.turn.check_log_space(0)
             && self.turn.roll_back()
         {
+            outcome = Err(refusal.into());
+        }
+        if outcome.is_err() {
             self.session.database = database;
-            let because = Box::new(refusal.into());
-            outcome = Err(Rejection::Exec { because });
         }
         self.session.runs_queue = false;
         self.turn.end_transaction();
         self.session.update_info(&mut self.client.info.borrow_mut());
-        outcome
+        outcome.map_err(|error| Rejection::Exec {
+            because: Box::new(error),
+        })
     }
 
     /// Replaces the partial reply of a failed command by its error, and drops a reply that the client has turned off.

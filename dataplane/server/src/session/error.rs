@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::leases::STUCK_AFTER;
 use crate::replica::Refusal;
 
 /// Error of a session command. Its text is sent to the client.
@@ -18,6 +19,13 @@ pub(crate) enum SessionError {
     /// Refusal of a command that stops the script that has called it.
     #[error(transparent)]
     ScriptRefused(Refusal),
+    #[error(
+        "ERR the writes of the script took more than {} s, so nothing was changed: replicas would need as long without a pause. Write less at once",
+        STUCK_AFTER.as_secs()
+    )]
+    ScriptWritesTooSlow,
+    #[error(transparent)]
+    Publish(#[from] crate::pubsub::TooSlow),
     #[error("NOPERM Scripts and functions are turned off for this tenant. Ask the operator of the platform")]
     ScriptsOff,
     #[error(

@@ -15,6 +15,7 @@ use tracing::debug;
 use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
 use crate::budget::Share;
 use crate::layout::limit;
+use crate::leases::STUCK_AFTER;
 use crate::output::Writer;
 use crate::replica::{MemoryNeed, Refusal, ScriptInfo};
 use crate::statistics::{self, Excerpt};
@@ -40,6 +41,8 @@ pub(crate) struct RunningScript {
     /// Its request, with which a paused script appears in the statistics. `None` before the first pause.
     request: Option<(Registered, Rc<OwnedArgs>)>,
     took: Duration,
+    /// Time that its writes have taken. Replicas apply all of them without a pause.
+    writes_took: Duration,
     /// Memory of its changes while it is paused, taken from that of the tenant's connections.
     changes: Option<Share>,
 }
@@ -62,6 +65,7 @@ impl RunningScript {
             database,
             request: None,
             took: Duration::ZERO,
+            writes_took: Duration::ZERO,
             changes: None,
         })
     }
@@ -105,6 +109,7 @@ struct ScriptHost<'h, 'a, 'r> {
     writes: bool,
     may_cross_slots: bool,
     slots: KeySlots,
+    writes_took: Duration,
     /// Error that ends the script, even if it catches it.
     stopped: Option<Rejection>,
 }
@@ -178,8 +183,18 @@ impl ScriptHost<'_, '_, '_> {
             }
             self.dispatch.replica.note_crossed_slots();
         }
+        if self.writes_took > STUCK_AFTER {
+            return Err(Rejection::from(SessionError::ScriptWritesTooSlow).into());
+        }
+        let write_began = spec
+            .flags
+            .has(Flags::WRITE)
+            .then(|| self.dispatch.replica.clock().boot());
         let outcome = self.dispatch.run_for_script(&command, args, reply);
-        let took = self.dispatch.turn.lap(true);
+        let took = self.dispatch.turn.lap(write_began.is_none());
+        if let Some(began) = write_began {
+            self.writes_took += self.dispatch.turn.looked_at().elapsed_since(began);
+        }
         let statistics = &self.dispatch.replica.statistics;
         statistics.count(spec.name, took, outcome.is_err());
         self.dispatch.client.commands.update(|count| count + 1);
@@ -268,7 +283,8 @@ impl Dispatch<'_, '_> {
         }
         let slice = Slice {
             pause_after: may_pause.then_some(SLICE),
-            busy_for: self.turn.looked_at().elapsed_since(self.turn.now()),
+            // The script may just have been compiled.
+            busy_for: self.replica.clock().boot().elapsed_since(self.turn.now()),
         };
         // SELECT and READONLY in a script don't change the session.
         let database = std::mem::replace(&mut self.session.database, script.database);
@@ -277,12 +293,13 @@ impl Dispatch<'_, '_> {
             writes: script.writes,
             may_cross_slots: flags.allow_cross_slot_keys || !flags.is_strict,
             slots: script.slots,
+            writes_took: script.writes_took,
             stopped: None,
             dispatch: self,
         };
         let progress = script.interpreter.resume(&mut script.execution, &mut host, slice);
         let stopped = host.stopped;
-        script.slots = host.slots;
+        (script.slots, script.writes_took) = (host.slots, host.writes_took);
         script.database = std::mem::replace(&mut self.session.database, database);
         self.session.readonly = readonly;
         Some(match (progress, stopped) {
@@ -377,6 +394,7 @@ impl Rejection {
                 SessionError::Script(ScriptError::Stopped(_))
                     | SessionError::ScriptRefused(_)
                     | SessionError::NoMemoryForChanges { .. }
+                    | SessionError::ScriptWritesTooSlow
                     | SessionError::ScriptsOff
                     | SessionError::Refused(
                         Refusal::TurnFull { .. } | Refusal::Command(CommandError::UndoTooLarge { .. })

@@ -15,18 +15,17 @@ use std::time::Duration;
 use rustls::ServerConfig;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_types::{StreamId, TenantId};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::report::Reporter;
-use super::{LAST_REPLIES_TIMEOUT, NewReplica, Order, Shared};
+use super::{LAST_REPLIES_TIMEOUT, NewReplica, Order, Removing, Shared, Watched};
 use crate::budget::Budget;
 use crate::cluster_name::ClusterName;
 use crate::commands;
 use crate::connection::Buffers;
 use crate::layout::ClusterLayout;
-use crate::leases::Pulse;
 use crate::listener::{Listener, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
@@ -43,7 +42,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Replicas of a worker, and the resources that they share.
 pub(super) struct Hosting {
     shared: Arc<Shared>,
-    pulse: Arc<Pulse>,
+    watched: Arc<Watched>,
     budget: Rc<Budget>,
     table: Rc<Table>,
     natives: Rc<Natives>,
@@ -75,7 +74,7 @@ struct ClusterConfig {
 
 impl ClusterConfig {
     /// Returns a replica with the current configuration, or `None` if the layout no longer has the shard.
-    fn hosted(&self, stream: StreamId, listener: std::net::TcpListener) -> Option<NewReplica> {
+    fn hosted(&self, stream: StreamId, listener: Arc<std::net::TcpListener>) -> Option<NewReplica> {
         let mut shards = self.layout.shards.iter();
         Some(NewReplica {
             listener,
@@ -91,10 +90,9 @@ struct RunningReplica {
     replica: Rc<Replica>,
     cluster: ClusterName,
     /// Second handle of its socket, for a restart of the worker after a panic. `None` if the replica is being removed.
-    listener: Option<std::net::TcpListener>,
+    listener: Option<Arc<std::net::TcpListener>>,
     stop: watch::Sender<bool>,
-    /// Notified when the removal is complete.
-    on_removed: Vec<oneshot::Sender<()>>,
+    removing: Vec<Removing>,
 }
 
 impl RunningReplica {
@@ -106,13 +104,13 @@ impl RunningReplica {
 }
 
 impl Hosting {
-    pub(super) fn new(shared: Arc<Shared>, tenant: TenantId, pulse: Arc<Pulse>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, tenant: TenantId, watched: Arc<Watched>) -> Self {
         let replicas = Rc::<Replicas>::default();
-        let reporter = Reporter::new(Rc::clone(&replicas), Arc::clone(&shared));
+        let reporter = Reporter::new(Rc::clone(&replicas), Arc::clone(&shared), Arc::clone(&watched));
         Self {
             budget: Budget::of(&shared.pools, tenant),
             shared,
-            pulse,
+            watched,
             table: Rc::new(commands::table()),
             natives: Rc::new(Natives::new()),
             buffers: Rc::default(),
@@ -139,7 +137,7 @@ impl Hosting {
     pub(super) fn execute(&mut self, order: Order) {
         match order {
             Order::Host(hosted) => self.host(*hosted),
-            Order::Remove(stream, done) => self.remove(stream, done),
+            Order::Remove(stream, removing) => self.remove(stream, removing),
             Order::Cluster(layout, tls, plugins) => self.configure(ClusterConfig { layout, tls, plugins }),
             Order::Measure(done) => {
                 let measured = self.replicas.list().iter().map(|replica| replica.measure()).collect();
@@ -193,7 +191,7 @@ impl Hosting {
             shard,
             clock: Arc::clone(&shared.clock),
             leases: Arc::clone(&shared.leases),
-            pulse: Arc::clone(&self.pulse),
+            pulse: Arc::clone(&self.watched.pulse),
             budget: Rc::clone(&self.budget),
             compiler: Arc::clone(&shared.compiler),
             log: Arc::clone(&shared.log),
@@ -232,18 +230,17 @@ impl Hosting {
             cluster: key,
             listener: Some(listener),
             stop,
-            on_removed: Vec::new(),
+            removing: Vec::new(),
         };
         self.running.insert(stream, running);
         self.reporter.publish();
     }
 
-    fn remove(&mut self, stream: StreamId, done: oneshot::Sender<()>) {
+    fn remove(&mut self, stream: StreamId, removing: Removing) {
         self.waiting.retain(|hosted| hosted.shard.stream != stream);
-        // If there is no such replica, `done` is dropped, which tells the caller that the removal is complete.
         if let Some(running) = self.running.get_mut(&stream) {
             info!(replica = ?running.replica, "removing a shard");
-            running.on_removed.push(done);
+            running.removing.push(removing);
             running.stop();
         }
     }
@@ -306,9 +303,7 @@ impl Hosting {
         }
         drop_in_background(left.replica.take_image());
         self.reporter.publish();
-        for done in left.on_removed {
-            let _ = done.send(());
-        }
+        drop(left.removing);
     }
 
     /// Stops all replicas, and waits until they have ended.

@@ -1,6 +1,6 @@
 //! Reports on the replicas of a node, for other threads.
 //! Guarantees that a new standing, incarnation or epoch is reported at once, and any other change within a second. Idle replicas cause no
-//! work.
+//! work. Replicas of a stuck worker never count as ready.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,12 +8,14 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tenure_ownership::Standing;
 use tenure_types::StreamId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Shared, sweep};
-use crate::replica::{News, ReplicaReport, Replicas};
+use super::{Shared, Stuck, Watched, sweep};
+use crate::cluster_name::ClusterName;
+use crate::replica::{News, Refused, ReplicaReport, Replicas};
 
 /// Interval between reports of numbers, such as keys and connections, while there is activity.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,15 +23,35 @@ const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Newest report of each replica on a node.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    all: Mutex<BTreeMap<StreamId, ReplicaReport>>,
+    all: Mutex<BTreeMap<StreamId, Reported>>,
     changed: watch::Sender<()>,
 }
 
+/// Report of a replica, with its worker.
+type Reported = (ReplicaReport, Arc<Watched>);
+
 impl Reports {
-    /// Returns all reports, by stream.
-    pub(crate) fn list(&self) -> Vec<ReplicaReport> {
+    /// Returns all reports, by stream. `wanted`: the streams of the replicas that aren't being removed. A stuck worker may never complete a
+    /// removal, so that counts as complete: the port is closed, and no lease is renewed.
+    pub(crate) fn list(&self, wanted: &BTreeMap<StreamId, ClusterName>) -> Vec<ReplicaReport> {
         let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        all.values().cloned().collect()
+        let current = |(report, worker): &Reported| {
+            if !worker.is_stuck() {
+                return Some(report.clone());
+            }
+            let cluster = wanted.get(&report.stream)?.clone();
+            Some(ReplicaReport {
+                standing: Standing::Lapsed,
+                trouble: Some(Refused::new(cluster, Some(report.stream), &Stuck)),
+                ..report.clone()
+            })
+        };
+        all.values().filter_map(current).collect()
+    }
+
+    /// Notifies the receivers of a change.
+    pub(crate) fn notify(&self) {
+        self.changed.send_replace(());
     }
 
     /// Returns a receiver that is notified of changes.
@@ -38,12 +60,15 @@ impl Reports {
     }
 
     /// Replaces the reports of one worker.
-    fn replace(&self, before: &[ReplicaReport], now: &[ReplicaReport]) {
+    fn replace(&self, before: &[ReplicaReport], now: &[ReplicaReport], worker: &Arc<Watched>) {
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         before.iter().for_each(|report| drop(all.remove(&report.stream)));
-        all.extend(now.iter().map(|report| (report.stream, report.clone())));
+        all.extend(
+            now.iter()
+                .map(|report| (report.stream, (report.clone(), Arc::clone(worker)))),
+        );
         drop(all);
-        self.changed.send_replace(());
+        self.notify();
     }
 }
 
@@ -51,21 +76,23 @@ impl Reports {
 pub(super) struct Reporter {
     replicas: Rc<Replicas>,
     shared: Arc<Shared>,
+    worker: Arc<Watched>,
     reported: RefCell<Vec<ReplicaReport>>,
 }
 
 impl Drop for Reporter {
     /// Removes the reports of a worker that has panicked, because its replicas are down until it has restarted.
     fn drop(&mut self) {
-        self.shared.reports.replace(self.reported.get_mut(), &[]);
+        self.shared.reports.replace(self.reported.get_mut(), &[], &self.worker);
     }
 }
 
 impl Reporter {
-    pub(super) fn new(replicas: Rc<Replicas>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(replicas: Rc<Replicas>, shared: Arc<Shared>, worker: Arc<Watched>) -> Self {
         Self {
             replicas,
             shared,
+            worker,
             reported: RefCell::default(),
         }
     }
@@ -85,7 +112,7 @@ impl Reporter {
             !reported.iter().map(ReplicaReport::urgent).eq(urgent)
         };
         if is_news {
-            self.shared.reports.replace(&reported, &now);
+            self.shared.reports.replace(&reported, &now, &self.worker);
             *reported = now;
         }
     }

@@ -12,6 +12,9 @@ use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{mpsc, oneshot};
+
 use super::*;
 use crate::budget::Pools;
 use crate::client::ClientIds;
@@ -177,7 +180,7 @@ fn hosted() -> NewReplica {
     listener.set_nonblocking(true).unwrap();
     let layout = Arc::new(cluster());
     NewReplica {
-        listener,
+        listener: Arc::new(listener),
         shard: layout.shards[0].clone(),
         cluster: layout,
         tls: None,
@@ -191,14 +194,14 @@ async fn a_replica_that_is_restarted_after_a_panic_has_another_incarnation() {
     let shared = shared();
     let mut before = Hosting::new(Arc::clone(&shared), TENANT, Arc::default());
     before.host(hosted());
-    let incarnation = shared.reports.list()[0].incarnation;
+    let incarnation = shared.reports.list(&BTreeMap::new())[0].incarnation;
     let again = before.into_replicas();
     let mut after = Hosting::new(Arc::clone(&shared), TENANT, Arc::default());
     again.into_iter().for_each(|hosted| after.host(hosted));
-    assert_ne!(shared.reports.list()[0].incarnation, incarnation);
+    assert_ne!(shared.reports.list(&BTreeMap::new())[0].incarnation, incarnation);
     drop(after);
     assert!(
-        shared.reports.list().is_empty(),
+        shared.reports.list(&BTreeMap::new()).is_empty(),
         "there are no reports while the worker is down"
     );
 }
@@ -236,18 +239,18 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     let mut peer = Peer(TcpStream::connect(address).await.unwrap());
     peer.ask("SET k v", "+OK\r\n").await;
     assert_eq!(replica.report().keys, 1);
-    let (done, mut removed) = oneshot::channel();
-    hosting.remove(stream, done);
-    assert!(removed.try_recv().is_err(), "the removal is not complete yet");
+    let ((_done, mut removed), (_orders, _)) = (oneshot::channel(), mpsc::channel(1));
+    hosting.remove(stream, Removing { _done, _orders });
+    assert_eq!(removed.try_recv(), Err(TryRecvError::Empty));
     hosting.next_ended().await.unwrap();
-    assert_eq!(removed.try_recv(), Ok(()));
+    assert_eq!(removed.try_recv(), Err(TryRecvError::Closed));
     assert_eq!(replica.report().keys, 0, "its data is freed in the background");
-    assert!(shared.reports.list().is_empty() && hosting.clusters.is_empty());
+    assert!(shared.reports.list(&BTreeMap::new()).is_empty() && hosting.clusters.is_empty());
     peer.expect_end().await;
 }
 
 #[test]
-fn large_values_are_freed_on_another_thread() {
+fn large_values_are_freed_on_one_other_thread() {
     struct Large(std::sync::mpsc::Sender<std::thread::ThreadId>);
     impl Drop for Large {
         fn drop(&mut self) {
@@ -255,6 +258,8 @@ fn large_values_are_freed_on_another_thread() {
         }
     }
     let (says, dropped) = std::sync::mpsc::channel();
-    drop_in_background(Large(says));
-    assert_ne!(dropped.recv_timeout(LONG).unwrap(), std::thread::current().id());
+    (0..10).for_each(|_| drop_in_background(Large(says.clone())));
+    let threads: Vec<_> = dropped.iter().take(10).collect();
+    assert_eq!(threads, [threads[0]; 10]);
+    assert_ne!(threads[0], std::thread::current().id());
 }

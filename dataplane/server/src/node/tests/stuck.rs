@@ -1,0 +1,136 @@
+//! A tenant whose thread doesn't answer. A compiler that ignores its deadline stands for work that no limit stops.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use rustix::process::getpriority_process;
+use tenure_scripts::{CompileError, CompileInProcess, Compiler};
+
+use super::*;
+use crate::leases::STUCK_AFTER;
+use crate::testing::eval;
+
+/// Compiler that uses the processor until it is released.
+#[derive(Debug, Default)]
+struct Spinning {
+    is_released: AtomicBool,
+    /// Nice value of the thread that called it last.
+    nice: watch::Sender<Option<i32>>,
+}
+
+impl Compiler for Spinning {
+    fn compile(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError> {
+        loop {
+            self.nice.send_replace(getpriority_process(None).ok());
+            if self.is_released.load(Ordering::Relaxed) {
+                return CompileInProcess.compile(code, deadline);
+            }
+        }
+    }
+}
+
+impl Spinning {
+    async fn until_nice(&self, is_so: impl Fn(i32) -> bool) {
+        let mut nice = self.nice.subscribe();
+        let waiting = nice.wait_for(|nice| nice.is_some_and(&is_so));
+        tokio::time::timeout(SOON, waiting).await.unwrap().unwrap();
+    }
+}
+
+/// Starts a node with a cluster that has the key `k`, and whose thread is busy.
+async fn busy(world: &World, red: &ClusterLayout, demote_after: Duration) -> (DataNode, Arc<Spinning>) {
+    let (log, compiler) = (world.log.clone(), Arc::<Spinning>::default());
+    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
+    let options = DataNodeOptions {
+        demote_after,
+        ..DataNodeOptions::new(NODE, 1, Layout::of(vec![red.clone()]))
+    };
+    let (clock, spinning) = (Arc::clone(&world.clock), Arc::clone(&compiler));
+    let node = DataNode::start(options, clock, factory, None, spinning).unwrap();
+    ready(&node).await;
+    let mut peer = connect(address(red)).await;
+    peer.ask("SET k v", "+OK\r\n").await;
+    peer.send(eval("return 1")).await;
+    compiler.until_nice(|_| true).await;
+    (node, compiler)
+}
+
+/// Advances the clock until the reports meet a condition.
+async fn after_some_time(world: &World, node: &DataNode, is_so: impl Fn(&[ReplicaReport]) -> bool) {
+    let waiting = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(20));
+        while !is_so(&node.report()) {
+            world.clock.advance(STUCK_AFTER / 100);
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(SOON, waiting).await.unwrap();
+}
+
+fn has_trouble(reports: &[ReplicaReport]) -> bool {
+    let has_trouble = |report: &ReplicaReport| report.standing == Standing::Lapsed && report.trouble.is_some();
+    reports.iter().any(has_trouble)
+}
+
+#[tokio::test]
+async fn a_cluster_on_a_stuck_thread_can_be_deleted_and_its_port_be_given_to_another_tenant() {
+    let (world, red) = (World::new(), named("red", 1));
+    let (node, compiler) = busy(&world, &red, Duration::MAX).await;
+    after_some_time(&world, &node, has_trouble).await;
+    let registry = Registry::new();
+    node.register_metrics(&registry).unwrap().measure().await;
+    let metrics = prometheus::TextEncoder::new().encode_to_string(&registry.gather());
+    assert!(metrics.unwrap().contains("tenure_workers_stuck{tenant=\"demo\"} 1"));
+
+    assert_eq!(apply(&node, Vec::new()).await, []);
+    assert_eq!(node.report(), []);
+    let mut blue = named("blue", 2);
+    (blue.tenant, blue.shards[0].replicas[0].address) = (TenantId::new(2), address(&red));
+    let clusters = vec![named("red-again", 3), blue.clone()];
+    let refused = apply(&node, clusters.clone()).await;
+    assert!(
+        matches!(&refused[..], [one] if one.reason.contains("doesn't answer")),
+        "{refused:?}"
+    );
+    ready(&node).await;
+    connect(address(&blue)).await.ask("SETNX k v", ":1\r\n").await;
+
+    compiler.is_released.store(true, Ordering::Relaxed);
+    while !apply(&node, clusters.clone()).await.is_empty() {
+        tokio::task::yield_now().await;
+    }
+    ready(&node).await;
+    connect(address(&blue)).await.ask("SETNX k v", ":0\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_another() {
+    let (world, red, again) = (World::new(), named("red", 1), named("again", 2));
+    let (node, compiler) = busy(&world, &red, Duration::MAX).await;
+    let first = Arc::clone(&node.workers.borrow()[0].watched);
+    assert_eq!(apply(&node, Vec::new()).await, []);
+    assert_eq!(apply(&node, vec![again.clone()]).await, []);
+    assert!(matches!(&node.workers.borrow()[..], [only] if Arc::ptr_eq(&only.watched, &first)));
+    compiler.is_released.store(true, Ordering::Relaxed);
+    ready(&node).await;
+    connect(address(&again)).await.ask("SET k v", "+OK\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_stuck_thread_gets_the_lowest_priority_and_is_replaced_when_it_answers() {
+    let (world, red, normal) = (World::new(), named("red", 1), getpriority_process(None).unwrap());
+    let (node, compiler) = busy(&world, &red, Duration::ZERO).await;
+    let incarnation = node.report()[0].incarnation;
+    after_some_time(&world, &node, has_trouble).await;
+    compiler.until_nice(|nice| nice == 19).await;
+    compiler.is_released.store(true, Ordering::Relaxed);
+    let serves = |report: &ReplicaReport| report.standing == Standing::Primary && report.incarnation != incarnation;
+    after_some_time(&world, &node, |reports| reports.iter().any(serves)).await;
+    let mut peer = connect(address(&red)).await;
+    peer.send(eval("return redis.call('get', 'k')")).await;
+    peer.expect("$1\r\nv\r\n").await;
+    assert_eq!(*compiler.nice.borrow(), Some(normal));
+    node.stop().await;
+}
