@@ -507,16 +507,13 @@ fn no_function_of_a_library_runs_for_long_without_an_interrupt() {
 fn code_without_calls_and_loops_is_stopped_on_any_path() {
     let interpreter = interpreter();
     let setup = "local s = (' '):rep(2^20) .. 1 local x = 0";
-    let skipped = "x = x x = x ".repeat(10);
     for code in [
         "x = s + 1 ".repeat(1000),
         format!("x = {{{}}}", "s + 1, ".repeat(1000)),
-        format!(
-            "x = {}",
-            format!("x < 0 and {{{}}} or s + 1 < 0 or ", "x, ".repeat(40)).repeat(200)
-        ) + "x",
-        format!("x = s + 1 if x < 0 then {skipped} end ").repeat(1000),
-        format!("while true do x = s + 1 if x > 0 then break end {skipped} end ").repeat(1000),
+        format!("x = {} x", "x < 0 and type() or s + 1 < 0 or ".repeat(200)),
+        "x = s + 1 if x < 0 then type() end ".repeat(1000),
+        "if s + 1 > 0 then elseif type() then end ".repeat(1000),
+        "while true do x = s + 1 if x > 0 then break end type() end ".repeat(1000),
     ] {
         // Without time, a script is stopped at its ninth interrupt. The setup and the end have fewer.
         let over = Slice {
