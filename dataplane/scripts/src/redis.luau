@@ -398,9 +398,9 @@ end
 -- Whether Luau can sort a list in little time: it has only numbers, or strings that aren't too long together.
 local function is_quick_to_sort(list)
     local bytes = 0
-    for index = 1, if type(list) == "table" then rawlen(list) else 0 do
-        local value = rawget(list, index)
-        bytes += if type(value) == "number" then 0 elseif type(value) == "string" then #value else math.huge
+    for _, value in next, if type(list) == "table" then list else {} do
+        local kind = type(value)
+        bytes += if kind == "number" then 0 elseif kind == "string" then #value else math.huge
     end
     return bytes <= ARGUMENT_BYTES_MAX
 end

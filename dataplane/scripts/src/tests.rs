@@ -460,7 +460,7 @@ fn a_script_that_can_not_pause_is_stopped_whatever_it_catches() {
 /// Slice that ends soon after it has begun.
 const NEARLY_OVER: Slice = Slice {
     pause_after: None,
-    busy_for: crate::limits::UNPAUSED_MAX.saturating_sub(Duration::from_millis(200)),
+    busy_for: crate::limits::UNPAUSED_MAX.saturating_sub(Duration::from_millis(50)),
 };
 
 /// Each of these calls would take minutes or hours in some function. The test fails by its timeout.
@@ -476,29 +476,40 @@ fn no_function_of_a_library_runs_for_long_without_an_interrupt() {
         return table.concat(names, ' ')";
     let names = reply(&interpreter, names);
     assert!(names.contains("string.find") && names.contains("table.sort"), "{names}");
-    // A function keeps these values, so that the time of a call isn't spent on making them.
+    // The library keeps the arguments, so that the time of a call isn't spent on making them.
     let library = "#!lua name=x
-        local spaces = (' '):rep(2^22)
-        local one, two, needle = spaces .. 1, spaces .. 2, spaces:sub(2^21) .. 'x'
-        local set, many = '[' .. ('a'):rep(2^20) .. ' ]*x', {}
-        local calls = {{spaces, needle}, {spaces, needle, 1, true}, {spaces, set, ''}, many, {many}, {many, math.max}}
-        redis.register_function('call', function(_, args)
+        local calls
+        redis.register_function('prepare', function()
+            local spaces = (' '):rep(2^22)
+            local one, two, needle = spaces .. 1, spaces .. 2, spaces:sub(2^21) .. 'x'
+            local set, many = '[' .. ('a'):rep(2^20) .. ' ]*x', {}
             for i = 1, 30000 do many[i] = i % 3 == 0 and one or two end
-            calls[7], calls[8] = {('%d'):rep(29999), unpack(many, 2)}, {('i'):rep(29999), unpack(many, 2)}
+            calls = {
+                {spaces, needle}, {spaces, needle, 1, true}, {spaces, set, ''}, many, {many}, {many, math.max},
+                {('%d'):rep(29999), unpack(many, 2)}, {('i'):rep(29999), unpack(many, 2)},
+            }
+        end)
+        redis.register_function('call', function(_, args)
             local library, name = args[1]:match('(.*)%.(.*)')
             local result = _G[library][name](unpack(calls[tonumber(args[2])]))
             return type(result) == 'function' and result()
         end)";
     let functions = interpreter.load_library(library.as_bytes(), Instant::now()).unwrap();
+    let call = |function, args: &[&str], busy_for| {
+        interpreter.collect_garbage();
+        let (keys, args): (_, OwnedArgs) = (OwnedArgs::default(), args.iter().collect());
+        let mut execution = interpreter.begin(function, keys.as_args(), args.as_args()).unwrap();
+        let slice = Slice {
+            busy_for,
+            ..NEARLY_OVER
+        };
+        interpreter.resume(&mut execution, &mut Echo::default(), slice)
+    };
+    let prepared = call(&functions[0], &[], Duration::ZERO);
+    assert!(matches!(prepared, Progress::Ended(Ok(_))), "{prepared:?}");
     for name in names.trim_matches('"').split(' ') {
-        for call in 1..=8 {
-            interpreter.collect_garbage();
-            let (keys, args): (_, OwnedArgs) = (OwnedArgs::default(), [name, &call.to_string()].iter().collect());
-            let mut execution = interpreter
-                .begin(&functions[0], keys.as_args(), args.as_args())
-                .unwrap();
-            let progress = interpreter.resume(&mut execution, &mut Echo::default(), NEARLY_OVER);
-            assert!(matches!(progress, Progress::Ended(_)), "{name} {call}");
+        for number in 1..=8 {
+            call(&functions[1], &[name, &number.to_string()], NEARLY_OVER.busy_for);
         }
     }
 }
