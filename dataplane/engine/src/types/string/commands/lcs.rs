@@ -5,7 +5,7 @@ use crate::command::{Call, Command, specs};
 use crate::{Args, CommandError, Image, Reply, number};
 
 /// Maximum product of the lengths of the strings, as in Redis: 8 KiB with 16 KiB, for example. LCS keeps a bit for each pair of bytes, so
-/// 16 MiB, and takes some 300 ms.
+/// 16 MiB.
 const LCS_PAIRS_MAX: u64 = 1 << 27;
 
 pub(super) const LCS: Command = Command::new(
@@ -176,59 +176,71 @@ impl Common {
     }
 }
 
-/// Directions for each pair of bytes: whether the strings up to there have more in common without the byte of `a` than without that of `b`.
-/// Takes a bit per pair. The lengths that determine the directions are kept only for one row, that of the shorter string.
+/// Directions for each pair of different bytes: whether the strings up to there have more in common without the byte of `a` than without that
+/// of `b`. Takes a bit per pair.
 struct Ways {
-    bits: Vec<u64>,
-    b_length: usize,
+    /// For each block of 64 bytes of the longer string, a word for each byte of the shorter one.
+    words: Vec<u64>,
+    short_length: usize,
+    is_a_long: bool,
 }
 
 impl Ways {
+    /// Compares 64 pairs at once, as in Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence
+    /// problem", 2001.
     fn between(a: &[u8], b: &[u8]) -> Self {
-        let mut ways = Self {
-            bits: vec![0; (a.len() * b.len()).div_ceil(64)],
-            b_length: b.len(),
-        };
-        if b.len() <= a.len() {
-            fill(a, b, |a, b, without_a, without_b| {
-                ways.note(a, b, without_a > without_b)
-            });
-        } else {
-            fill(b, a, |b, a, without_b, without_a| {
-                ways.note(a, b, without_a > without_b)
-            });
+        let is_a_long = a.len() > b.len();
+        let (long, short) = if is_a_long { (a, b) } else { (b, a) };
+        let mut words = Vec::with_capacity(long.len().div_ceil(64) * short.len());
+        let mut carries = vec![false; short.len()];
+        for block in long.chunks(64) {
+            let mut places = [0_u64; 256];
+            for (at, byte) in block.iter().enumerate() {
+                places[usize::from(*byte)] |= 1 << at;
+            }
+            // A bit is set if its byte of `long` doesn't make the subsequence longer.
+            let mut flat = u64::MAX;
+            for (byte, carry) in short.iter().zip(&mut carries) {
+                let matches = flat & places[usize::from(*byte)];
+                let sum;
+                (sum, *carry) = flat.carrying_add(matches, *carry);
+                // A bit has a carry if this byte of `short` makes the subsequence up to there longer.
+                let carried = matches | flat & !sum;
+                flat = sum | flat & !matches;
+                // `a` has more in common with `b` without its own byte if the byte of `b` is needed.
+                words.push(if is_a_long { carried } else { !flat });
+            }
         }
-        ways
-    }
-
-    fn note(&mut self, a: usize, b: usize, leave_out_of_a: bool) {
-        let at = a * self.b_length + b;
-        self.bits[at / 64] |= u64::from(leave_out_of_a) << (at % 64);
+        Self {
+            words,
+            short_length: short.len(),
+            is_a_long,
+        }
     }
 
     fn leave_out_of_a(&self, a: usize, b: usize) -> bool {
-        let at = a * self.b_length + b;
-        self.bits[at / 64] >> (at % 64) & 1 == 1
+        let (long, short) = if self.is_a_long { (a, b) } else { (b, a) };
+        self.words[long / 64 * self.short_length + short] >> (long % 64) & 1 == 1
     }
 }
 
-/// Visits all pairs of bytes. For each pair of different bytes, passes the length of the common subsequence up to there without the byte of
-/// `long`, and without that of `short`.
-fn fill(long: &[u8], short: &[u8], mut see: impl FnMut(usize, usize, u32, u32)) {
-    // `lengths[i]`: length of the common subsequence of the first `i` bytes of `short` and the bytes of `long` that were visited.
-    let mut lengths = vec![0_u32; short.len() + 1];
-    for (at_long, in_long) in long.iter().enumerate() {
-        let (mut diagonal, mut without_short) = (0, 0);
-        for (at_short, in_short) in short.iter().enumerate() {
-            let without_long = lengths[at_short + 1];
-            let length = if in_long == in_short {
-                diagonal + 1
-            } else {
-                see(at_long, at_short, without_long, without_short);
-                without_long.max(without_short)
-            };
-            lengths[at_short + 1] = length;
-            (diagonal, without_short) = (without_long, length);
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn directions_are_those_of_the_table_of_lengths(a in vec(0_u8..6, 1..200), b in vec(0_u8..6, 1..200)) {
+            let ways = Ways::between(&a, &b);
+            let mut lengths = vec![vec![0; b.len() + 1]; a.len() + 1];
+            for (i, j) in (0..a.len()).flat_map(|i| (0..b.len()).map(move |j| (i, j))) {
+                let (without_a, without_b) = (lengths[i][j + 1], lengths[i + 1][j]);
+                lengths[i + 1][j + 1] = if a[i] == b[j] { lengths[i][j] + 1 } else { without_a.max(without_b) };
+                prop_assert!(a[i] == b[j] || ways.leave_out_of_a(i, j) == (without_a > without_b));
+            }
         }
     }
 }
