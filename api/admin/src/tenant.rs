@@ -28,11 +28,15 @@ pub struct CreateTenant {
     pub name: String,
 }
 
-/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is.
+/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is. A present one also clears the crashes of data nodes
+/// that were blamed on that kind of code.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateTenant {
     /// Whether the tenant's clusters compile and run Lua scripts and functions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scripts: Option<bool>,
+    /// Whether the tenant's clusters run their plugins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugins: Option<bool>,
 }

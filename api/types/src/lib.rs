@@ -24,6 +24,6 @@ pub use lease::{CLOCK_RATE_ERROR_PER_MILLE, LeaseLength};
 pub use lsn::Lsn;
 pub use owner::{Incarnation, Owner};
 pub use stream_id::{ParseStreamIdError, StreamId};
-pub use tenant_spec::TenantSpec;
+pub use tenant_spec::{TenantCode, TenantSpec};
 pub use time::{BootTime, Clock, WallTime};
 pub use user::User;

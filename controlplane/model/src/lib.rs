@@ -45,7 +45,7 @@ pub use plugin::{
 };
 pub use record::{AuditRow, Event, Remembered};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};
-pub use tenant::Tenant;
+pub use tenant::{Crash, Tenant};
 pub use upgrade::LeftBehind;
 pub use world::{StreamSeen, World};
 

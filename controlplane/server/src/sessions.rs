@@ -4,6 +4,7 @@
 //! in its desired state. Reports are in SQL within a fraction of a second, where the reconcilers read them.
 
 mod buffer;
+mod crashes;
 mod module;
 mod peer;
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use prost::Message;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{Change, Expect, Node, NodePolicy, PortRange, Revision, World, Write};
+use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Revision, World, Write};
 use tenure_control_store::StoreError;
 use tenure_types::{NodeId, WallTime};
 use tenure_wire::control_v1::{self as wire, down, up};
@@ -137,7 +138,7 @@ fn share_a_port(one: &Node, other: &Node) -> bool {
 }
 
 impl Sessions {
-    /// Stores the properties of a node.
+    /// Stores the properties of a node, and its crashes.
     async fn register(&self, registration: &Registration, expires_at: Option<WallTime>) -> Result<(), NotRegistered> {
         for _ in 1..REGISTER_ATTEMPTS_MAX {
             match self.try_to_register(registration, expires_at).await {
@@ -184,9 +185,10 @@ impl Sessions {
             });
         }
         let expect = known.map_or(Expect::Absent, |known| Expect::Revision(known.revision));
+        let blame = crashes::blame(&self.shared, &world, &registration.crashes);
         self.shared
             .store
-            .apply(Change::default().with(Write::PutNode(node, expect)))
+            .apply(blame.with(Write::PutNode(node, expect)))
             .await?;
         self.shared.wake.notify_one();
         Ok(())
@@ -366,6 +368,7 @@ mod tests {
                 ports: vec![PortRange { first, last }],
                 memory_bytes: 1,
                 metrics: None,
+                crashes: Vec::new(),
             };
             let sessions = sessions.clone();
             async move { sessions.register(&registration, None).await }

@@ -122,7 +122,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 11: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 12: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }
@@ -156,7 +156,8 @@ fn tenants_of_an_older_database_get_the_default_settings() {
         let options = SqliteConnectOptions::new().filename(under_test.path());
         let mut connection = options.connect().await.unwrap();
         let downgrade = "
-DELETE FROM _sqlx_migrations WHERE version = 11;
+DELETE FROM _sqlx_migrations WHERE version >= 11;
+ALTER TABLE tenants DROP COLUMN crashes;
 ALTER TABLE tenants DROP COLUMN spec;
 INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1)";
         sqlx::query(downgrade).execute(&mut connection).await.unwrap();
@@ -218,6 +219,7 @@ fn a_kill_during_a_change_leaves_all_of_it_or_nothing() {
         for number in 1..60_u32 {
             let row = |half: u32| Tenant {
                 spec: TenantSpec::default(),
+                crashes: Vec::new(),
                 id: TenantKey::new(u128::from(number * 2 + half)),
                 number: TenantId::new(u64::from(number * 2 + half)),
                 name: format!("tenant-{number}-{half}").parse().unwrap(),

@@ -10,6 +10,7 @@
 //!      └───────── Report ◀── DataNode::report ◀────────────────────────────────┘
 //! ```
 
+mod crashes;
 mod desired;
 mod desired_file;
 mod fetch;
@@ -21,12 +22,12 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use prometheus::Registry;
 use tenure_log::EngineVersion;
@@ -36,12 +37,14 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tracing::{debug, error, info, warn};
 
+use self::crashes::Unreported;
 use self::desired::{Converted, convert};
 pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
 use self::modules::ModuleId;
 pub use self::modules::Modules;
 use self::plugins::PendingModules;
+use crate::crash::CrashFile;
 use crate::metrics::{self, MeasuredControl};
 use crate::node::DataNode;
 use crate::replica::Refused;
@@ -83,6 +86,7 @@ pub struct Control {
     source: watch::Sender<Option<Source>>,
     /// Last error for each module that couldn't be fetched.
     fetch_errors: Mutex<BTreeMap<ModuleId, String>>,
+    crashes: Unreported,
 }
 
 /// Desired state from the control plane. Shared with the thread that writes it to disk, so that a stored state is applied even if the
@@ -163,6 +167,7 @@ impl Control {
             modules: None,
             source: watch::Sender::default(),
             fetch_errors: Mutex::default(),
+            crashes: Unreported::default(),
         }
     }
 
@@ -173,6 +178,12 @@ impl Control {
             modules: Some(modules),
             ..self
         }
+    }
+
+    /// Reports the crashes in this file. The code that they blame doesn't run until the control plane has answered.
+    pub fn with_crashes(self, file: CrashFile) -> io::Result<Self> {
+        let crashes = Unreported::read(file)?;
+        Ok(Self { crashes, ..self })
     }
 
     /// Applies the stored desired state and all new ones, and holds a session with the control plane over one of these channels at a time.
@@ -276,6 +287,7 @@ impl Control {
         for Refused { cluster, reason, .. } in &refused {
             warn!(cluster = %cluster.name, reason, "ignoring an invalid part of the desired state");
         }
+        self.crashes.turn_off(&mut layout);
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
         let pending = self.add_modules(&mut layout, &mut refused).await;
@@ -370,7 +382,7 @@ impl Received {
 }
 
 impl Introduction {
-    fn hello(&self, engine_version: EngineVersion) -> wire::Hello {
+    fn hello(&self, engine_version: EngineVersion, crashes: Vec<wire::Crash>) -> wire::Hello {
         let port_range = |ports: &RangeInclusive<u16>| wire::PortRange {
             first: u32::from(*ports.start()),
             last: u32::from(*ports.end()),
@@ -385,6 +397,7 @@ impl Introduction {
             memory_bytes: self.memory_bytes,
             engine_version: engine_version.get().into(),
             metrics: self.metrics.map_or_else(String::new, |address| address.to_string()),
+            crashes,
         }
     }
 }

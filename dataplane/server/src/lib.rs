@@ -21,6 +21,7 @@ mod command_name;
 mod commands;
 mod connection;
 mod control;
+mod crash;
 mod engines;
 mod forwarded;
 mod gateway;
@@ -47,6 +48,7 @@ mod worker;
 
 pub use cluster_name::ClusterName;
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
+pub use crash::CrashFile;
 pub use layout::{
     ClusterLayout, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, RouteLayout, ServerCertificate,
     ShardLayout, SlotRange,

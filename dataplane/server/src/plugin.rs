@@ -56,6 +56,9 @@ pub(crate) enum PluginError {
     /// The plugin had too many faults.
     #[error("PLUGIN plugin {name} is quarantined on this node for another {seconds} s: {fault}")]
     Quarantined { name: String, seconds: u64, fault: Fault },
+    /// The tenant may not run plugins.
+    #[error("NOPERM Plugins are turned off for this tenant. Ask the operator of the platform")]
+    Off,
     /// The plugin is attached, but not ready on this node.
     #[error("PLUGIN plugin {name} is not ready on this node")]
     NotReady { name: String },
@@ -88,6 +91,7 @@ impl PluginError {
             Self::Refused { .. }
             | Self::Failed { .. }
             | Self::Quarantined { .. }
+            | Self::Off
             | Self::NotReady { .. }
             | Self::Removed { .. }
             | Self::Reply(_) => return None,

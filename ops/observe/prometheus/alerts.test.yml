@@ -637,6 +637,23 @@ tests:
               description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
               runbook: ops/docs/alerts.md#tenuretenantthreadstuck
 
+  - name: TenureTenantCodeBlocked
+    interval: 15s
+    input_series:
+      - {series: 'tenure_tenant_code_blocked{instance="control-1", tenant="red", code="scripts"}', values: '0x4 1x8'}
+      - {series: 'tenure_tenant_code_blocked{instance="control-2", tenant="red", code="scripts"}', values: '0x4 1x8'}
+      - {series: 'tenure_tenant_code_blocked{instance="control-1", tenant="red", code="plugins"}', values: '0x12'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TenureTenantCodeBlocked}
+      - eval_time: 2m
+        alertname: TenureTenantCodeBlocked
+        exp_alerts:
+          - exp_labels: {severity: critical, tenant: red, code: scripts}
+            exp_annotations:
+              summary: "The scripts of tenant red are turned off, because data nodes crashed in them."
+              description: "This may be an attack. `tenure tenant update red --scripts on` or `off` ends the alert."
+              runbook: ops/docs/alerts.md#tenuretenantcodeblocked
+
   - name: TenureControlPlaneDown
     interval: 15s
     input_series:

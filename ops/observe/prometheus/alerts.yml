@@ -337,6 +337,15 @@ groups:
           description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
           runbook: ops/docs/alerts.md#tenuretenantthreadstuck
 
+      - alert: TenureTenantCodeBlocked
+        expr: max by (tenant, code) (tenure_tenant_code_blocked) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.code }} of tenant {{ $labels.tenant }} are turned off, because data nodes crashed in them."
+          description: "This may be an attack. `tenure tenant update {{ $labels.tenant }} --{{ $labels.code }} on` or `off` ends the alert."
+          runbook: ops/docs/alerts.md#tenuretenantcodeblocked
+
       # Without targets, Prometheus has not reached a control plane since its own start. A control plane whose database fails does
       # nothing either. It retries once a second, so ten failures are not a coincidence.
       - alert: TenureControlPlaneDown

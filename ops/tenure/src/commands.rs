@@ -24,7 +24,9 @@ mod top;
 
 use clap::Subcommand;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, OrHint};
+use crate::fault_handler;
+use crate::parent::DieWithParent;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -72,6 +74,9 @@ pub(crate) enum Command {
     /// Compile the scripts that a data node sends. Run by data nodes.
     #[command(hide = true)]
     ScriptCompiler,
+    /// Help a data node to install its handler of faults. Run by data nodes.
+    #[command(hide = true)]
+    FaultHelper(DieWithParent),
     /// Print the completion script for a shell.
     Completion(completion::Arguments),
 }
@@ -102,6 +107,9 @@ impl Command {
             Self::Plugin(command) => command.run(),
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
             Self::ScriptCompiler => script_compiler::run(),
+            Self::FaultHelper(parent) => parent
+                .apply()
+                .and_then(|()| fault_handler::run_helper().or_hint("see tenure server data --help")),
             Self::Tenant(command) => command.run(),
             Self::ApiKey(command) => command.run(),
             Self::Operation(command) => command.run(),

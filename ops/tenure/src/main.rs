@@ -8,6 +8,7 @@ mod commands;
 mod confine;
 mod control_channels;
 mod failure;
+mod fault_handler;
 mod join_file;
 mod logging;
 mod machine_clock;

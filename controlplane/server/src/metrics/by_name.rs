@@ -11,7 +11,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use tenure_admin::ConditionStatus;
 use tenure_control_model::{Cluster, Inventory, Shard, World, largest_shard};
-use tenure_types::{ClusterSpec, NodeId, WallTime};
+use tenure_types::{ClusterSpec, NodeId, TenantCode, WallTime};
 
 use super::gauge_value;
 use crate::observed::Observed;
@@ -53,7 +53,7 @@ pub(super) struct Family {
 }
 
 /// `ops/docs/metrics.md` describes the same metrics for operators.
-pub(super) const FAMILIES: [Family; 9] = [
+pub(super) const FAMILIES: [Family; 10] = [
     Family {
         name: "tenure_tenant_info",
         help: "Name and number of a tenant. The value is always 1.",
@@ -61,6 +61,22 @@ pub(super) const FAMILIES: [Family; 9] = [
         fill: |seen, gauges| {
             for tenant in &seen.world.tenants {
                 add(gauges, &[tenant.name.as_str(), &tenant.number.get().to_string()], 1);
+            }
+        },
+    },
+    Family {
+        name: "tenure_tenant_code_blocked",
+        help: "Whether crashes of data nodes have turned off the scripts or plugins of a tenant: 1 or 0.",
+        labels: &["tenant", "code"],
+        fill: |seen, gauges| {
+            for tenant in &seen.world.tenants {
+                for code in TenantCode::ALL {
+                    add(
+                        gauges,
+                        &[tenant.name.as_str(), code.name()],
+                        tenant.is_blocked(code).into(),
+                    );
+                }
             }
         },
     },
@@ -295,6 +311,8 @@ tenure_control_node_memory_bytes{node="data-3"} 1073741824
 tenure_control_node_promised_bytes{node="data-1"} 2097152
 tenure_control_node_promised_bytes{node="data-2"} 2097152
 tenure_control_node_promised_bytes{node="data-3"} 0
+tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
+tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0
 tenure_tenant_info{tenant="demo",tenant_id="1"} 1
 "#;
         assert_eq!(scrape(world, observed()).join("\n"), expected.trim());

@@ -38,7 +38,15 @@ pub(super) fn tenant(number: u64) -> Tenant {
         id: TenantKey::new(number.into()),
         number: TenantId::new(number),
         name: name(&format!("tenant-{number}")),
-        spec: tenure_types::TenantSpec { scripts: number != 1 },
+        spec: tenure_types::TenantSpec {
+            scripts: number != 1,
+            plugins: number != 2,
+        },
+        crashes: vec![tenure_control_model::Crash {
+            node: NodeId::new(number),
+            code: tenure_types::TenantCode::Plugins,
+            at: WallTime::from_unix_millis(number),
+        }],
         created_at: at(1_700_000_000_000),
         revision: Revision::FIRST,
     }

@@ -1,13 +1,16 @@
 //! EVAL, EVALSHA and their read-only forms: run a script.
 //! Leaves to `session` the commands that the script calls, and its pauses.
 
+use std::ops::Deref;
 use std::rc::Rc;
 
 use tenure_engine::Args;
 use tenure_engine::command::{Flags, specs};
 use tenure_scripts::{Interpreter, Script};
+use tenure_types::TenantCode;
 
 use super::argument::integer;
+use crate::crash::Inside;
 use crate::layout::limit;
 use crate::scripts::Retention;
 use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
@@ -62,14 +65,31 @@ fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<T
     begin(call, interpreter, &script, (keys, args), may_write)
 }
 
-/// Returns the interpreter of the shard, without which no command compiles or runs Lua. Fails if the operator has turned scripts off.
-pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Rc<Interpreter>, SessionError> {
+/// Interpreter of a shard. A crash is blamed on the tenant's scripts while this exists.
+pub(super) struct Entered {
+    interpreter: Rc<Interpreter>,
+    _inside: Inside,
+}
+
+impl Deref for Entered {
+    type Target = Interpreter;
+
+    fn deref(&self) -> &Interpreter {
+        &self.interpreter
+    }
+}
+
+/// Returns the interpreter of the shard, without which no command compiles or runs Lua. Fails if scripts are turned off.
+pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Entered, SessionError> {
     let cluster = call.replica.cluster();
     if !cluster.tenant_spec.scripts {
         return Err(SessionError::ScriptsOff);
     }
     let clients_bytes = limit(cluster.spec.clients_memory_bytes());
-    Ok(call.replica.scripts.interpreter(clients_bytes / MEMORY_SHARE)?)
+    Ok(Entered {
+        _inside: Inside::enter(cluster.tenant, TenantCode::Scripts),
+        interpreter: call.replica.scripts.interpreter(clients_bytes / MEMORY_SHARE)?,
+    })
 }
 
 /// Splits what follows the number of keys.
@@ -86,7 +106,7 @@ pub(super) fn keys_and_args(args: Args<'_>) -> Result<(Args<'_>, Args<'_>), Sess
 /// Begins a script or function with these keys and arguments.
 pub(super) fn begin(
     call: &mut SessionCall<'_, '_>,
-    interpreter: Rc<Interpreter>,
+    entered: Entered,
     script: &Script,
     (keys, args): (Args<'_>, Args<'_>),
     may_write: bool,
@@ -111,7 +131,7 @@ pub(super) fn begin(
             call.turn.can_answer(Flags::NONE)?;
         }
     }
-    let running = RunningScript::begin(interpreter, script, (keys, args), writes, call.session.database)?;
+    let running = RunningScript::begin(entered.interpreter, script, (keys, args), writes, call.session.database)?;
     call.session.script = Some(Box::new(running));
     Ok(Then::RunScript)
 }

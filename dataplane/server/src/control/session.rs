@@ -101,11 +101,8 @@ impl Control {
     pub(super) async fn send_reports(&self, node: &DataNode, ups: &mpsc::Sender<Up>) {
         let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
         let mut refused = self.received.refused.subscribe();
-        if ups
-            .send(up(up::Message::Hello(self.introduction.hello(node.engine_version()))))
-            .await
-            .is_err()
-        {
+        let hello = self.introduction.hello(node.engine_version(), self.crashes.to_wire());
+        if ups.send(up(up::Message::Hello(hello))).await.is_err() {
             return;
         }
         loop {
@@ -148,7 +145,11 @@ impl Control {
             };
             match message {
                 Some(down::Message::Desired(desired)) => match self.accept(desired).await {
-                    Ok(acceptance) => debug!(?acceptance, "received the desired state"),
+                    Ok(acceptance) => {
+                        debug!(?acceptance, "received the desired state");
+                        // The control plane stores the crashes of a node before it sends anything.
+                        self.received.wanted.send_if_modified(|_| self.crashes.forget());
+                    }
                     Err(error) => return Ended::NotStored(error),
                 },
                 Some(down::Message::Engines(engines)) => {

@@ -4,13 +4,15 @@
 //! plugin without past faults.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tenure_plugin_abi::{Fault, Instance, Module};
-use tenure_types::BootTime;
+use tenure_types::{BootTime, TenantCode};
 
 use super::health::Health;
 use super::tally::{PluginStats, Tally};
 use crate::cluster_name::ClusterName;
+use crate::crash::Inside;
 use crate::layout::{ClusterLayout, PluginLayout};
 
 /// Plugin that runs on a node, for one cluster.
@@ -40,6 +42,8 @@ pub(crate) struct Attached {
     pub(crate) layout: PluginLayout,
     pub(super) health: Health,
     pub(super) tally: Tally,
+    /// Whether the tenant may run plugins.
+    is_on: AtomicBool,
 }
 
 impl Attached {
@@ -50,6 +54,7 @@ impl Attached {
             layout,
             health: Health::default(),
             tally: Tally::default(),
+            is_on: cluster.tenant_spec.plugins.into(),
         }
     }
 
@@ -81,6 +86,9 @@ impl Attached {
         if waits && !all.iter().any(|attached| attached.evicts()) {
             all.extend(before.iter().find(|attached| attached.evicts()).cloned());
         }
+        for attached in &all {
+            attached.is_on.store(cluster.tenant_spec.plugins, Ordering::Relaxed);
+        }
         (all, refused)
     }
 
@@ -93,18 +101,24 @@ impl Attached {
         self.layout.module.as_ref()
     }
 
-    /// Creates an instance. It counts towards the tenant's limit on this node.
-    pub(super) fn instantiate(&self) -> Result<Box<dyn Instance>, Fault> {
-        match self.module() {
-            Some(module) => module.instantiate(self.cluster.tenant),
-            None => Err(Fault::NoRoom),
-        }
+    /// Whether the tenant may run plugins.
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    /// Returns this instance or a new one, to run the code of the plugin. A crash is blamed on the tenant while the guard exists.
+    /// Instances count towards the tenant's limit on this node.
+    pub(super) fn enter(&self, existing: Option<Box<dyn Instance>>) -> Result<(Box<dyn Instance>, Inside), Fault> {
+        let inside = Inside::enter(self.cluster.tenant, TenantCode::Plugins);
+        let module = self.module().filter(|_| self.is_on()).ok_or(Fault::NoRoom)?;
+        let instance = existing.map_or_else(|| module.instantiate(self.cluster.tenant), Ok)?;
+        Ok((instance, inside))
     }
 
     /// Checks that the plugin starts, before it replaces another version. Succeeds if there is no capacity for the
     /// check: a tenant that has reached its limit of instances could not update its plugins otherwise.
     fn check_start(&self) -> Result<(), Fault> {
-        match self.instantiate() {
+        match self.enter(None) {
             Err(fault) if !fault.is_want_of_room() => Err(fault),
             Ok(_) | Err(_) => Ok(()),
         }

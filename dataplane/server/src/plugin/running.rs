@@ -165,8 +165,11 @@ impl Running {
         })
     }
 
-    /// Checks that the plugin isn't quarantined.
+    /// Checks that the plugin is neither turned off nor quarantined.
     pub(crate) fn check(&self, now: BootTime) -> Result<(), PluginError> {
+        if !self.attached.is_on() {
+            return Err(PluginError::Off);
+        }
         match self.attached.health.quarantine(now) {
             None => Ok(()),
             Some((left, fault)) => Err(PluginError::Quarantined {
@@ -197,9 +200,8 @@ impl Running {
         host: Box<CallHost>,
         boot: impl Fn() -> BootTime,
     ) -> (Option<Box<CallHost>>, Result<(), PluginError>) {
-        let existing = self.instance.take();
-        let mut instance = match existing.map_or_else(|| self.attached.instantiate(), Ok) {
-            Ok(instance) => instance,
+        let (mut instance, _inside) = match self.attached.enter(self.instance.take()) {
+            Ok(entered) => entered,
             Err(fault) => return (Some(host), Err(self.note_fault(boot(), fault))),
         };
         let begun_at = boot();
@@ -231,16 +233,14 @@ impl Running {
     /// not run now.
     pub(super) fn evict(&self, round: &mut EvictionRound, until: BootTime, boot: impl Fn() -> BootTime) -> bool {
         let begun_at = boot();
-        if begun_at >= until || self.attached.health.quarantine(begun_at).is_some() {
+        if begun_at >= until || self.check(begun_at).is_err() {
             return false;
         }
-        let existing = self.instance.take();
-        let judged = existing
-            .map_or_else(|| self.attached.instantiate(), Ok)
-            .and_then(|mut instance| {
-                instance.evict(round)?;
-                Ok(instance)
-            });
+        let entered = self.attached.enter(self.instance.take());
+        let judged = entered.and_then(|(mut instance, _inside)| {
+            instance.evict(round)?;
+            Ok(instance)
+        });
         let ended_at = boot();
         self.attached.tally.note_call(ended_at.elapsed_since(begun_at));
         match judged {

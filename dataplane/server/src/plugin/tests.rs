@@ -237,6 +237,28 @@ async fn a_transaction_with_a_plugin_is_answered_after_the_commit_of_its_last_re
 }
 
 #[tokio::test(flavor = "local")]
+async fn plugins_that_are_turned_off_neither_start_nor_run() {
+    let (plugin, policy) = (FakePlugin::new("t2", "1.0.0"), FakePlugin::evictor("largest"));
+    let served = serve(cluster()).await;
+    let (mut cluster, mut attached) = (with(&[&plugin, &policy]), Vec::new());
+    let mut peer = served.connect().await;
+    let refused = "-NOPERM Plugins are turned off for this tenant. Ask the operator of the platform\r\n";
+    for (is_on, instances) in [(false, 0), (true, 1), (false, 1)] {
+        cluster.tenant_spec.plugins = is_on;
+        attached = Attached::all(&cluster, &attached).0;
+        served.replica.plugins().replace(&attached);
+        peer.ask("T2.NOOP", if is_on { "+1.0.0\r\n" } else { refused }).await;
+        let running = served.replica.plugins().eviction_policy().unwrap();
+        let [now, until] = [1, 2].map(tenure_types::BootTime::from_nanos);
+        assert_eq!(
+            running.evict(&mut tenure_types::EvictionRound::default(), until, || now),
+            is_on
+        );
+        assert_eq!((plugin.instances(), policy.instances()), (instances, instances));
+    }
+}
+
+#[tokio::test(flavor = "local")]
 async fn a_transaction_with_a_detached_plugin_does_not_run() {
     let plugin = FakePlugin::new("t2", "1.0.0");
     let served = serve(cluster()).await;

@@ -10,10 +10,12 @@ use tenure_engine::command::Flags;
 use tenure_engine::{Args, CommandError, DatabaseNumber, OwnedArgs, Reply};
 use tenure_ownership::Standing;
 use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, ScriptError, Slice};
+use tenure_types::TenantCode;
 use tracing::debug;
 
 use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
 use crate::budget::Share;
+use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
 use crate::output::Writer;
@@ -234,6 +236,7 @@ impl Dispatch<'_, '_> {
         let Some(mut script) = self.session.script.take() else {
             return Ok(Then::GoOn);
         };
+        let _inside = Inside::enter(self.routes.cluster().tenant, TenantCode::Scripts);
         let in_transaction = self.session.runs_queue;
         if script.request.is_none() {
             if !in_transaction {

@@ -94,18 +94,19 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         Source::Layout(_) => (Arc::default(), None),
         Source::Control(plane) => (Arc::from(plane.zone.as_str()), Some(plane.host)),
     };
-    let (layout, control) = match source {
+    let (layout, control, _fault_handler) = match source {
         Source::Layout(layout) => {
             let hosted = layout.clusters.iter().flat_map(|cluster| &cluster.shards);
             if !hosted.into_iter().any(|shard| shard.address_on(node).is_some()) {
                 warn!(%node, "the layout has no shard for this node");
             }
-            (layout, None)
+            (layout, None, None)
         }
         Source::Control(plane) => {
             let channels = plane.channels(&credentials)?;
             let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
-            (Layout::default(), Some((plane.open(node, metrics)?, channels)))
+            let (control, fault_handler) = plane.open(node, metrics)?;
+            (Layout::default(), Some((control, channels)), Some(fault_handler))
         }
     };
     let log = log_factory(&config, Arc::clone(&zone))?;

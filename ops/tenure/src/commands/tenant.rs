@@ -39,10 +39,11 @@ impl Tenant {
 }
 
 fn table(tenants: &[Body]) -> String {
-    let mut table = Table::new(&["NAME", "ID", "SCRIPTS", "CREATED"]);
+    let mut table = Table::new(&["NAME", "ID", "SCRIPTS", "PLUGINS", "CREATED"]);
     for tenant in tenants {
-        let scripts = if tenant.spec.scripts { "on" } else { "off" };
-        table.push(&[tenant.name.as_str(), &tenant.id, scripts, &tenant.created_at]);
+        let [scripts, plugins] =
+            [tenant.spec.scripts, tenant.spec.plugins].map(|is_on| if is_on { "on" } else { "off" });
+        table.push(&[tenant.name.as_str(), &tenant.id, scripts, plugins, &tenant.created_at]);
     }
     table.to_string()
 }
@@ -61,7 +62,7 @@ mod tests {
         };
         assert_eq!(
             table(&[tenant]),
-            "NAME  ID     SCRIPTS  CREATED\ndemo  ten_1  on       2026-11-28T21:00:00.000Z\n"
+            "NAME  ID     SCRIPTS  PLUGINS  CREATED\ndemo  ten_1  on       on       2026-11-28T21:00:00.000Z\n"
         );
     }
 }

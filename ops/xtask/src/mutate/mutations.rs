@@ -452,6 +452,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "node::tests::stuck::a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_another",
     },
     Mutation {
+        name: "blame-only-inside",
+        file: "dataplane/server/src/crash.rs",
+        text: "RUNNING.set(self.before);",
+        without: "RUNNING.set(RUNNING.get().or(self.before));",
+        target: "--package tenure-server --lib",
+        test: "crash::tests::only_the_thread_that_runs_the_code_of_a_tenant_blames_it",
+    },
+    Mutation {
         name: "snapshot-between-turns",
         file: "dataplane/snapshots/src/round.rs",
         text: "newest.filter(|_| omits_last_turn || is_within_turn);",

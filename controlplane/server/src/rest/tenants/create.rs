@@ -46,6 +46,7 @@ pub(in crate::rest) async fn create_tenant(
         number: TenantId::new(number),
         name: name.clone(),
         spec: TenantSpec::default(),
+        crashes: Vec::new(),
         created_at: rest.shared.now(),
         revision: Revision::FIRST,
     };

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use serde_json::Value;
 use tenure_admin::UpdateTenant;
 use tenure_control_model::{Change, Event, EventId, Expect, Tenant, Write};
-use tenure_types::TenantSpec;
+use tenure_types::TenantCode;
 
 use crate::rest::Rest;
 use crate::rest::answer::Answer;
@@ -17,12 +17,16 @@ use crate::rest::etag::require_match;
 use crate::rest::problem::ApiError;
 use crate::show;
 
-const FIELDS: &[Field] = &[Field {
-    name: "scripts",
-    optional: true,
-    rule: "true or false",
-    is_valid: Value::is_boolean,
-}];
+const FIELDS: &[Field] = &[switch(TenantCode::Scripts), switch(TenantCode::Plugins)];
+
+const fn switch(code: TenantCode) -> Field {
+    Field {
+        name: code.name(),
+        optional: true,
+        rule: "true or false",
+        is_valid: Value::is_boolean,
+    }
+}
 
 /// Changes the settings of a tenant.
 ///
@@ -49,22 +53,24 @@ pub(in crate::rest) async fn update_tenant(
         let before = world.tenants.iter().find(|tenant| tenant.id == id);
         let before = before.ok_or_else(ApiError::conflict)?;
         require_match(call.if_match.as_deref(), before.revision)?;
-        let spec = TenantSpec {
-            scripts: requested.scripts.unwrap_or(before.spec.scripts),
-        };
-        if spec == before.spec {
+        let (mut after, mut change) = (before.clone(), Change::default());
+        for (code, is_on) in [
+            (TenantCode::Scripts, requested.scripts),
+            (TenantCode::Plugins, requested.plugins),
+        ] {
+            let Some(is_on) = is_on else { continue };
+            after.switch(code, is_on);
+            if before.spec.allows(code) != is_on || before.is_blocked(code) {
+                change = change.with(Write::AddEvent(event(&rest, &after, code)));
+            }
+        }
+        if after == *before {
             return answer(before).map(Decision::unchanged);
         }
-        let after = Tenant {
-            spec,
-            revision: before.revision.next(),
-            ..before.clone()
-        };
+        after.revision = before.revision.next();
         Ok(Decision {
             answer: answer(&after)?,
-            change: Change::default()
-                .with(Write::AddEvent(event(&rest, &after)))
-                .with(Write::PutTenant(after, Expect::Revision(before.revision))),
+            change: change.with(Write::PutTenant(after, Expect::Revision(before.revision))),
         })
     })
     .await
@@ -75,13 +81,13 @@ fn answer(tenant: &Tenant) -> Result<Answer, ApiError> {
     Ok(answer.with_etag(&show::etag(tenant.revision)))
 }
 
-fn event(rest: &Rest, tenant: &Tenant) -> Event {
-    let state = if tenant.spec.scripts { "on" } else { "off" };
+fn event(rest: &Rest, tenant: &Tenant, code: TenantCode) -> Event {
+    let state = if tenant.spec.allows(code) { "on" } else { "off" };
     Event {
         id: EventId::new(rest.shared.new_id()),
         at: rest.shared.now(),
         kind: "tenant-updated".to_owned(),
-        message: format!("scripts of tenant {} were turned {state}", tenant.name),
+        message: format!("{} of tenant {} were turned {state}", code.name(), tenant.name),
         tenant: Some(tenant.id),
         cluster: None,
         shard: None,

@@ -37,7 +37,10 @@ async fn only_the_operator_turns_scripts_off_and_nodes_are_told_once() {
     let generation = platform.world().await.generation;
     for body in [off.clone(), off.clone(), json!({})] {
         let changed = patch(owner, &[], body).await;
-        assert_eq!((&changed.body["spec"], changed.header("etag")), (&off, "\"2\""));
+        assert_eq!(
+            (&changed.body["spec"], changed.header("etag")),
+            (&json!({"scripts": false, "plugins": true}), "\"2\"")
+        );
         assert_eq!(platform.get("/v1/tenants/demo").await.body, changed.body);
         assert_eq!(platform.world().await.generation, generation + 1);
     }

@@ -82,7 +82,10 @@ async fn a_killed_script_leaves_nothing() {
 }
 
 fn turn_scripts(served: &Served, scripts: bool) {
-    let tenant_spec = TenantSpec { scripts };
+    let tenant_spec = TenantSpec {
+        scripts,
+        ..TenantSpec::default()
+    };
     let layout = ClusterLayout {
         tenant_spec,
         ..cluster()

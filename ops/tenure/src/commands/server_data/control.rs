@@ -9,17 +9,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
+use minidumper_child::ClientHandle;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 use tenure_log_node::ZONE_BYTES_MAX;
 use tenure_log_node::transport::Credentials;
 use tenure_plugin_host::{Options, PluginHost};
-use tenure_server::{Control, DesiredFile, Introduction, Modules};
+use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
 use tenure_types::NodeId;
 use tonic::transport::Channel;
 
 use crate::control_channels;
 use crate::failure::{Failure, OrHint};
+use crate::fault_handler;
 use crate::private_folder::close_to_others;
 
 pub(super) const EXAMPLE: &str = r#"Example with a control plane instead of a layout:
@@ -45,6 +47,8 @@ pub(super) const EXAMPLE: &str = r#"Example with a control plane instead of a la
 
 /// Folder for plugin modules, in `data_dir`.
 const MODULES: &str = "modules";
+
+const CHECK_DATA_DIR: &str = "check data_dir, and that this user may read and write there";
 
 /// Section `[control]`.
 #[derive(Debug, Deserialize)]
@@ -151,15 +155,22 @@ impl ControlPlane {
         let host = host.or_hint("check the limit for address space: ulimit -v")?;
         let modules = Modules::open(&self.data_dir.join(MODULES), Arc::new(host));
         let modules = modules.context("could not open the folder for plugin modules");
-        modules.or_hint("check data_dir, and that this user may read and write there")
+        modules.or_hint(CHECK_DATA_DIR)
     }
 
-    /// Reads what the control plane assigned to this node before.
-    pub(super) fn open(self, node: NodeId, metrics: Option<SocketAddr>) -> Result<Control, Failure> {
+    /// Reads what the control plane assigned to this node before, and the node's crashes. Further ones are recorded while the handle exists.
+    pub(super) fn open(self, node: NodeId, metrics: Option<SocketAddr>) -> Result<(Control, ClientHandle), Failure> {
         close_to_others(&self.data_dir)?;
         let desired = DesiredFile::open(&self.data_dir).context("could not open the stored desired state");
-        let desired = desired.or_hint("check data_dir, and that this user may read and write there")?;
-        let modules = self.modules()?;
+        let desired = desired.or_hint(CHECK_DATA_DIR)?;
+        let crashes = || {
+            let file = CrashFile::open(&self.data_dir);
+            file.context("could not open the file of crashes")
+                .or_hint(CHECK_DATA_DIR)
+        };
+        let handler = fault_handler::install(crashes()?).context("could not install the handler of faults");
+        let handler = handler.or_hint("check the limits for processes and open files of this machine")?;
+        let (crashes, modules) = (crashes()?, self.modules()?);
         let introduction = Introduction {
             node,
             process: rand::random(),
@@ -170,7 +181,11 @@ impl ControlPlane {
             memory_bytes: self.memory_bytes,
             metrics,
         };
-        Ok(Control::new(introduction, desired).with_modules(modules))
+        let control = Control::new(introduction, desired).with_modules(modules);
+        let control = control
+            .with_crashes(crashes)
+            .context("could not read the file of crashes");
+        Ok((control.or_hint(CHECK_DATA_DIR)?, handler))
     }
 }
 

@@ -1,19 +1,24 @@
 //! `tenure tenant update`
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use tenure_admin::{UpdateTenant, calls};
 
 use crate::api_client::ApiArguments;
 use crate::failure::Failure;
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("settings").required(true).multiple(true))]
 pub(crate) struct Arguments {
     /// Name of the tenant.
     #[arg(value_name = "NAME")]
     name: String,
     /// Whether the tenant's clusters run Lua scripts and functions. `off` also stops those that are running. Stored functions are kept.
-    #[arg(long)]
-    scripts: Switch,
+    /// Either value clears the crashes that were blamed on them.
+    #[arg(long, group = "settings")]
+    scripts: Option<Switch>,
+    /// Whether the tenant's clusters run their plugins. They stay attached. Either value clears the crashes that were blamed on them.
+    #[arg(long, group = "settings")]
+    plugins: Option<Switch>,
     #[command(flatten)]
     api: ApiArguments,
 }
@@ -27,7 +32,8 @@ enum Switch {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let body = UpdateTenant {
-        scripts: Some(arguments.scripts == Switch::On),
+        scripts: arguments.scripts.map(|switch| switch == Switch::On),
+        plugins: arguments.plugins.map(|switch| switch == Switch::On),
     };
     let tenant = client.send(calls::update_tenant(&arguments.name, &body))?;
     client
