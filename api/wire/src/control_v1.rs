@@ -252,6 +252,9 @@ pub struct Route {
     pub stream: u64,
     #[prost(message, repeated, tag = "4")]
     pub replicas: ::prost::alloc::vec::Vec<Replica>,
+    /// Tenant of the cluster. Forwarded connections count for it.
+    #[prost(uint64, tag = "5")]
+    pub tenant: u64,
 }
 /// Cluster with at least one replica on the node. Lists all shards, because the node redirects clients to the others.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -89,6 +89,7 @@ impl<'a> Hosted<'a> {
         let mut replicas: Vec<_> = replicas(self.world, first).collect();
         replicas.sort_by_key(|replica| replica.node != first.preferred);
         Some(wire::Route {
+            tenant: self.tenant.number.get(),
             port: self.row.port.map_or(0, u32::from),
             server_name: server_name.unwrap_or_default(),
             stream: first.stream.to_bits(),
@@ -199,6 +200,7 @@ mod tests {
             address: format!("127.0.0.1:{port}"),
         };
         let mut route = wire::Route {
+            tenant: world.tenants[0].number.get(),
             port: 20_000,
             server_name: String::new(),
             stream: world.shards[0].stream.to_bits(),

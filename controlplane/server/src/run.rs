@@ -7,11 +7,13 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use prometheus::Registry;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tenure_control_model::Certificate;
 use tenure_control_store::Store;
+use tenure_lobby::{Lobby, Seated};
 use tenure_log::Log;
 use tenure_types::Clock;
 use tokio::sync::{Notify, watch};
@@ -38,6 +40,9 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// Timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum number of connections of nodes that have not shown a certificate yet.
+const HANDSHAKES_MAX: usize = 1024;
 
 /// Dependencies and configuration of a control plane.
 pub struct Parts {
@@ -172,7 +177,16 @@ fn serve_sessions(
     };
     let exchanges = SnapshottersServer::new(exchanges).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let sessions = NodesServer::new(sessions).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let lobby: Lobby = Lobby::new(HANDSHAKES_MAX);
+    let seat = move |stream: tokio::net::TcpStream| {
+        // A peer without an address has disconnected.
+        let seat = stream
+            .peer_addr()
+            .map(|peer| lobby.enter(peer.ip()))
+            .unwrap_or_default();
+        Seated { stream, seat }
+    };
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).map_ok(seat);
     let services = server.add_service(sessions).add_service(exchanges);
     Ok(services.serve_with_incoming(incoming))
 }

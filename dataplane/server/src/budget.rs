@@ -1,7 +1,7 @@
 //! Resources that all tenants of a node share: connections, and the memory that these use.
 //! Guarantees that no tenant takes all of them. A tenant may have at most four times as much as is free, so there is always some left for
 //! others (A. K. Choudhury and E. L. Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches", IEEE/ACM Transactions on
-//! Networking, 1998).
+//! Networking, 1998). Connections that have not logged in belong to no tenant: they share a lobby.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tenure_types::{StreamId, TenantId};
+use tenure_lobby::Lobby;
+use tenure_types::TenantId;
 
 /// Maximum share of a tenant, as a multiple of the free amount.
 const FREE_MULTIPLE_MAX: usize = 4;
@@ -18,21 +19,11 @@ const FREE_MULTIPLE_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Pool {
     max: usize,
-    /// Amount that each party can always have.
+    /// Amount that each tenant can always have.
     guaranteed: usize,
     taken: AtomicUsize,
-    /// Amount taken by each party.
-    parties: Mutex<BTreeMap<Party, Weak<AtomicUsize>>>,
-}
-
-/// Party that shares a pool with others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Party {
-    Tenant(TenantId),
-    /// Clients that this node forwards to the owner of a stream. The node may not know their tenant.
-    Forwarded(StreamId),
-    /// Clients at stable addresses that have not said yet where they want to go.
-    Arriving,
+    /// Amount taken by each tenant.
+    tenants: Mutex<BTreeMap<TenantId, Weak<AtomicUsize>>>,
 }
 
 impl Pool {
@@ -41,7 +32,7 @@ impl Pool {
             max,
             guaranteed,
             taken: AtomicUsize::new(0),
-            parties: Mutex::default(),
+            tenants: Mutex::default(),
         })
     }
 
@@ -50,7 +41,7 @@ impl Pool {
     }
 }
 
-/// Amount that a party has taken from a pool, on all threads.
+/// Amount that a tenant has taken from a pool, on all threads.
 #[derive(Debug, Clone)]
 pub(crate) struct Account {
     pool: Arc<Pool>,
@@ -58,22 +49,22 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    pub(crate) fn of(pool: &Arc<Pool>, party: Party) -> Self {
-        let mut parties = pool.parties.lock().unwrap_or_else(PoisonError::into_inner);
-        parties.retain(|_, taken| taken.strong_count() > 0);
-        let taken = parties.get(&party).and_then(Weak::upgrade).unwrap_or_default();
-        parties.insert(party, Arc::downgrade(&taken));
+    pub(crate) fn of(pool: &Arc<Pool>, tenant: TenantId) -> Self {
+        let mut tenants = pool.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        tenants.retain(|_, taken| taken.strong_count() > 0);
+        let taken = tenants.get(&tenant).and_then(Weak::upgrade).unwrap_or_default();
+        tenants.insert(tenant, Arc::downgrade(&taken));
         let pool = Arc::clone(pool);
         Self { pool, taken }
     }
 
-    /// Takes an amount, unless the party would exceed its limit.
+    /// Takes an amount, unless the tenant would exceed its limit.
     pub(crate) fn take(&self, amount: usize) -> Option<Share> {
         Some(self.take_anyway(amount)).filter(|share| !share.is_over())
     }
 
-    /// Takes an amount in place of one that is about to be returned.
-    pub(crate) fn take_anyway(&self, amount: usize) -> Share {
+    /// Takes an amount, whatever the limit.
+    fn take_anyway(&self, amount: usize) -> Share {
         let share = Share::of(self.clone());
         share.replace(0, amount);
         share
@@ -93,26 +84,26 @@ impl Share {
         Self { account, own }
     }
 
-    /// Whether the party exceeds its limit, so that one of its connections must be closed.
+    /// Whether the tenant exceeds its limit, so that one of its connections must be closed.
     pub(crate) fn is_over(&self) -> bool {
         let Account { pool, taken } = &self.account;
         let of_free = pool.free().saturating_mul(FREE_MULTIPLE_MAX);
         taken.load(Ordering::Relaxed) > of_free.max(pool.guaranteed)
     }
 
-    /// Takes a further amount for the same party, unless that would exceed its limit.
+    /// Takes a further amount for the same tenant, unless that would exceed its limit.
     pub(crate) fn take(&self, amount: usize) -> Option<Self> {
         self.account.take(amount)
     }
 
-    /// Takes a further amount for the same party.
+    /// Takes a further amount for the same tenant.
     pub(crate) fn take_anyway(&self, amount: usize) -> Self {
         self.account.take_anyway(amount)
     }
 
-    /// Returns the amount that the party can still take.
+    /// Returns the amount that the tenant can still take.
     pub(crate) fn available(&self) -> usize {
-        // The free amount shrinks by what the party takes.
+        // The free amount shrinks by what the tenant takes.
         let of_free = self.account.pool.free().saturating_mul(FREE_MULTIPLE_MAX);
         of_free.saturating_sub(self.account.taken.load(Ordering::Relaxed)) / (FREE_MULTIPLE_MAX + 1)
     }
@@ -138,6 +129,8 @@ impl Drop for Share {
 pub(crate) struct Pools {
     pub(crate) connections: Arc<Pool>,
     pub(crate) memory_bytes: Arc<Pool>,
+    /// Connections that have not logged in, on all ports, by source address.
+    pub(crate) lobby: Lobby,
 }
 
 /// Shares of one worker of a tenant.
@@ -153,18 +146,29 @@ const CONNECTIONS_GUARANTEED: usize = 16;
 /// Memory for connections that each tenant can always have.
 pub(crate) const MEMORY_BYTES_GUARANTEED: usize = 256 << 10;
 
+/// Memory of a connection that has not logged in, in bytes: what it may send and receive, and the buffers of TLS.
+const SEAT_BYTES: usize = 128 << 10;
+
+/// Limits of the number of seats in the lobby.
+const SEATS_MIN: usize = 16;
+const SEATS_MAX: usize = 8192;
+
 impl Pools {
+    /// Creates the pools. The lobby gets a sixteenth of the connections, as long as they need no more than half as much memory again.
     pub(crate) fn new(connections_max: usize, memory_bytes_max: usize) -> Self {
+        let seats = (connections_max / 16).min(memory_bytes_max / 2 / SEAT_BYTES);
+        let seats = seats.clamp(SEATS_MIN, SEATS_MAX);
         Self {
-            connections: Pool::new(connections_max, CONNECTIONS_GUARANTEED),
+            connections: Pool::new(connections_max.saturating_sub(seats), CONNECTIONS_GUARANTEED),
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
+            lobby: Lobby::new(seats),
         }
     }
 }
 
 impl Budget {
     pub(crate) fn of(pools: &Pools, tenant: TenantId) -> Rc<Self> {
-        let share = |pool| Share::of(Account::of(pool, Party::Tenant(tenant)));
+        let share = |pool| Share::of(Account::of(pool, tenant));
         Rc::new(Self {
             connections: share(&pools.connections),
             memory_bytes: share(&pools.memory_bytes),
@@ -177,7 +181,7 @@ impl Budget {
         (!self.connections.is_over()).then_some(connected)
     }
 
-    /// Takes a connection in place of one that is about to be closed.
+    /// Takes a connection, whatever the limit.
     pub(crate) fn connect_anyway(self: &Rc<Self>) -> Connected {
         self.connections.replace(0, 1);
         Connected(Rc::clone(self))
@@ -199,7 +203,9 @@ mod tests {
     use super::*;
 
     impl Pools {
-        /// Creates pools without limits.
+        pub(crate) const TEST_SEATS: usize = 100;
+
+        /// Creates pools without limits for tenants.
         pub(crate) fn for_tests() -> Self {
             Self::with(usize::MAX / 8, usize::MAX / 8)
         }
@@ -208,6 +214,7 @@ mod tests {
             Self {
                 connections: Pool::new(connections, 0),
                 memory_bytes: Pool::new(memory_bytes, 0),
+                lobby: Lobby::new(Self::TEST_SEATS),
             }
         }
     }

@@ -8,7 +8,7 @@ mod monitors;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -46,10 +46,8 @@ pub(crate) struct Client {
     pub(crate) commands: Cell<u64>,
     /// Further properties for CLIENT LIST, written by the session.
     pub(crate) info: RefCell<ClientInfo>,
-    /// Whether the client has not authenticated yet.
-    is_unauthenticated: Cell<bool>,
-    /// Whether it was closed to make space for others.
-    ended_for_others: Cell<bool>,
+    /// Whether it has logged in at some time. From then on its connection and its memory count for the tenant.
+    is_admitted: Cell<bool>,
     /// Memory of its connection, as last reported to [`Clients::account`].
     memory_bytes: Cell<usize>,
     inbox: RefCell<Inbox>,
@@ -114,7 +112,7 @@ pub(crate) enum End {
     /// The connections together use too much memory, and this one uses the most.
     #[error("connections exceed 'maxmemory-clients'")]
     KeepsMostMemory,
-    /// The client didn't authenticate in time, or others need its place.
+    /// The client didn't log in within its limits of time and bytes, or others need its seat in the lobby.
     #[error("the client did not log in")]
     NoLogin,
     /// Held replies waited too long for the log. The outcome of their writes is unknown.
@@ -139,13 +137,17 @@ impl Client {
             output_bytes: Cell::new(0),
             commands: Cell::new(0),
             info: RefCell::default(),
-            is_unauthenticated: Cell::new(false),
-            ended_for_others: Cell::new(false),
+            is_admitted: Cell::new(false),
             memory_bytes: Cell::new(0),
             inbox: RefCell::default(),
             end: Cell::new(None),
             waker: RefCell::new(None),
         })
+    }
+
+    /// Whether it has logged in at some time.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.is_admitted.get()
     }
 
     /// Sets the waker that [`Client::wake`] uses.
@@ -196,21 +198,15 @@ impl ClientIds {
 /// Timeout for authentication. Clients authenticate as soon as they connect.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of unauthenticated clients from one address. One more closes the oldest of them.
-const UNAUTHENTICATED_MAX: usize = 256;
-
-/// Maximum number of clients that are being closed to make space. Until they have ended, the number of connections
-/// exceeds its limit by as many.
-const ENDING_MAX: usize = 8;
+/// Maximum size of the requests and replies of a client that has not logged in, in bytes. Bounds its memory and its processor time.
+pub(crate) const LOGIN_BYTES_MAX: u64 = 64 << 10;
 
 /// Connections of one replica.
 #[derive(Debug)]
 pub(crate) struct Clients {
     all: RefCell<BTreeMap<u64, Rc<Client>>>,
-    /// Unauthenticated clients by address. They are closed first when connections or memory run short.
-    unauthenticated: RefCell<BTreeSet<(IpAddr, u64)>>,
-    /// Number of clients that were closed to make space and haven't ended yet.
-    ending: Cell<usize>,
+    /// Connections of the tenant that its admitted clients have taken, by ID.
+    admitted: RefCell<BTreeMap<u64, Connected>>,
     /// Sum of the memory of the clients, in bytes.
     memory_bytes: Cell<usize>,
     /// Memory of the messages that they share, in bytes.
@@ -227,8 +223,7 @@ impl Clients {
     pub(crate) fn new(budget: Rc<Budget>) -> Self {
         Self {
             all: RefCell::default(),
-            unauthenticated: RefCell::default(),
-            ending: Cell::new(0),
+            admitted: RefCell::default(),
             memory_bytes: Cell::new(0),
             shared_bytes: Arc::default(),
             shedding: RefCell::default(),
@@ -242,88 +237,32 @@ impl Clients {
         self.all.borrow().len()
     }
 
-    /// Adds a connection, within `connections_max` of this replica and the tenant's share of the node. At these limits,
-    /// the oldest unauthenticated client is closed to make space. `None` if there is no such client.
-    pub(crate) fn connect(&self, connections: usize, connections_max: usize) -> Option<Connected> {
-        let connected = self.budget.connect().filter(|_| connections < connections_max);
-        connected.or_else(|| {
-            let oldest = self.oldest_unauthenticated()?;
-            self.end_unauthenticated(&oldest);
-            // Exceeds the limit by one until that client has ended.
-            Some(self.budget.connect_anyway())
-        })
-    }
-
-    /// Whether new connections have to wait until closed clients have ended.
-    pub(crate) fn awaits_ended_clients(&self) -> bool {
-        self.ending.get() >= ENDING_MAX
-    }
-
-    fn end_unauthenticated(&self, client: &Client) {
-        if client.must_end().is_none() {
-            client.end(End::NoLogin);
-            client.ended_for_others.set(true);
-            self.ending.set(self.ending.get() + 1);
-        }
-    }
-
-    fn oldest_unauthenticated(&self) -> Option<Rc<Client>> {
-        let (all, unauthenticated) = (self.all.borrow(), self.unauthenticated.borrow());
-        let unauthenticated = unauthenticated.iter().filter_map(|(_, id)| all.get(id));
-        let staying = unauthenticated.filter(|client| client.must_end().is_none());
-        staying.min_by_key(|client| client.id).cloned()
-    }
-
-    pub(crate) fn add(&self, client: &Rc<Client>, has_logged_in: bool) {
+    /// Adds a client that has not logged in yet.
+    pub(crate) fn add(&self, client: &Rc<Client>) {
         self.all.borrow_mut().insert(client.id, Rc::clone(client));
-        if has_logged_in {
-            return;
-        }
-        client.is_unauthenticated.set(true);
-        let origin = origin(client.address.ip());
-        let mut unauthenticated = self.unauthenticated.borrow_mut();
-        unauthenticated.insert((origin, client.id));
-        let of_origin = (origin, 0)..=(origin, u64::MAX);
-        if unauthenticated.range(of_origin.clone()).count() > UNAUTHENTICATED_MAX
-            && let Some(oldest) = unauthenticated.range(of_origin).next().copied()
-        {
-            unauthenticated.remove(&oldest);
-            if let Some(oldest) = self.all.borrow().get(&oldest.1) {
-                self.end_unauthenticated(oldest);
-            }
-        }
     }
 
-    /// Marks a client as authenticated.
-    pub(crate) fn note_login(&self, client: &Client) {
-        if client.is_unauthenticated.replace(false) {
-            let key = (origin(client.address.ip()), client.id);
-            self.unauthenticated.borrow_mut().remove(&key);
-        }
+    /// Whether one more client may log in, within `connections_max` of this replica and the tenant's share of the node.
+    pub(crate) fn has_room(&self, connections_max: usize) -> bool {
+        self.admitted.borrow().len() < connections_max && self.budget.connect().is_some()
     }
 
-    /// Closes clients that didn't authenticate in time. Returns whether there are unauthenticated clients.
-    pub(crate) fn end_overdue_logins(&self, now: BootTime) -> bool {
-        let (all, unauthenticated) = (self.all.borrow(), self.unauthenticated.borrow());
-        for client in unauthenticated.iter().filter_map(|(_, id)| all.get(id)) {
-            if now.elapsed_since(client.since) > LOGIN_TIMEOUT {
-                self.end_unauthenticated(client);
-            }
-        }
-        !unauthenticated.is_empty()
+    /// Counts a client that has logged in for the tenant. The caller has checked [`Clients::has_room`].
+    pub(crate) fn admit(&self, client: &Client) {
+        client.is_admitted.set(true);
+        self.admitted
+            .borrow_mut()
+            .insert(client.id, self.budget.connect_anyway());
     }
 
     pub(crate) fn remove(&self, id: u64) {
         let removed = self.all.borrow_mut().remove(&id);
         if let Some(client) = removed {
-            self.note_login(&client);
+            self.admitted.borrow_mut().remove(&id);
             self.remove_monitor(&client);
             self.set_memory(&client, 0);
             if self.shedding.borrow_mut().remove(&id) {
                 self.wake_awaiting_memory();
-            }
-            if client.ended_for_others.take() {
-                self.ending.set(self.ending.get().saturating_sub(1));
             }
         }
     }
@@ -335,95 +274,5 @@ impl Clients {
 
     pub(crate) fn end_all(&self, reason: End) {
         self.list().iter().for_each(|client| client.end(reason));
-    }
-}
-
-/// Returns the address by which unauthenticated clients are counted. For IPv6 it is the /64 network, because a host can
-/// use all of it.
-fn origin(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => {
-            let [a, b, c, d, ..] = address.segments();
-            IpAddr::V6(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::budget::Pools;
-
-    const PLENTY: usize = usize::MAX / 16;
-
-    fn client(id: u64, address: &str) -> Rc<Client> {
-        let address = SocketAddr::new(address.parse().unwrap(), 5000);
-        Client::new(id, address, address, BootTime::from_nanos(id))
-    }
-
-    fn clients(pools: &Pools) -> Clients {
-        Clients::new(Budget::of(pools, tenure_types::TenantId::new(1)))
-    }
-
-    #[test]
-    fn too_many_unauthenticated_clients_from_one_address_close_the_oldest() {
-        let clients = clients(&Pools::for_tests());
-        let other = client(1, "10.0.0.2");
-        clients.add(&other, false);
-        let count = UNAUTHENTICATED_MAX as u64;
-        // A host can have many IPv6 addresses.
-        let all: Vec<_> = (2..=count + 2).map(|id| client(id, &format!("fd00::{id:x}"))).collect();
-        let (newest, before) = all.split_last().unwrap();
-        before.iter().for_each(|client| clients.add(client, false));
-        assert!(all.iter().all(|client| client.must_end().is_none()));
-        clients.note_login(&all[0]);
-        clients.add(newest, false);
-        assert!(
-            all.iter().all(|client| client.must_end().is_none()),
-            "one has authenticated"
-        );
-        clients.add(&client(count + 9, "fd00::1"), false);
-        assert_eq!((all[0].must_end(), all[1].must_end()), (None, Some(End::NoLogin)));
-        assert_eq!(other.must_end(), None);
-    }
-
-    #[test]
-    fn unauthenticated_clients_are_closed_before_authenticated_ones() {
-        let clients = clients(&Pools::with(PLENTY, 1000 << 10));
-        let (authenticated, unauthenticated) = (client(1, "10.0.0.1"), client(2, "10.0.0.1"));
-        clients.add(&authenticated, true);
-        clients.add(&unauthenticated, false);
-        clients.account(&unauthenticated, 10, PLENTY);
-        clients.account(&authenticated, 900 << 10, PLENTY);
-        assert_eq!(
-            (authenticated.must_end(), unauthenticated.must_end()),
-            (None, Some(End::KeepsMostMemory))
-        );
-        clients.remove(unauthenticated.id);
-        let unauthenticated = client(3, "10.0.0.1");
-        clients.add(&unauthenticated, false);
-        assert!(clients.connect(2, 2).is_some());
-        assert_eq!(
-            (authenticated.must_end(), unauthenticated.must_end()),
-            (None, Some(End::NoLogin))
-        );
-        clients.remove(unauthenticated.id);
-        assert!(clients.connect(2, 2).is_none());
-    }
-
-    #[test]
-    fn clients_that_do_not_authenticate_in_time_are_closed() {
-        let clients = clients(&Pools::for_tests());
-        let (authenticated, unauthenticated) = (client(1, "10.0.0.1"), client(2, "10.0.0.1"));
-        clients.add(&authenticated, true);
-        clients.add(&unauthenticated, false);
-        let soon = BootTime::from_nanos(2).saturating_add(LOGIN_TIMEOUT);
-        assert!(clients.end_overdue_logins(soon) && unauthenticated.must_end().is_none());
-        clients.end_overdue_logins(soon.saturating_add(Duration::from_nanos(1)));
-        assert_eq!(
-            (authenticated.must_end(), unauthenticated.must_end()),
-            (None, Some(End::NoLogin))
-        );
     }
 }

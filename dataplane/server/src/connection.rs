@@ -10,6 +10,7 @@
 
 mod buffers;
 mod ended;
+mod login;
 mod run;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
+use tenure_lobby::Seat;
 use tenure_ownership::Ticket;
 use tenure_resp::RequestParser;
 use tenure_types::BootTime;
@@ -57,6 +59,8 @@ pub(crate) struct Connection<S> {
     table: Rc<Table>,
     buffers: Rc<Buffers>,
     client: Rc<Client>,
+    /// Seat in the node's lobby. `None` after the login.
+    seat: Option<Seat>,
     session: Session,
     routes: Routes,
     parser: RequestParser,
@@ -101,6 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Creates the connection of a client. The client is registered with the replica until the connection is dropped.
     pub(crate) fn new(
         socket: S,
+        seat: Seat,
         client: Rc<Client>,
         replica: Rc<Replica>,
         table: Rc<Table>,
@@ -108,7 +113,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     ) -> Self {
         let routes = Routes::of(&replica);
         let session = Session::new(routes.cluster());
-        replica.clients.add(&client, session.user.is_some());
+        replica.clients.add(&client);
+        let (mut output, mut phase) = (Output::default(), Phase::Serving);
+        if session.has_logged_in() {
+            match login::has_room(&replica, &mut output) {
+                true => replica.clients.admit(&client),
+                false => phase = Phase::Closing,
+            }
+        }
         session.update_info(&mut client.info.borrow_mut());
         Self {
             socket,
@@ -116,12 +128,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             replica,
             table,
             buffers,
+            seat: Some(seat).filter(|_| !client.is_admitted()),
             client,
             session,
             routes,
             input: BytesMut::new(),
-            output: Output::default(),
-            phase: Phase::Serving,
+            output,
+            phase,
             handled_end: None,
             unflushed: false,
             wake_up_for_reply: None,
@@ -301,9 +314,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             waits_since,
         }
         .turn(&mut self.parser, &self.input);
-        if self.session.user.is_some() {
-            self.replica.clients.note_login(&self.client);
-        }
         self.input.advance(done.input_bytes.min(self.input.len()));
         if done.input_bytes > self.input.len().max(2 * READ_BYTES_PER_POLL) {
             // Otherwise the memory of a large request would remain allocated as long as there is input after it. Copies less than was run.
@@ -469,7 +479,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.output.is_empty() {
             self.buffers.take_output(self.output.bytes().buffer());
         }
-        self.account();
+        if self.client.is_admitted() {
+            self.account();
+        }
     }
 
     /// Reports the memory that the connection uses.
@@ -518,6 +530,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
         ready!(self.replica.pulse.poll_answered(cx));
         match self.step(cx) {
             Ok(has_more) => {
+                self.watch_login(cx);
                 if has_more {
                     // Runs again after the runtime has looked at the sockets. Otherwise it would first run busy connections 60 times.
                     let _ = pin!(tokio::task::yield_now()).poll(cx);

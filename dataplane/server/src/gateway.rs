@@ -17,18 +17,16 @@ mod pipes;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tenure_lobby::{Lobby, Seat};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -37,8 +35,7 @@ pub(crate) use self::counters::{Counters, Refusal};
 
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
-use self::hello::Hello;
-use crate::budget::{Account, Party, Pools};
+use crate::budget::Pools;
 use crate::forwarded::Forwarded;
 use crate::layout::GatewayLayout;
 use crate::leases::Watchers;
@@ -46,10 +43,6 @@ use crate::listener::{BACKLOG, pause_after, set_options};
 
 /// Timeout of the first bytes of a client.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Maximum number of clients that have not sent these bytes yet. One more closes the oldest of them, so that clients that send nothing
-/// never keep others out. The same happens when few connections are free.
-const ARRIVING_MAX: usize = 1024;
 
 /// Interval between checks whether all connections have ended.
 const STOP_INTERVAL: Duration = Duration::from_millis(5);
@@ -72,7 +65,8 @@ struct Forwarding {
     /// IP address of this node.
     host: IpAddr,
     destinations: Destinations,
-    arriving: Arriving,
+    /// Seats clients until they have said where they want to go. The replica seats them again, until their login.
+    lobby: Lobby,
     counters: Arc<Counters>,
 }
 
@@ -91,11 +85,7 @@ impl Gateway {
         let forwarding = Forwarding {
             host,
             destinations: Destinations::new(watchers, pools),
-            arriving: Arriving {
-                files: Account::of(&pools.connections, Party::Arriving),
-                next_number: AtomicU64::new(0),
-                clients: Mutex::default(),
-            },
+            lobby: pools.lobby.clone(),
             counters: Arc::default(),
         };
         Self {
@@ -194,15 +184,17 @@ impl Forwarding {
                 // Boxed, so that the task of each port stays small.
                 Err(error) => Box::pin(pause_after(&error)).await,
             }
+            self.lobby.pace().await;
         }
     }
 
     fn accepted(self: &Arc<Self>, socket: TcpStream, addresses: Forwarded) {
-        tokio::spawn(Arc::clone(self).serve(socket, addresses));
+        let seat = self.lobby.enter(addresses.client.ip());
+        tokio::spawn(Arc::clone(self).serve(socket, seat, addresses));
     }
 
-    async fn serve(self: Arc<Self>, socket: TcpStream, addresses: Forwarded) {
-        let arrived = Box::pin(self.arrive(socket, addresses)).await;
+    async fn serve(self: Arc<Self>, socket: TcpStream, seat: Seat, addresses: Forwarded) {
+        let arrived = Box::pin(self.arrive(socket, seat, addresses)).await;
         let connected = match arrived {
             Ok(arrived) => Box::pin(arrived.connect(self.host)).await,
             Err(refusal) => Err(refusal),
@@ -218,12 +210,14 @@ impl Forwarding {
     }
 
     /// Finds out where a client wants to go.
-    async fn arrive(&self, mut socket: TcpStream, addresses: Forwarded) -> Result<Arrived, Refusal> {
+    async fn arrive(&self, mut socket: TcpStream, seat: Seat, addresses: Forwarded) -> Result<Arrived, Refusal> {
         if let Err(error) = set_options(&socket) {
             // The client has already disconnected. The first read will report that.
             debug!(client = %addresses.client, %error, "cannot set the options of a socket");
         }
-        let hello = self.arriving.hello(&socket).await?;
+        let Some(Ok(Ok(hello))) = seat.unless_evicted(timeout(HELLO_TIMEOUT, hello::read(&socket))).await else {
+            return Err(Refusal::NoHello);
+        };
         match self
             .destinations
             .find(addresses.to.port(), hello.server_name.as_deref())
@@ -242,46 +236,5 @@ impl Forwarding {
                 Err(refusal)
             }
         }
-    }
-}
-
-/// Clients that have not sent their first bytes yet.
-#[derive(Debug)]
-struct Arriving {
-    files: Account,
-    next_number: AtomicU64,
-    /// Clients by the order of their arrival. Dropping the sender closes the client.
-    clients: Mutex<BTreeMap<u64, oneshot::Sender<Infallible>>>,
-}
-
-impl Arriving {
-    /// Waits for the first bytes of a client, until the deadline or until many others have arrived.
-    async fn hello(&self, socket: &TcpStream) -> Result<Hello, Refusal> {
-        let file = self.files.take(1);
-        let (number, closed) = self.add(file.is_some()).ok_or(Refusal::Limit)?;
-        // Exceeds the limit by one until the oldest client has been closed.
-        let _file = file.unwrap_or_else(|| self.files.take_anyway(1));
-        let read = tokio::select! {
-            read = timeout(HELLO_TIMEOUT, hello::read(socket)) => read.ok().and_then(Result::ok),
-            _ = closed => None,
-        };
-        self.lock().remove(&number);
-        read.ok_or(Refusal::NoHello)
-    }
-
-    /// Adds a client, in place of the oldest one if there is no space. `None` if there is no such client.
-    fn add(&self, has_space: bool) -> Option<(u64, oneshot::Receiver<Infallible>)> {
-        let (sender, closed) = oneshot::channel();
-        let mut clients = self.lock();
-        if !has_space || clients.len() >= ARRIVING_MAX {
-            clients.pop_first()?;
-        }
-        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        clients.insert(number, sender);
-        Some((number, closed))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<Infallible>>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

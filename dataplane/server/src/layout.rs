@@ -32,6 +32,8 @@ pub struct GatewayLayout {
 /// Stable address of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteLayout {
+    /// Tenant for which forwarded connections count.
+    pub tenant: TenantId,
     /// Port for this cluster alone. `None`: there is none.
     pub port: Option<u16>,
     /// Name that clients send in the TLS handshake on the shared port, in lower case. `None`: there is none.

@@ -7,6 +7,7 @@
 
 mod families;
 mod gateway;
+mod lobby;
 mod plugins;
 
 use std::fmt;
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 
 use self::families::{Families, Family, Label, Series, counter, gauge, histogram};
 pub(crate) use self::gateway::register_gateway;
+pub(crate) use self::lobby::register_lobby;
 pub(crate) use self::plugins::register_plugins;
 use crate::commands::info::VERSION as REDIS_VERSION;
 use crate::replica::Measured;

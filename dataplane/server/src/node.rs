@@ -322,6 +322,7 @@ impl DataNode {
         let (plugins, clock) = (self.plugins.subscribe(), Arc::clone(&self.shared.clock));
         metrics::register_plugins(registry, move || reported(&plugins.borrow(), &clock))?;
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
+        metrics::register_lobby(registry, self.shared.pools.lobby.clone())?;
         Measurer::register(self.workers.subscribe(), registry)
     }
 

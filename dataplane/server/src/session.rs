@@ -107,6 +107,11 @@ impl Session {
         }
     }
 
+    /// Whether the client has proved who it is: a user, or another replica.
+    pub(crate) fn has_logged_in(&self) -> bool {
+        self.user.is_some() || self.subscriptions(Topic::Relay) > 0
+    }
+
     /// Returns the number of subscriptions of a topic.
     pub(crate) fn subscriptions(&self, topic: Topic) -> usize {
         self.subscriber.as_ref().map_or(0, |subscriber| subscriber.len(topic))

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustls::ServerConfig;
+use tenure_lobby::Seat;
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::Standing;
 use tenure_types::{
@@ -21,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::budget::Pools;
 use crate::client::{Client, ClientIds};
 use crate::connection::{Buffers, Connection};
 use crate::forwarded::Forwarders;
@@ -193,6 +195,7 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         ids: Arc::new(ClientIds::new()),
         tls: Rc::new(TlsSettings::new(tls)),
         forwarders: forwarders.clone(),
+        lobby: Pools::for_tests().lobby,
     };
     let (stop, stopped) = watch::channel(false);
     let task = tokio::task::spawn_local(listener.serve(socket, stopped));
@@ -305,7 +308,7 @@ impl Served {
         );
         let (theirs, ours) = duplex(socket_bytes);
         let (table, buffers) = (Rc::new(crate::commands::testing::table()), Rc::clone(&self.buffers));
-        let connection = Connection::new(ours, client, Rc::clone(&self.replica), table, buffers);
+        let connection = Connection::new(ours, Seat::default(), client, Rc::clone(&self.replica), table, buffers);
         (theirs, connection)
     }
 

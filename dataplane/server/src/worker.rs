@@ -32,7 +32,7 @@ use self::hosting::Hosting;
 pub(crate) use self::report::Reports;
 pub(crate) use self::watchdog::{DEMOTE_AFTER, Stuck, Watched, watch_all};
 use crate::budget::Pools;
-use crate::client::{ClientIds, End};
+use crate::client::{ClientIds, End, LOGIN_TIMEOUT};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
 use crate::forwarded::Forwarders;
@@ -267,9 +267,15 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
     replica
         .clients
         .relieve(limit(replica.cluster().spec.clients_memory_bytes()));
-    let mut any_waits = replica.clients.end_overdue_logins(now) | replica.clients.wake_awaiting_memory();
+    let mut any_waits = replica.clients.wake_awaiting_memory();
     any_waits |= replica.end_overdue_export(now);
     for client in replica.clients.list() {
+        if !client.is_admitted() {
+            any_waits = true;
+            if now.elapsed_since(client.since) > LOGIN_TIMEOUT {
+                client.end(End::NoLogin);
+            }
+        }
         let Some(since) = client.held_since.get() else {
             continue;
         };

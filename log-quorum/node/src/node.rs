@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use openraft::errors::{InitializeError, RaftError};
 use prometheus::Registry;
+use tenure_lobby::{Lobby, Seated};
 use tenure_log_protocol::APPEND_PAYLOAD_BYTES_MAX;
 use tenure_log_storage::{CUT_FILE, Disk, Identity, IdentityError, Scheduling, Wal, WalError, WalOptions, WalWriter};
 use tenure_types::{Clock, GroupId, NodeId};
@@ -52,7 +53,7 @@ use crate::raft::timing::Profile;
 use crate::raft::types::Voter;
 use crate::server::{CatchingUp, LogService, RaftService, Verifier, VotersService};
 use crate::spread::spread_leaders;
-use crate::transport::{Accept, Accepted, Transport, TransportError};
+use crate::transport::{Accept, Accepted, HANDSHAKES_MAX, Transport, TransportError};
 use crate::zones::Announcements;
 
 /// Maximum size of a message from a client: the largest append, plus 2 MiB for the rest of the message.
@@ -407,7 +408,7 @@ impl LogNode {
 
     fn serve_all<'a>(
         self,
-        connections: BoxStream<'static, io::Result<Accepted>>,
+        connections: BoxStream<'static, io::Result<Seated<Accepted>>>,
         serving: Box<dyn FnOnce() + Send + 'a>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, Result<(), ServeError>> {
@@ -848,12 +849,17 @@ async fn initialize(bootstrap: &Bootstrap, groups: &[Group]) {
     }
 }
 
-/// Stream of accepted connections. A failed accept is logged and skipped.
-fn accepted(port: impl Accept) -> impl futures::Stream<Item = io::Result<Accepted>> {
-    futures::stream::unfold(port, |mut port| async {
+/// Stream of accepted connections, each with a seat until it has shown a certificate. A failed accept is logged and skipped.
+fn accepted(port: impl Accept) -> impl futures::Stream<Item = io::Result<Seated<Accepted>>> {
+    let lobby: Lobby = Lobby::new(HANDSHAKES_MAX);
+    futures::stream::unfold((port, lobby), |(mut port, lobby)| async {
         loop {
+            lobby.pace().await;
             match port.accept().await {
-                Ok(io) => return Some((Ok(Accepted(io)), port)),
+                Ok((io, peer)) => {
+                    let (stream, seat) = (Accepted(io), lobby.enter(peer));
+                    return Some((Ok(Seated { stream, seat }), (port, lobby)));
+                }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
                     // Some errors persist, such as a lack of file descriptors. The pause avoids a busy loop.

@@ -7,6 +7,7 @@ use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -37,6 +38,9 @@ const SERVER_SILENCES: u32 = 10;
 /// Timeout of the TLS handshake of an incoming connection. Far above what a busy machine needs: it only closes
 /// connections that never authenticate.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of incoming connections that have not authenticated. Strangers must not use up the files that the log needs.
+pub(crate) const HANDSHAKES_MAX: usize = 1024;
 
 /// ALPN protocol that a client offers, beside HTTP/2, on a connection for catching up. The server never selects it, but
 /// serves such a connection on a separate thread.
@@ -282,22 +286,24 @@ impl AsyncWrite for Accepted {
 
 /// Accepts byte streams: a [`tokio::net::TcpListener`] on a real machine, or a port of the simulation.
 pub trait Accept: Send + 'static {
-    /// Waits for the next connection.
-    fn accept(&mut self) -> impl Future<Output = io::Result<Box<dyn Io>>> + Send;
+    /// Waits for the next connection. Returns it with the address of the peer.
+    fn accept(&mut self) -> impl Future<Output = io::Result<(Box<dyn Io>, IpAddr)>> + Send;
 }
 
 impl Accept for tokio::net::TcpListener {
-    async fn accept(&mut self) -> io::Result<Box<dyn Io>> {
-        let (stream, _) = tokio::net::TcpListener::accept(self).await?;
+    async fn accept(&mut self) -> io::Result<(Box<dyn Io>, IpAddr)> {
+        let (stream, peer) = tokio::net::TcpListener::accept(self).await?;
         stream.set_nodelay(true)?;
-        Ok(Box::new(stream) as Box<dyn Io>)
+        Ok((Box::new(stream) as Box<dyn Io>, peer.ip()))
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use futures::StreamExt;
+    use tenure_lobby::{Lobby, Seated};
     use tokio::io::AsyncReadExt;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::generated::log_server::LogServer;
@@ -343,18 +349,46 @@ lig0kK4MYJfrCpTk3ulEClVZ9IdogLA7ZivqFMNWQTK17rpN6XZmSIw1
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_that_never_authenticates_is_closed() {
+    fn router() -> tonic::transport::server::Router {
         let patience = Patience {
             connect: Duration::from_secs(1),
             silence: Duration::from_secs(1),
         };
         let server = Transport::new(Arc::new(TcpDial), Some(credentials()), patience).server();
-        let router = server.unwrap().add_service(LogServer::new(LogService {
+        server.unwrap().add_service(LogServer::new(LogService {
             groups: Arc::default(),
             verifier: Verifier::default(),
             announcements: Announcements::default(),
-        }));
+        }))
+    }
+
+    /// Shows that tonic frees the seat after the handshake, and not before.
+    #[tokio::test(start_paused = true)]
+    async fn only_a_connection_that_has_shown_a_certificate_leaves_the_lobby() {
+        let (lobby, (incoming, accepted)) = (Lobby::<u8>::new(1), futures::channel::mpsc::unbounded());
+        tokio::spawn(router().serve_with_incoming(accepted));
+        let connect = || {
+            let (ours, theirs) = tokio::io::duplex(1 << 16);
+            let (stream, seat) = (Accepted(Box::new(theirs)), lobby.enter(0));
+            incoming
+                .unbounded_send(io::Result::Ok(Seated { stream, seat }))
+                .unwrap();
+            ours
+        };
+        let mut silent = connect();
+        assert!(timeout(HANDSHAKE_TIMEOUT / 4, silent.read_u8()).await.is_err());
+        let tls = TlsConnector::from(Arc::new(credentials().client_for_catching_up().unwrap()));
+        let name = ServerName::try_from(server_name(NodeId::new(1))).unwrap();
+        let mut node = tls.connect(name, connect()).await.unwrap();
+        assert!(timeout(HANDSHAKE_TIMEOUT / 4, silent.read_u8()).await.unwrap().is_err());
+        // The server's settings of HTTP/2.
+        node.read_u8().await.unwrap();
+        assert_eq!(lobby.taken(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_never_authenticates_is_closed() {
+        let router = router();
         let (mut silent, accepted) = tokio::io::duplex(64);
         let accepted = futures::stream::iter([Ok::<_, io::Error>(Accepted(Box::new(accepted)))]);
         let mut byte = [0];

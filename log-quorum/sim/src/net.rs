@@ -23,8 +23,8 @@ impl Dial for SimDial {
 pub(crate) struct SimPort(pub TcpListener);
 
 impl Accept for SimPort {
-    async fn accept(&mut self) -> io::Result<Box<dyn Io>> {
-        let (stream, _) = self.0.accept().await?;
-        Ok(Box::new(stream) as Box<dyn Io>)
+    async fn accept(&mut self) -> io::Result<(Box<dyn Io>, std::net::IpAddr)> {
+        let (stream, peer) = self.0.accept().await?;
+        Ok((Box::new(stream) as Box<dyn Io>, peer.ip()))
     }
 }

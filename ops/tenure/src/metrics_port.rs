@@ -36,10 +36,9 @@ use tracing::{error, info, warn};
 use self::threads::Threads;
 use crate::failure::{DEFECT, Failure, OrHint};
 
-/// Limits on connections. Two Prometheus servers and a person need less, and a single address cannot use up all of them.
+/// Limits on connections. Two Prometheus servers and a person need less.
 const BOUNDS: Bounds = Bounds {
-    all_max: 64,
-    of_one_max: 16,
+    connections_max: 64,
     life_max: Duration::from_secs(600),
     stall_max: Duration::from_secs(10),
 };

@@ -1,32 +1,31 @@
 //! Limits on connections: their number, age and stalls.
-//! Neither one address nor all together can hold more connections than allowed. A connection over the limit is closed
-//! before the TLS handshake. Every connection ends after a maximum time, even if the peer does not read its responses.
+//! Guarantees that a new connection is never refused. It counts for its source address until it shows an API key, and then for its caller.
+//! At the limit of either kind, the address or caller with the most connections loses the one that has been unused for longest. Every
+//! connection ends after a maximum time, even if the peer does not read its responses.
 //! `serve` limits how long a request may take to arrive.
 
-use std::collections::HashMap;
 use std::future::{Future, Ready, ready};
 use std::io;
-use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready as when_ready};
 use std::time::Duration;
 
+use axum::Extension;
+use axum::middleware::AddExtension;
 use axum_server::accept::Accept;
+use tenure_lobby::{Lobby, Seat, Seated};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
-use tracing::debug;
+use tower::Layer;
 
-use super::rate::{Network, network_of};
+use super::rate::Caller;
 
 /// Limits on connections.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Maximum number of connections.
-    pub all_max: usize,
-    /// Maximum number of connections per IPv4 address, or per /64 network of IPv6.
-    pub of_one_max: usize,
+    /// Maximum number of connections that have shown no API key, and of those that have.
+    pub connections_max: usize,
     /// Maximum age of a connection.
     pub life_max: Duration,
     /// Maximum time for which a write may wait for the peer to read.
@@ -36,96 +35,61 @@ pub struct Bounds {
 impl Default for Bounds {
     fn default() -> Self {
         Self {
-            all_max: 1024,
-            of_one_max: 256,
+            connections_max: 1024,
             life_max: Duration::from_secs(600),
             stall_max: Duration::from_secs(30),
         }
     }
 }
 
-/// Acceptor that refuses connections over the limits.
+/// Acceptor that applies the limits.
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionLimiter {
     bounds: Bounds,
-    open: Arc<OpenConnections>,
+    strangers: Lobby,
+    callers: Lobby<Caller>,
 }
 
 impl ConnectionLimiter {
     /// Returns an acceptor without connections.
     pub(super) fn new(bounds: Bounds) -> Self {
-        let open = Arc::default();
-        Self { bounds, open }
-    }
-
-    fn admit(&self, stream: TcpStream) -> io::Result<BoundedStream<TcpStream>> {
-        let from = stream.peer_addr()?.ip();
-        let guard = self.acquire(from).ok_or_else(|| {
-            debug!(%from, "a connection was refused: the limit is reached");
-            io::Error::from(io::ErrorKind::ConnectionRefused)
-        })?;
-        Ok(BoundedStream::new(stream, &self.bounds, guard))
-    }
-
-    fn acquire(&self, from: IpAddr) -> Option<ConnectionGuard> {
-        let network = network_of(from);
-        let mut counts = self.open.counts();
-        let from_network = counts.by_network.get(&network).copied().unwrap_or_default();
-        if counts.all >= self.bounds.all_max || from_network >= self.bounds.of_one_max {
-            return None;
+        Self {
+            bounds,
+            strangers: Lobby::new(bounds.connections_max),
+            callers: Lobby::new(bounds.connections_max),
         }
-        counts.all += 1;
-        counts.by_network.insert(network, from_network + 1);
-        drop(counts);
-        let open = Arc::clone(&self.open);
-        Some(ConnectionGuard { open, network })
     }
 }
 
 impl<S> Accept<TcpStream, S> for ConnectionLimiter {
-    type Stream = BoundedStream<TcpStream>;
-    type Service = S;
-    type Future = Ready<io::Result<(Self::Stream, S)>>;
+    type Stream = BoundedStream<Seated<TcpStream>>;
+    type Service = AddExtension<S, Connection>;
+    type Future = Ready<io::Result<(Self::Stream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        ready(self.admit(stream).map(|stream| (stream, service)))
+        ready(stream.peer_addr().map(|peer| {
+            let seat = self.strangers.enter(peer.ip());
+            let connection = Connection {
+                seat: seat.clone(),
+                callers: self.callers.clone(),
+            };
+            let stream = BoundedStream::new(Seated { stream, seat }, &self.bounds);
+            (stream, Extension(connection).layer(service))
+        }))
     }
 }
 
-/// Numbers of open connections.
-#[derive(Debug, Default)]
-struct OpenConnections(Mutex<Counts>);
-
-#[derive(Debug, Default)]
-struct Counts {
-    all: usize,
-    by_network: HashMap<Network, usize>,
+/// Connection on which a request has arrived.
+#[derive(Debug, Clone)]
+pub(super) struct Connection {
+    seat: Seat,
+    callers: Lobby<Caller>,
 }
 
-impl OpenConnections {
-    /// Returns the counts. They are consistent even after a panic, because each change is complete.
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Guard that counts a connection until it is dropped.
-#[derive(Debug)]
-struct ConnectionGuard {
-    open: Arc<OpenConnections>,
-    network: Network,
-}
-
-impl Drop for ConnectionGuard {
-    fn drop(&mut self) {
-        let mut counts = self.open.counts();
-        counts.all -= 1;
-        if let Some(count) = counts.by_network.get_mut(&self.network) {
-            *count -= 1;
-            if *count == 0 {
-                counts.by_network.remove(&self.network);
-            }
-        }
+impl Connection {
+    /// Counts the connection for the caller whose key it has shown.
+    pub(super) fn count_for(&self, caller: Caller) {
+        self.callers.reseat(&self.seat, caller);
     }
 }
 
@@ -137,17 +101,15 @@ pub(super) struct BoundedStream<I> {
     stall_max: Duration,
     /// End of the current stall. `None` while the peer reads.
     stalled: Option<Pin<Box<Sleep>>>,
-    _guard: ConnectionGuard,
 }
 
 impl<I> BoundedStream<I> {
-    fn new(inner: I, bounds: &Bounds, guard: ConnectionGuard) -> Self {
+    fn new(inner: I, bounds: &Bounds) -> Self {
         Self {
             inner,
             end: Box::pin(sleep(bounds.life_max)),
             stall_max: bounds.stall_max,
             stalled: None,
-            _guard: guard,
         }
     }
 
@@ -219,33 +181,7 @@ mod tests {
             ..Bounds::default()
         };
         let (ours, theirs) = duplex(16);
-        let guard = ConnectionLimiter::new(bounds)
-            .acquire("127.0.0.1".parse().unwrap())
-            .unwrap();
-        (BoundedStream::new(ours, &bounds, guard), theirs)
-    }
-
-    #[test]
-    fn connections_are_limited_per_network_and_in_total() {
-        let limiter = ConnectionLimiter::new(Bounds {
-            all_max: 3,
-            of_one_max: 2,
-            ..Bounds::default()
-        });
-        let acquire = |from: &str| limiter.acquire(from.parse().unwrap());
-        let one = [acquire("2001:db8::1").unwrap(), acquire("2001:db8::2").unwrap()];
-        assert!(acquire("2001:db8::3").is_none(), "they are in one network");
-        let other = acquire("127.0.0.1").unwrap();
-        assert!(acquire("127.0.0.2").is_none(), "the total limit is reached");
-        drop(one);
-        assert!(acquire("127.0.0.2").is_some());
-        drop(other);
-        let counts = limiter.open.counts();
-        assert_eq!(
-            (counts.all, counts.by_network.len()),
-            (0, 0),
-            "closed connections use no memory"
-        );
+        (BoundedStream::new(ours, &bounds), theirs)
     }
 
     #[tokio::test]

@@ -27,6 +27,7 @@ use super::access::{self, BodyKind, Rule};
 use super::audit::Audit;
 use super::call::Call;
 use super::concurrency::{CallerPermit, MODULES_PER_CALLER_MAX, acquire};
+use super::connection::Connection;
 use super::idempotency::IdempotentRequest;
 use super::problem::{ApiError, Code};
 use super::query::Query;
@@ -84,6 +85,9 @@ impl Authenticated {
         let from = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let from = from.map(|ConnectInfo(address)| address.ip());
         let key = auth::authenticate(&rest, &parts.headers, from).await?;
+        if let Some(connection) = parts.extensions.get::<Connection>() {
+            connection.count_for(Caller::of(&key));
+        }
         rest.limits.request(&key)?;
         let tenant = match params.iter().find(|(name, _)| name == "tenant") {
             Some((_, name)) => visible_tenant(&rest, &key, name).await.map(Some),

@@ -14,6 +14,7 @@ use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::DashMapStateStore;
 use governor::{Quota, RateLimiter};
 use tenure_control_model::{ApiKey, ApiKeyId, TenantKey};
+use tenure_lobby::Network;
 use tenure_types::{BootTime, Clock};
 
 use super::problem::{ApiError, Code};
@@ -27,7 +28,8 @@ const ENTRIES_MAX: usize = 10_000;
 /// Limits on requests and on failed logins.
 pub(super) struct Limits {
     callers: KeyedLimiter<Caller>,
-    logins: KeyedLimiter<Network>,
+    /// `None`: all networks together that have no entry of their own.
+    logins: KeyedLimiter<Option<Network>>,
 }
 
 impl Limits {
@@ -51,13 +53,8 @@ impl Limits {
 
     /// Counts a failed login from this address. Valid keys are still accepted from there.
     pub(super) fn failed_login(&self, from: Option<IpAddr>) -> Result<(), ApiError> {
-        let network = from.map_or(Network::Unknown, network_of);
         // An attacker may have any number of addresses. When the table is full, new ones share one entry.
-        let network = if self.logins.has_free_entry() {
-            network
-        } else {
-            Network::Unknown
-        };
+        let network = from.filter(|_| self.logins.has_free_entry()).map(Network::from);
         self.logins
             .count(&network)
             .map_err(|wait| too_many(wait, "too many logins from this address failed"))
@@ -71,7 +68,7 @@ impl fmt::Debug for Limits {
 }
 
 /// Unit that request limits apply to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Caller {
     /// All keys of a tenant together, because a tenant can create any number of keys.
     Tenant(TenantKey),
@@ -89,27 +86,6 @@ impl Caller {
         match self {
             Self::Tenant(_) => "the API keys of this tenant make too many requests together",
             Self::Platform(_) => "this API key makes too many requests",
-        }
-    }
-}
-
-/// Network that logins and connections come from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Network {
-    V4([u8; 4]),
-    /// Upper half of the address: a customer of a provider usually has the whole /64 network.
-    V6([u8; 8]),
-    /// All others together.
-    Unknown,
-}
-
-/// Returns the network of an address.
-pub(super) fn network_of(address: IpAddr) -> Network {
-    match address.to_canonical() {
-        IpAddr::V4(address) => Network::V4(address.octets()),
-        IpAddr::V6(address) => {
-            let [a, b, c, d, e, f, g, h, ..] = address.octets();
-            Network::V6([a, b, c, d, e, f, g, h])
         }
     }
 }

@@ -90,16 +90,13 @@ impl Clients {
         !self.shedding.borrow().is_empty()
     }
 
-    /// Closes the largest connections if all of them together exceed their memory, but unauthenticated ones before any other.
+    /// Closes the largest connections if all of them together exceed their memory.
     pub(crate) fn relieve(&self, all_bytes_max: usize) {
         if !self.is_over(all_bytes_max) || self.is_shedding() {
             return;
         }
         let mut candidates = self.list();
         candidates.retain(|client| client.held_bytes() > 0);
-        if candidates.iter().any(|client| client.is_unauthenticated.get()) {
-            candidates.retain(|client| client.is_unauthenticated.get());
-        }
         candidates.sort_by_cached_key(|client| Reverse((client.held_bytes(), client.id)));
         // An eighth at once: all other connections are polled in vain each time.
         let mut excess_bytes = self.memory_bytes() - self.memory_bytes().min(all_bytes_max) / 8 * 7;

@@ -110,7 +110,6 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
         let link = Box::new(Subscriber::new(&call.replica.channels, call.client));
         let link = call.session.subscriber.insert(link);
         kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
-        call.replica.clients.note_login(call.client);
         let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
         call.replica.push([call.client].into_iter(), &confirmation);
         Ok(Then::GoOn)

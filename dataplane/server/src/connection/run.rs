@@ -12,6 +12,7 @@ use tenure_resp::{Parsed, RequestError, RequestParser};
 use tenure_types::BootTime;
 use tracing::debug;
 
+use super::login;
 use crate::client::Client;
 use crate::output::{Output, Timed};
 use crate::plugin::FoundPlugin;
@@ -133,12 +134,20 @@ impl<'c> Run<'c> {
                 }
                 Ok(Parsed::Empty { consumed }) => input_bytes += consumed,
                 Ok(Parsed::Request { consumed }) => {
+                    // Any request of such a client may be its login.
+                    let is_admitted = self.client.is_admitted();
+                    if !is_admitted && !login::has_room(self.replica, self.output) {
+                        break Stop::Closing;
+                    }
                     let args = Args::new(parser.source(rest), parser.parts());
                     if let Some(behind) = self.waits_for_log(args, &turn) {
                         break Stop::Backlogged { behind };
                     }
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
+                    if !is_admitted && self.session.has_logged_in() {
+                        self.replica.clients.admit(self.client);
+                    }
                     match then {
                         Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
                         Then::AwaitWakeUp => break Stop::AwaitsWakeUp,

@@ -150,6 +150,7 @@ fn route(wire: &wire::Route) -> Result<RouteLayout, Invalid> {
     };
     let stream = StreamId::from_bits(wire.stream);
     Ok(RouteLayout {
+        tenant: TenantId::new(wire.tenant),
         port: port("its port", wire.port)?,
         server_name,
         stream,
@@ -529,6 +530,7 @@ mod tests {
             ),
         ];
         let route = |number: u32| wire::Route {
+            tenant: 1,
             port: 7600 + number,
             server_name: format!("{number}.test"),
             stream: u64::from(number),

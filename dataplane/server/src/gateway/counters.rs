@@ -21,7 +21,7 @@ pub(crate) enum Refusal {
     NoName,
     /// No cluster has this server name or port.
     UnknownName,
-    /// The cluster has too many connections here, or too many clients that wait for its primary.
+    /// The tenant has too many connections here, or too many clients that wait for a primary.
     Limit,
     /// The primary could not be reached in time, or before the client gave up.
     NoPrimary,

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tenure_types::{NodeId, StreamId};
+use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::counters::Refusal;
-use crate::budget::{Account, Party, Pool, Pools};
+use crate::budget::{Account, Pool, Pools};
 use crate::layout::{GatewayLayout, ReplicaLayout};
 use crate::leases::{Observed, Watcher, Watchers};
 
@@ -24,7 +24,7 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 /// Time within which the log is asked again for a primary that could not be reached.
 const ASK_WITHIN: Duration = Duration::from_millis(50);
 
-/// Maximum number of clients on this node that wait for a primary, and what each cluster can always have. A cluster may have four times
+/// Maximum number of clients on this node that wait for a primary, and what each tenant can always have. A tenant may have four times
 /// as many as are free.
 const WAITING_MAX: usize = 8192;
 const WAITING_GUARANTEED: usize = 64;
@@ -45,7 +45,8 @@ struct Table {
     shared_port: Option<u16>,
     ports: BTreeMap<u16, StreamId>,
     server_names: BTreeMap<String, StreamId>,
-    replicas: BTreeMap<StreamId, Arc<[ReplicaLayout]>>,
+    /// Tenant and replicas of each stream.
+    shards: BTreeMap<StreamId, (TenantId, Arc<[ReplicaLayout]>)>,
     used: BTreeMap<StreamId, Used>,
 }
 
@@ -62,9 +63,9 @@ pub(super) struct Destination {
     pub(super) stream: StreamId,
     watcher: Arc<Watcher>,
     location: watch::Sender<Location>,
-    /// Budget for its connections.
+    /// Connections of its tenant.
     pub(super) connections: Account,
-    /// Budget for its clients that wait for a primary.
+    /// Clients of its tenant that wait for a primary.
     pub(super) waiting: Account,
     /// Held by the one waiting client that tries again. Thousands would slow down other clusters.
     pub(super) retrying: AsyncMutex<()>,
@@ -105,16 +106,16 @@ impl Destinations {
     pub(super) fn replace(&self, layout: GatewayLayout) {
         let mut table = self.lock();
         table.shared_port = layout.shared_port;
-        (table.ports, table.server_names, table.replicas) = Default::default();
+        (table.ports, table.server_names, table.shards) = Default::default();
         for route in layout.routes {
             table.ports.extend(route.port.map(|port| (port, route.stream)));
             table
                 .server_names
                 .extend(route.server_name.map(|name| (name, route.stream)));
-            table.replicas.insert(route.stream, route.replicas.into());
+            table.shards.insert(route.stream, (route.tenant, route.replicas.into()));
         }
         for (stream, used) in &table.used {
-            let replicas = table.replicas.get(stream).cloned();
+            let replicas = table.shards.get(stream).map(|(_, replicas)| Arc::clone(replicas));
             used.destination.update(|location| location.replicas = replicas);
         }
         table
@@ -131,20 +132,19 @@ impl Destinations {
             table.ports.get(&port)
         };
         let stream = *stream.ok_or(Refusal::UnknownName)?;
-        let replicas = table.replicas.get(&stream).cloned();
+        let (tenant, replicas) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
             let location = Location {
-                replicas,
+                replicas: Some(replicas),
                 primary: Primary::Unknown,
             };
-            let party = Party::Forwarded(stream);
             let destination = Destination {
                 stream,
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
-                connections: Account::of(&self.connections, party),
-                waiting: Account::of(&self.waiting, party),
+                connections: Account::of(&self.connections, tenant),
+                waiting: Account::of(&self.waiting, tenant),
                 retrying: AsyncMutex::default(),
                 reached: Notify::new(),
             };
@@ -258,5 +258,38 @@ impl Location {
         };
         let replicas = self.replicas.iter().flat_map(|replicas| replicas.iter());
         replicas.filter(is_candidate).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_types::GroupId;
+
+    use super::*;
+    use crate::budget::Budget;
+    use crate::layout::RouteLayout;
+
+    #[test]
+    fn a_tenant_has_one_share_of_connections_however_many_clusters_it_has() {
+        let pools = Pools::with(1000, 0);
+        let destinations = Destinations::new(&Arc::default(), &pools);
+        let route = |(port, tenant): (u16, u64)| RouteLayout {
+            tenant: TenantId::new(tenant),
+            port: Some(port),
+            server_name: None,
+            stream: StreamId::new(GroupId::new(1), port.into()),
+            replicas: Vec::new(),
+        };
+        destinations.replace(GatewayLayout {
+            routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),
+            ..GatewayLayout::default()
+        });
+        let take_all = |port| {
+            let destination = destinations.find(port, None).unwrap();
+            std::iter::from_fn(|| destination.connections.take(1)).collect::<Vec<_>>()
+        };
+        let taken = [1, 2, 3].map(take_all);
+        assert_eq!(taken.each_ref().map(Vec::len), [800, 0, 160]);
+        assert!(Budget::of(&pools, TenantId::new(1)).connect().is_none());
     }
 }

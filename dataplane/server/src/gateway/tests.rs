@@ -27,15 +27,11 @@ struct World {
 
 impl World {
     async fn new() -> Self {
-        Self::with(&Pools::for_tests()).await
-    }
-
-    async fn with(pools: &Pools) -> Self {
         let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let gateway = Gateway::new(Handle::current(), host, &watchers, pools);
+        let gateway = Gateway::new(Handle::current(), host, &watchers, &Pools::for_tests());
         tokio::spawn(gateway.observe());
         tokio::spawn(observe_all(Arc::new(log.clone()), watchers, Duration::from_millis(100)));
         let mut replicas = Vec::new();
@@ -48,6 +44,7 @@ impl World {
             address: socket.local_addr().unwrap(),
         };
         let route = RouteLayout {
+            tenant: TenantId::new(1),
             port: Some(port.port()),
             server_name: None,
             stream: STREAM,
@@ -108,20 +105,16 @@ async fn a_client_that_sends_half_a_client_hello_is_closed_at_the_deadline() {
 
 #[tokio::test]
 async fn clients_that_send_nothing_do_not_keep_others_out() {
-    // Silent clients can take 16 of 20 connections.
-    for (pools, silent_max) in [(Pools::for_tests(), ARRIVING_MAX), (Pools::with(20, 0), 16)] {
-        let world = World::with(&pools).await;
-        world.fence_for(1, 0).await;
-        let mut silent = Vec::new();
-        for _ in 0..=silent_max {
-            silent.push(world.connect().await);
-        }
-        silent[0].expect_end().await;
-        let mut client = world.connect().await;
-        client.send("PING").await;
-        world.accept(1, b"PING").await;
-        assert_eq!(world.refused(Refusal::Limit), 0);
+    let world = World::new().await;
+    world.fence_for(1, 0).await;
+    let mut silent = Vec::new();
+    for _ in 0..=Pools::TEST_SEATS {
+        silent.push(world.connect().await);
     }
+    timeout(HELLO_TIMEOUT / 2, silent[0].expect_end()).await.unwrap();
+    let mut client = world.connect().await;
+    client.send("PING").await;
+    world.accept(1, b"PING").await;
 }
 
 #[tokio::test(start_paused = true)]

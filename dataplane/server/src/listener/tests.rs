@@ -12,15 +12,31 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, open};
-use crate::client::End;
+use super::{HANDSHAKE_TIMEOUT, open};
+use crate::budget::Pools;
+use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::Forwarded;
 use crate::layout::{ClusterLayout, ServerCertificate};
 use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, serve_with, until};
 use crate::tls::server_config;
+use crate::worker::sweep_replica;
+
+const NO_AUTH: &str = "-NOAUTH Authentication required.\r\n";
+
+/// Returns a cluster whose clients must log in.
+fn with_password(connections_max: u64) -> ClusterLayout {
+    let mut cluster = cluster();
+    cluster.users[0].password_sha256 = Some([7; 32]);
+    cluster.spec.connections_max = connections_max;
+    cluster
+}
 
 /// Serves a port with TLS. Returns a connector that trusts its certificate.
 async fn with_tls() -> (Served, TlsConnector) {
+    with_tls_for(cluster()).await
+}
+
+async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let shown = ServerCertificate {
         certificate_pem: made.cert.pem(),
@@ -35,7 +51,7 @@ async fn with_tls() -> (Served, TlsConnector) {
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let served = serve_with(cluster(), Some(config)).await;
+    let served = serve_with(cluster, Some(config)).await;
     (served, TlsConnector::from(Arc::new(client)))
 }
 
@@ -138,14 +154,95 @@ async fn a_stalled_handshake_delays_neither_other_clients_nor_a_stop() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn silent_clients_do_not_keep_others_out() {
-    let (served, connector) = with_tls().await;
-    let mut silent = Vec::new();
-    for _ in 0..HANDSHAKES_MAX {
-        silent.push(served.connect().await);
+async fn unfinished_handshakes_yield_to_a_client_at_the_same_address() {
+    let (served, connector) = with_tls_for(with_password(2)).await;
+    let mut logged_in = connect(&served, &connector).await;
+    logged_in.ask("T.LOGIN", "+OK\r\n").await;
+    let mut stalled = Vec::new();
+    for _ in 0..6 * Pools::TEST_SEATS {
+        let mut peer = served.connect().await;
+        peer.send(b"\x16\x03").await;
+        stalled.push(peer);
     }
-    let connecting = timeout(HANDSHAKE_TIMEOUT / 2, connect(&served, &connector));
-    connecting.await.unwrap().ask("GET a", "$-1\r\n").await;
+    let mut client = connect(&served, &connector).await;
+    client.ask("T.LOGIN", "+OK\r\n").await;
+    logged_in.ask("GET a", "$-1\r\n").await;
+    for peer in &mut stalled[..5 * Pools::TEST_SEATS] {
+        timeout(HANDSHAKE_TIMEOUT / 2, peer.expect_end()).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_flood_never_displaces_another_address_that_comes_through_the_same_node() {
+    let served = serve(with_password(1)).await;
+    served.forwarders.set([served.address.ip()].into());
+    let arrive = async |client: &str| {
+        let (client, to) = (client.parse().unwrap(), served.address);
+        let header = Forwarded { client, to }.header(served.replica.stream());
+        let mut peer = served.connect().await;
+        peer.send([&header[..], &request("PING")].concat()).await;
+        peer.expect(NO_AUTH).await;
+        peer
+    };
+    let mut slow = arrive("192.0.2.7:1").await;
+    let mut flood = Vec::new();
+    for number in 0..2 * Pools::TEST_SEATS {
+        flood.push(arrive(&format!("[2001:db8::{number:x}]:1")).await);
+    }
+    flood[0].expect_end().await;
+    slow.ask("T.LOGIN", "+OK\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn only_clients_that_have_logged_in_count_against_the_limit_of_connections() {
+    let served = serve(with_password(1)).await;
+    let (mut first, mut second) = (served.connect().await, served.connect().await);
+    first.ask("PING", NO_AUTH).await;
+    second.ask("T.LOGIN", "+OK\r\n").await;
+    first.ask("T.LOGIN", "-ERR max number of clients reached\r\n").await;
+    first.expect_end().await;
+    // A client doesn't give its connection back by logging out.
+    second.ask("RESET", "+RESET\r\n").await;
+    assert!(!served.replica.clients.has_room(1));
+    second.ask("T.LOGIN", "+OK\r\n").await;
+    drop(second);
+    until(|| served.replica.clients.len() == 0).await;
+    served.connect().await.ask("T.LOGIN", "+OK\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
+    let served = serve(with_password(1)).await;
+    let (mut idle, mut busy, mut logged_in) = (served.connect().await, served.connect().await, served.connect().await);
+    idle.send("*2\r\n$4\r\nAUTH\r\n$1000\r\n").await;
+    for _ in 0..=LOGIN_BYTES_MAX as usize / (request("PING").len() + NO_AUTH.len()) {
+        busy.ask("PING", NO_AUTH).await;
+    }
+    busy.expect_end().await;
+    assert_eq!(
+        served.replica.clients.memory_bytes(),
+        0,
+        "the tenant pays for none of them"
+    );
+    let value = "v".repeat(2 * LOGIN_BYTES_MAX as usize);
+    logged_in
+        .send([request("T.LOGIN"), request(&format!("SET a {value}"))].concat())
+        .await;
+    logged_in.expect("+OK\r\n+OK\r\n").await;
+    served.clock.advance(LOGIN_TIMEOUT);
+    assert!(sweep_replica(&served.replica, LOGIN_TIMEOUT));
+    assert!(
+        served
+            .replica
+            .clients
+            .list()
+            .iter()
+            .all(|client| client.must_end().is_none())
+    );
+    served.clock.advance(LOGIN_TIMEOUT / 100);
+    sweep_replica(&served.replica, LOGIN_TIMEOUT);
+    idle.expect_end().await;
+    assert_eq!(served.replica.clients.len(), 1);
 }
 
 #[tokio::test(flavor = "local")]

@@ -14,7 +14,10 @@ fn names() -> Vec<(&'static str, &'static str, MetricType)> {
     let of_gateway = gateway::FAMILIES
         .iter()
         .map(|family| (family.name, family.help, family.kind));
-    of_shards.chain(of_control).chain(of_gateway).collect()
+    let of_lobby = lobby::FAMILIES
+        .iter()
+        .map(|family| (family.name, family.help, family.kind));
+    of_shards.chain(of_control).chain(of_gateway).chain(of_lobby).collect()
 }
 
 #[test]

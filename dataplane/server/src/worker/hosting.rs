@@ -213,6 +213,7 @@ impl Hosting {
             ids: Arc::clone(&self.shared.client_ids),
             tls: Rc::clone(&cluster.tls),
             forwarders: self.shared.forwarders.clone(),
+            lobby: self.shared.pools.lobby.clone(),
         };
         // Before the first client can subscribe.
         tokio::task::spawn_local(relay_until(

@@ -14,6 +14,7 @@ use std::thread;
 use bytes::{Buf, Bytes};
 use futures::{Stream, StreamExt};
 use rustls::server::Acceptor;
+use tenure_lobby::{Seat, Seated};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime;
@@ -23,14 +24,11 @@ use tonic::transport::server::Router;
 
 use crate::transport::{Accepted, CATCHING_UP, HANDSHAKE_TIMEOUT, Io};
 
-/// Maximum number of connections without a first message. More than a process can have open.
-const SILENT_MAX: usize = 1 << 16;
-
 /// Maximum number of connections waiting for the thread.
 const TRANSFERS_MAX: usize = 64;
 
 /// Handle of the thread, which ends when this is dropped.
-pub(crate) struct CatchingUp(mpsc::Sender<DetachedConnection>);
+pub(crate) struct CatchingUp(mpsc::Sender<(DetachedConnection, Seat)>);
 
 impl CatchingUp {
     /// Starts the thread, which serves connections with `router`.
@@ -39,7 +37,9 @@ impl CatchingUp {
         let (connections, handed_over) = mpsc::channel(TRANSFERS_MAX);
         let serve = move || {
             // Boxed like the node's other connections, so that the server code is compiled only once.
-            let handed_over = ReceiverStream::new(handed_over).map(DetachedConnection::take).boxed();
+            let take =
+                |(connection, seat): (DetachedConnection, _)| connection.take().map(|stream| Seated { stream, seat });
+            let handed_over = ReceiverStream::new(handed_over).map(take).boxed();
             if let Err(error) = runtime.block_on(router.serve_with_incoming(handed_over)) {
                 tracing::error!(%error, "the server for readers that catch up has stopped");
             }
@@ -53,16 +53,21 @@ impl CatchingUp {
     /// Passes the connections for catching up to the thread, and returns the others.
     pub(crate) fn take_from(
         self,
-        all: impl Stream<Item = io::Result<Accepted>>,
-    ) -> impl Stream<Item = io::Result<Accepted>> {
+        all: impl Stream<Item = io::Result<Seated<Accepted>>>,
+    ) -> impl Stream<Item = io::Result<Seated<Accepted>>> {
         let identified = all.map(async |accepted| {
-            let Accepted(io) = accepted?;
-            tokio::time::timeout(HANDSHAKE_TIMEOUT, read_purpose(io)).await?
+            let Seated { stream, seat } = accepted?;
+            let read = seat.unless_evicted(tokio::time::timeout(HANDSHAKE_TIMEOUT, read_purpose(stream.0)));
+            let (purpose, connection) = read.await.ok_or(io::ErrorKind::ConnectionAborted)???;
+            Ok((purpose, connection, seat))
         });
-        let elsewhere = move |identified: io::Result<(Purpose, Replayed)>| {
+        let elsewhere = move |identified: io::Result<(Purpose, Replayed, Seat)>| {
             let handed_over = match identified {
-                Ok((Purpose::Other, connection)) => return Some(Ok(Accepted(Box::new(connection)))),
-                Ok((Purpose::CatchingUp, connection)) => connection.detach(),
+                Ok((Purpose::Other, connection, seat)) => {
+                    let stream = Accepted(Box::new(connection));
+                    return Some(Ok(Seated { stream, seat }));
+                }
+                Ok((Purpose::CatchingUp, connection, seat)) => connection.detach().map(|detached| (detached, seat)),
                 Err(error) => Err(error),
             };
             match handed_over.map(|connection| self.0.try_send(connection)) {
@@ -72,7 +77,8 @@ impl CatchingUp {
             }
             None
         };
-        let identified = identified.buffer_unordered(SILENT_MAX);
+        // The lobby limits their number.
+        let identified = identified.buffer_unordered(usize::MAX);
         identified.filter_map(move |identified| std::future::ready(elsewhere(identified)))
     }
 }

@@ -102,11 +102,6 @@ async fn it_is_ready_while_the_process_serves_and_healthy_all_the_time() {
     assert_eq!(ask(&state, "GET", "/readyz", None).await.0, 503);
 }
 
-#[test]
-fn one_address_leaves_most_connections_to_others() {
-    const { assert!(BOUNDS.of_one_max * 4 <= BOUNDS.all_max) };
-}
-
 #[tokio::test]
 async fn metrics_are_updated_for_one_scrape_at_a_time() {
     let state = state(None);

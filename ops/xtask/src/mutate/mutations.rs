@@ -196,6 +196,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "listener::tests::nobody_else_can_pretend_to_be_another_client",
     },
     Mutation {
+        name: "seat-by-client-address",
+        file: "dataplane/server/src/listener.rs",
+        text: "self.lobby.reseat(&arrival.seat, forwarded.client.ip());",
+        without: "self.lobby.reseat(&arrival.seat, forwarded.to.ip());",
+        target: "--package tenure-server --lib",
+        test: "listener::tests::a_flood_never_displaces_another_address_that_comes_through_the_same_node",
+    },
+    Mutation {
         name: "lease-thread",
         file: "dataplane/ownership/src/epoch.rs",
         text: "                self.extend(sent);",

@@ -208,21 +208,30 @@ async fn an_invalid_request_ends_only_its_own_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_over_the_limit_of_its_address_is_closed() {
+async fn connections_without_a_key_keep_nobody_out_and_displace_no_caller() {
     let platform = TestPlatform::new().await;
     let bounds = Bounds {
-        of_one_max: 2,
+        connections_max: 2,
         ..Bounds::default()
     };
     let served = Served::with(&platform, BOUND, bounds);
-    let mut held = [served.connect().await, served.connect().await];
-    assert!(served.try_connect().await.is_err());
-    // A connection that ends makes room for another one.
-    let get = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-    let answer = exchange(&mut held[0], get).await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    let connected = async { while served.try_connect().await.is_err() {} };
-    tokio::time::timeout(BOUND, connected).await.unwrap();
+    let request = |connection| {
+        let headers = format!(
+            "host: localhost\r\nconnection: {connection}\r\nauthorization: Bearer {}",
+            platform.owner
+        );
+        format!("GET /v1/tenants HTTP/1.1\r\n{headers}\r\n\r\n")
+    };
+    let mut caller = served.connect().await;
+    caller.write_all(request("keep-alive").as_bytes()).await.unwrap();
+    caller.read_u8().await.unwrap();
+    let mut idle = [served.connect().await, served.connect().await, served.connect().await];
+    let ended = tokio::time::timeout(HEAD_TIME_MAX / 2, idle[0].read_u8()).await;
+    assert!(ended.unwrap().is_err());
+    for mut stream in [served.connect().await, caller] {
+        let answer = exchange(&mut stream, &request("close")).await;
+        assert!(answer.contains("HTTP/1.1 200 OK\r\n"), "{answer}");
+    }
 }
 
 #[tokio::test]

@@ -80,6 +80,7 @@ async fn send(served: &Served, table: &Rc<Table>, mut stream: &[u8], seed: u64) 
     let (theirs, ours) = duplex(1 + random.below(5_000));
     let connection = Connection::new(
         ours,
+        tenure_lobby::Seat::default(),
         client,
         Rc::clone(&served.replica),
         Rc::clone(table),

@@ -13,6 +13,7 @@ const EMPTY: NodeId = NodeId::new(3);
 /// Returns the port of the first route, and the stable addresses of these clusters. Each has a port, and its name on the shared port.
 fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
     let route = |cluster: &&ClusterLayout| RouteLayout {
+        tenant: cluster.tenant,
         port: Some(free_address().port()),
         server_name: Some(format!("{}.test", cluster.name)),
         stream: cluster.shards[0].stream,

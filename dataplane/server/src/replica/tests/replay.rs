@@ -244,6 +244,13 @@ pub(super) fn connect(world: &World, id: u64) -> DuplexStream {
     let client = Client::new(id, address, address, replica.clock().boot());
     let (theirs, ours) = duplex(SOCKET_BYTES);
     let table = Rc::new(crate::commands::table());
-    tokio::task::spawn_local(Connection::new(ours, client, replica, table, Rc::default()));
+    tokio::task::spawn_local(Connection::new(
+        ours,
+        tenure_lobby::Seat::default(),
+        client,
+        replica,
+        table,
+        Rc::default(),
+    ));
     theirs
 }

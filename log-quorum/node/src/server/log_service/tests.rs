@@ -78,9 +78,9 @@ impl Dial for ToNode {
 }
 
 impl Accept for Port {
-    async fn accept(&mut self) -> io::Result<Box<dyn Io>> {
+    async fn accept(&mut self) -> io::Result<(Box<dyn Io>, std::net::IpAddr)> {
         match self.0.recv().await {
-            Some(io) => Ok(Box::new(io)),
+            Some(io) => Ok((Box::new(io), [127, 0, 0, 1].into())),
             None => std::future::pending().await,
         }
     }

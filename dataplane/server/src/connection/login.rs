@@ -1,0 +1,41 @@
+//! Connection before its login. Guarantees that it takes nothing from the tenant: it has a seat in the node's lobby, and a limit of bytes.
+//! At the login it becomes one of the tenant's connections, if there is room. Leaves the deadline of the login to the worker.
+
+use std::task::Context;
+
+use super::Connection;
+use crate::client::{End, LOGIN_BYTES_MAX};
+use crate::layout::limit;
+use crate::output::{Output, Timed};
+use crate::replica::Replica;
+
+/// Reply to a client that exceeds the limit of connections.
+const TOO_MANY_CLIENTS: &[u8] = b"ERR max number of clients reached";
+
+/// Whether one more client may log in. If not, the client gets an error, and the caller closes it.
+pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
+    if replica.clients.has_room(limit(replica.cluster().spec.connections_max)) {
+        return true;
+    }
+    replica.counters.connections_refused.update(|count| count + 1);
+    let now = replica.clock().boot();
+    output.bytes().put_error(TOO_MANY_CLIENTS);
+    output.end_reply(None, now, Timed::one(now, false));
+    false
+}
+
+impl<S> Connection<S> {
+    /// Frees the seat of a client that has logged in. Ends any other that was evicted, or has used up its bytes.
+    pub(super) fn watch_login(&mut self, cx: &mut Context<'_>) {
+        let Some(seat) = &self.seat else {
+            return;
+        };
+        let client = &self.client;
+        let bytes = client.input_bytes.get() + client.output_bytes.get() + self.output.len() as u64;
+        if client.is_admitted() {
+            self.seat = None;
+        } else if bytes > LOGIN_BYTES_MAX || seat.poll_evicted(cx).is_ready() {
+            client.end(End::NoLogin);
+        }
+    }
+}

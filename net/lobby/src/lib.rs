@@ -1,0 +1,18 @@
+//! Bound on the connections that have not logged in, for every port of every process.
+//!
+//! Guarantees that a new connection always gets a [`Seat`]. If the [`Lobby`] is full, the party with the most seats loses its oldest one. So
+//! a flood displaces nobody who has fewer connections, and a client at the flood's own address has as long to log in as the flood needs to
+//! fill the lobby. This is longest queue drop (B. Suter et al., "Design Considerations for Supporting TCP with Per-flow Queueing", INFOCOM
+//! 1998).
+//!
+//! Leaves to the caller: deadlines, the memory of a connection, and what counts as a login.
+
+mod lobby;
+mod network;
+mod seat;
+mod seated;
+
+pub use lobby::Lobby;
+pub use network::Network;
+pub use seat::Seat;
+pub use seated::Seated;
