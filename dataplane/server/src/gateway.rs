@@ -65,7 +65,7 @@ struct Forwarding {
     /// IP address of this node.
     host: IpAddr,
     destinations: Destinations,
-    /// Seats clients until they have said where they want to go. The replica seats them again, until their login.
+    /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
     counters: Arc<Counters>,
 }
@@ -194,9 +194,12 @@ impl Forwarding {
     }
 
     async fn serve(self: Arc<Self>, socket: TcpStream, seat: Seat, addresses: Forwarded) {
-        let arrived = Box::pin(self.arrive(socket, seat, addresses)).await;
+        let arrived = Box::pin(self.arrive(socket, &seat, addresses)).await;
         let connected = match arrived {
-            Ok(arrived) => Box::pin(arrived.connect(self.host)).await,
+            Ok(arrived) => {
+                let connected = Box::pin(seat.unless_evicted(arrived.connect(self.host))).await;
+                connected.unwrap_or(Err(Refusal::NoPrimary))
+            }
             Err(refusal) => Err(refusal),
         };
         match connected {
@@ -210,7 +213,7 @@ impl Forwarding {
     }
 
     /// Finds out where a client wants to go.
-    async fn arrive(&self, mut socket: TcpStream, seat: Seat, addresses: Forwarded) -> Result<Arrived, Refusal> {
+    async fn arrive(&self, mut socket: TcpStream, seat: &Seat, addresses: Forwarded) -> Result<Arrived, Refusal> {
         if let Err(error) = set_options(&socket) {
             // The client has already disconnected. The first read will report that.
             debug!(client = %addresses.client, %error, "cannot set the options of a socket");

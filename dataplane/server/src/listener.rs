@@ -139,7 +139,9 @@ impl Listener {
 
     fn accepted(self: &Rc<Self>, mut stream: TcpStream, address: SocketAddr, running: &mut Running) {
         self.replica.counters.connections_received.update(|count| count + 1);
-        let local_address = match set_options(&stream).and_then(|()| stream.local_addr()) {
+        // Has no peer if it was reset while it waited in the kernel's queue.
+        let connected = stream.peer_addr().and_then(|_| set_options(&stream));
+        let local_address = match connected.and_then(|()| stream.local_addr()) {
             Ok(local_address) => local_address,
             Err(error) => return debug!(%address, %error, "client disconnected before it was served"),
         };

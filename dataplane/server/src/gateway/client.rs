@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use socket2::SockRef;
 use tenure_types::NodeId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
@@ -59,12 +60,10 @@ impl Arrived {
     /// Connects the client with the primary. Waits while there is none or it can't be reached.
     pub(super) async fn connect(self, host: IpAddr) -> Result<Connected, Refusal> {
         let files = self.destination.connections.take(FILES).ok_or(Refusal::Limit)?;
-        let waiting = self.destination.waiting.take(1).ok_or(Refusal::Limit)?;
         let reached = tokio::select! {
             reached = timeout(PRIMARY_TIMEOUT, self.reach(host)) => reached.ok().flatten(),
             () = self.left() => None,
         };
-        drop(waiting);
         let (node, primary) = reached.ok_or(Refusal::NoPrimary)?;
         Ok(Connected {
             pipes: Pipes::new(self.socket, primary),
@@ -132,8 +131,13 @@ impl Arrived {
         let first = [&self.addresses.header(self.destination.stream)[..], &self.hello.bytes].concat();
         replica.write_all(&first).await?;
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
-        if self.hello.is_tls && replica.peek(&mut [0]).await? == 0 {
-            return Err(io::ErrorKind::ConnectionReset.into());
+        if self.hello.is_tls {
+            // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
+            SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;
+            if replica.peek(&mut [0]).await? == 0 {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
+            SockRef::from(&replica).set_linger(None)?;
         }
         Ok(replica)
     }

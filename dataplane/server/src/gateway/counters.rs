@@ -21,9 +21,9 @@ pub(crate) enum Refusal {
     NoName,
     /// No cluster has this server name or port.
     UnknownName,
-    /// The tenant has too many connections here, or too many clients that wait for a primary.
+    /// The tenant has too many connections here.
     Limit,
-    /// The primary could not be reached in time, or before the client gave up.
+    /// The primary could not be reached in time, before the client gave up, or before others needed its place.
     NoPrimary,
 }
 

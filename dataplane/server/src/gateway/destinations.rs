@@ -24,17 +24,11 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 /// Time within which the log is asked again for a primary that could not be reached.
 const ASK_WITHIN: Duration = Duration::from_millis(50);
 
-/// Maximum number of clients on this node that wait for a primary, and what each tenant can always have. A tenant may have four times
-/// as many as are free.
-const WAITING_MAX: usize = 8192;
-const WAITING_GUARANTEED: usize = 64;
-
 /// Stable addresses of all clusters.
 #[derive(Debug)]
 pub(super) struct Destinations {
     watcher: Arc<Watcher>,
     connections: Arc<Pool>,
-    waiting: Arc<Pool>,
     table: Mutex<Table>,
     /// Notified when another stream has clients.
     added: Notify,
@@ -65,8 +59,6 @@ pub(super) struct Destination {
     location: watch::Sender<Location>,
     /// Connections of its tenant.
     pub(super) connections: Account,
-    /// Clients of its tenant that wait for a primary.
-    pub(super) waiting: Account,
     /// Held by the one waiting client that tries again. Thousands would slow down other clusters.
     pub(super) retrying: AsyncMutex<()>,
     /// Notified when that client has reached the primary.
@@ -96,7 +88,6 @@ impl Destinations {
         Self {
             watcher: Watcher::new(watchers),
             connections: Arc::clone(&pools.connections),
-            waiting: Pool::new(WAITING_MAX, WAITING_GUARANTEED),
             table: Mutex::default(),
             added: Notify::new(),
         }
@@ -144,7 +135,6 @@ impl Destinations {
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
                 connections: Account::of(&self.connections, tenant),
-                waiting: Account::of(&self.waiting, tenant),
                 retrying: AsyncMutex::default(),
                 reached: Notify::new(),
             };

@@ -117,6 +117,29 @@ async fn clients_that_send_nothing_do_not_keep_others_out() {
     world.accept(1, b"PING").await;
 }
 
+#[tokio::test]
+async fn a_flood_that_waits_for_a_slow_primary_displaces_only_itself() {
+    let (world, hello) = (World::new().await, client_hello());
+    world.fence_for(1, 0).await;
+    let arrive = async |from: [u8; 4]| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((from, 0).into()).unwrap();
+        let mut client = Peer(socket.connect(world.address).await.unwrap());
+        client.send(&hello).await;
+        (client, world.accept(1, &hello).await)
+    };
+    let (mut client, mut primary) = arrive([127, 0, 0, 2]).await;
+    let mut flood = Vec::new();
+    for _ in 0..Pools::TEST_SEATS {
+        flood.push(arrive([127, 0, 0, 1]).await);
+    }
+    let ended = flood[0].1.0.read_u8().await.unwrap_err();
+    assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset);
+    assert_eq!(world.refused(Refusal::NoPrimary), 1);
+    primary.send("ServerHello").await;
+    client.expect("ServerHello").await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_client_waits_for_a_primary_but_not_for_ever() {
     let world = World::new().await;
