@@ -16,7 +16,7 @@ use super::{HANDSHAKE_TIMEOUT, open};
 use crate::budget::Pools;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
 use crate::forwarded::Forwarded;
-use crate::layout::{ClusterLayout, ServerCertificate};
+use crate::layout::{ClusterLayout, ServerCertificate, limit};
 use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, serve_with, until};
 use crate::tls::server_config;
 use crate::worker::sweep_replica;
@@ -215,7 +215,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     let served = serve(with_password(1)).await;
     let (mut idle, mut busy, mut logged_in) = (served.connect().await, served.connect().await, served.connect().await);
     idle.send("*2\r\n$4\r\nAUTH\r\n$1000\r\n").await;
-    for _ in 0..=LOGIN_BYTES_MAX as usize / (request("PING").len() + NO_AUTH.len()) {
+    for _ in 0..=limit(LOGIN_BYTES_MAX) / (request("PING").len() + NO_AUTH.len()) {
         busy.ask("PING", NO_AUTH).await;
     }
     busy.expect_end().await;
@@ -224,7 +224,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
         0,
         "the tenant pays for none of them"
     );
-    let value = "v".repeat(2 * LOGIN_BYTES_MAX as usize);
+    let value = "v".repeat(2 * limit(LOGIN_BYTES_MAX));
     logged_in
         .send([request("T.LOGIN"), request(&format!("SET a {value}"))].concat())
         .await;
