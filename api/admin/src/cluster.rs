@@ -99,6 +99,8 @@ pub enum ConditionType {
     Scheduled,
     /// Snapshots are up to date, so the log can drop old records.
     SnapshotsFresh,
+    /// Every moment of the restore window can be restored: the limit of the archive has not shortened it.
+    RestoreWindowKept,
 }
 
 /// Status of a condition.
@@ -153,6 +155,12 @@ pub struct CreateCluster {
     #[schema(minimum = 0, maximum = 3_024_000)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_window_seconds: Option<u64>,
+    /// Maximum size of the archive of each shard, in bytes: the snapshots and records that only the restore window needs. At the limit,
+    /// the window gets shorter. At least 1 MiB. Default, also for a restored cluster: 100 times `memory_bytes`, and at least 256 MiB. More
+    /// than the default needs an API key of the platform.
+    #[schema(minimum = 1_048_576)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_bytes_max: Option<u64>,
     /// Initial data. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,

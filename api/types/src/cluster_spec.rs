@@ -32,6 +32,10 @@ pub struct ClusterSpec {
     /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub restore_window_seconds: u64,
+    /// Maximum size of the archive of each shard, in bytes: the snapshots and records that only the restore window needs. At the limit,
+    /// the window gets shorter. Absent: 100 times `memory_bytes`, and at least 256 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive_bytes_max: Option<u64>,
     /// Maximum number of connections to each replica.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub connections_max: u64,
@@ -70,6 +74,17 @@ impl ClusterSpec {
         self.clients_memory_bytes_max.unwrap_or_else(default)
     }
 
+    /// Returns the maximum size of the archive of each shard, in bytes.
+    pub fn archive_bytes(&self) -> u64 {
+        self.archive_bytes_max.unwrap_or_else(|| self.archive_bytes_default())
+    }
+
+    /// Returns the default of `archive_bytes_max`. Snapshots are about as large as the records between them, so it is enough to write a
+    /// full shard 50 times within the restore window.
+    pub fn archive_bytes_default(&self) -> u64 {
+        self.memory_bytes.saturating_mul(100).max(256 << 20)
+    }
+
     /// Checks the limits.
     pub fn check(&self) -> Result<(), ClusterSpecError> {
         let limits = [
@@ -102,6 +117,7 @@ impl Default for ClusterSpec {
             eviction_policy: EvictionPolicy::NoEviction,
             tls: true,
             restore_window_seconds: 24 * 3600,
+            archive_bytes_max: None,
             connections_max: 10_000,
             clients_memory_bytes_max: None,
         }

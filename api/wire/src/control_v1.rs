@@ -151,6 +151,10 @@ pub struct ReplicaReport {
     /// replica was created. Only shards that have all slots allow that.
     #[prost(uint64, tag = "11")]
     pub slots_crossed_at_millis: u64,
+    /// Time when the writes on this replica last made a snapshot due, because replaying them would take long. In milliseconds since the Unix
+    /// epoch. 0: never.
+    #[prost(uint64, tag = "12")]
+    pub snapshot_due_at_millis: u64,
 }
 /// Progress of reading a snapshot and the log records after it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -434,6 +438,9 @@ pub struct StreamSnapshots {
     /// Total size of the stream's files in the object store: snapshots, archived records, and files that are still to be removed.
     #[prost(uint64, tag = "9")]
     pub stored_bytes: u64,
+    /// Whether the stream had moments before the restorable range.
+    #[prost(bool, tag = "10")]
+    pub truncated: bool,
 }
 /// Snapshot of one shard.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -509,6 +516,10 @@ pub struct StreamOrder {
     /// Memory limit of the shard's keys; an import that exceeds it fails. 0 if there is no limit.
     #[prost(uint64, tag = "11")]
     pub memory_bytes: u64,
+    /// Maximum size of the files before the second newest snapshot. Beyond it, the oldest are removed although the restore window needs them.
+    /// 0 if there is no limit.
+    #[prost(uint64, tag = "12")]
+    pub archive_bytes_max: u64,
 }
 /// Initial data of a new stream. Only keys in the slots of the order are imported.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -106,6 +106,8 @@ pub struct ReplicaSeen {
     pub clients: u64,
     /// Time when keys of different slots last met in one command or transaction; `None` if they have not since the replica was created.
     pub slots_crossed_at: Option<WallTime>,
+    /// Time when writes on this replica last made a snapshot due, because replaying them would take long. `None` if they never did.
+    pub snapshot_due_at: Option<WallTime>,
 }
 
 /// Progress of loading a replica's data from a snapshot and the log records after it.

@@ -42,6 +42,8 @@ pub struct SavedStream {
     pub newest: Option<SavedPoint>,
     /// Range of time from which the shard can be restored; `None` if it cannot be restored.
     pub restorable: Option<Moments>,
+    /// Whether the stream had moments before `restorable`.
+    pub is_truncated: bool,
     /// Reason why the snapshotter cannot carry out its orders for this stream.
     pub failure: Option<SnapshotFailure>,
     /// Total size of the stream's files in the object store: snapshots and archived records.

@@ -137,6 +137,7 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         Ok(wire::Standing::Unspecified) => return Err(invalid("standing", 0, "a known value")),
     };
     let incarnation = Incarnation::new(replica.incarnation);
+    let time = |millis: u64| (millis != 0).then(|| WallTime::from_unix_millis(millis));
     Ok(ReplicaSeen {
         stream: StreamId::from_bits(replica.stream),
         standing,
@@ -150,9 +151,8 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         keys: replica.keys,
         memory_bytes: replica.memory_bytes,
         clients: replica.clients,
-        slots_crossed_at: Some(replica.slots_crossed_at_millis)
-            .filter(|millis| *millis != 0)
-            .map(WallTime::from_unix_millis),
+        slots_crossed_at: time(replica.slots_crossed_at_millis),
+        snapshot_due_at: time(replica.snapshot_due_at_millis),
     })
 }
 

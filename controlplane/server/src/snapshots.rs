@@ -7,6 +7,7 @@ mod exchange;
 mod freshness;
 mod orders;
 mod report;
+mod window;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tenure_types::WallTime;
 
 pub(crate) use self::exchange::Exchanges;
 pub(crate) use self::freshness::{Freshness, Stale, freshness};
+pub(crate) use self::window::short_window;
 use crate::observed::is_recent;
 
 /// Time without a report after which a snapshotter is replaced by another one. They report about once a second.

@@ -171,6 +171,7 @@ pub(crate) fn saved(shard: u32, lsn: u64) -> SavedStream {
         }),
         failure: None,
         stored_bytes: 500,
+        is_truncated: false,
     }
 }
 
@@ -294,6 +295,7 @@ pub(crate) fn seen(node: u64, shard: u32, standing: Standing) -> ReplicaSeen {
         memory_bytes: 500,
         clients: 1,
         slots_crossed_at: None,
+        snapshot_due_at: None,
     }
 }
 

@@ -85,6 +85,8 @@ struct StoredReplica {
     clients: u64,
     /// In milliseconds since the Unix epoch.
     slots_crossed_at: Option<u64>,
+    /// In milliseconds since the Unix epoch.
+    snapshot_due_at: Option<u64>,
 }
 
 impl StoredReplica {
@@ -100,6 +102,7 @@ impl StoredReplica {
             memory_bytes: seen.memory_bytes,
             clients: seen.clients,
             slots_crossed_at: seen.slots_crossed_at.map(WallTime::as_unix_millis),
+            snapshot_due_at: seen.snapshot_due_at.map(WallTime::as_unix_millis),
         }
     }
 
@@ -122,6 +125,7 @@ impl StoredReplica {
             memory_bytes: self.memory_bytes,
             clients: self.clients,
             slots_crossed_at: self.slots_crossed_at.map(WallTime::from_unix_millis),
+            snapshot_due_at: self.snapshot_due_at.map(WallTime::from_unix_millis),
         })
     }
 }

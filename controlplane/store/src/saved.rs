@@ -17,7 +17,8 @@ SELECT
     restorable_to,
     failure,
     failure_is_final,
-    stored_bytes
+    stored_bytes,
+    is_truncated
 FROM saved_streams";
 
 const PUT: &str = "
@@ -29,9 +30,10 @@ INSERT INTO saved_streams (
     restorable_to,
     failure,
     failure_is_final,
-    stored_bytes
+    stored_bytes,
+    is_truncated
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
 ON CONFLICT (stream) DO UPDATE
 SET
     newest_lsn = excluded.newest_lsn,
@@ -40,7 +42,8 @@ SET
     restorable_to = excluded.restorable_to,
     failure = excluded.failure,
     failure_is_final = excluded.failure_is_final,
-    stored_bytes = excluded.stored_bytes";
+    stored_bytes = excluded.stored_bytes,
+    is_truncated = excluded.is_truncated";
 
 const PUT_FAILURE: &str = "
 INSERT INTO saved_streams (
@@ -132,6 +135,7 @@ pub(crate) async fn put(
         reason(saved.failure.as_ref()),
         is_final(saved.failure.as_ref()),
         saved.stored_bytes,
+        saved.is_truncated,
     ];
     put_one(sql.change(PUT, values).await, || format!("snapshots of {stream}"))?;
     let known = read(&sql.rows(IDS, values![stream]).await?, |row| row.get("id"))?;
@@ -186,6 +190,7 @@ fn saved(row: &Row) -> Result<SavedStream, SqlError> {
         stream: row.get("stream")?,
         newest: newest(row)?,
         restorable: restorable(row)?,
+        is_truncated: row.get("is_truncated")?,
         failure: failure(row)?,
         stored_bytes: row.get("stored_bytes")?,
     })

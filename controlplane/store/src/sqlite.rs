@@ -44,7 +44,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
 /// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 3] = [
+const MIGRATIONS: [(i64, &str, &str); 4] = [
     (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
     (
         11,
@@ -55,6 +55,11 @@ const MIGRATIONS: [(i64, &str, &str); 3] = [
         12,
         "tenant crashes",
         include_str!("../migrations/sqlite/0012_tenant_crashes.sql"),
+    ),
+    (
+        13,
+        "truncated streams",
+        include_str!("../migrations/sqlite/0013_truncated_streams.sql"),
     ),
 ];
 

@@ -609,6 +609,7 @@ impl Replica {
             memory_bytes: memory_bytes as u64,
             clients: self.clients.len() as u64,
             slots_crossed_at: self.slots_crossed_at.get(),
+            snapshot_due_at: self.statistics.snapshot_due_at(memory_bytes as u64, self.clock.wall()),
             has_settled: self.has_settled.get(),
             trouble,
         }

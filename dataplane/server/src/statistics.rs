@@ -37,12 +37,22 @@ const CODES_MAX: usize = 128;
 /// Maximum length of an error code, in bytes.
 const CODE_BYTES_MAX: usize = 32;
 
+/// Execution time of writes after which a snapshot is due, because a replay of the log would take about as long. The snapshotter sees only
+/// their size, and a record of a few bytes can stand for a large union.
+const REPLAY_TIME_MIN: Duration = Duration::from_secs(5);
+
+/// Memory of keys for which a replay may take one second. Their snapshot takes a small part of that.
+const BYTES_PER_REPLAY_SECOND: u64 = 16 << 20;
+
 /// Statistics of a shard's commands, since its replica was started on this node or CONFIG RESETSTAT.
 #[derive(Debug)]
 pub(crate) struct Statistics {
     commands: RefCell<HashMap<Box<str>, CommandStatistics, FixedState>>,
     errors: RefCell<BTreeMap<String, u64>>,
     error_replies: Cell<u64>,
+    /// Execution time of writes since `snapshot_due_at`. No client can reset these two.
+    write_time: Cell<Duration>,
+    snapshot_due_at: Cell<Option<WallTime>>,
     /// Command logs, by [`LogKind`].
     logs: [RefCell<CommandLog>; 3],
     pub(crate) spikes: RefCell<Spikes>,
@@ -107,6 +117,8 @@ impl Default for Statistics {
             commands: RefCell::default(),
             errors: RefCell::default(),
             error_replies: Cell::new(0),
+            write_time: Cell::default(),
+            snapshot_due_at: Cell::new(None),
             logs: [LogKind::Slow, LogKind::LargeRequest, LogKind::LargeReply].map(|kind| CommandLog::new(kind).into()),
             spikes: RefCell::default(),
             hot_keys: RefCell::default(),
@@ -118,7 +130,7 @@ impl Statistics {
     /// Records a command in all statistics. `wall` returns the time of day.
     pub(crate) fn record(&self, execution: &Execution<'_>, wall: impl Fn() -> WallTime) {
         let Execution { spec, client, took, .. } = *execution;
-        self.count(spec.name, took, execution.has_failed);
+        self.count_run(spec, took, execution.has_failed);
         client.commands.update(|count| count + 1);
         let event = match spec.flags.has(Flags::FAST) {
             true => "fast-command",
@@ -161,6 +173,24 @@ impl Statistics {
             .borrow()
             .as_ref()
             .is_some_and(|hot_keys| hot_keys.is_active(now))
+    }
+
+    /// Counts a command of a client or script that ended after `took`.
+    pub(crate) fn count_run(&self, spec: &BorrowedSpec<'_>, took: Duration, has_failed: bool) {
+        self.count(spec.name, took, has_failed);
+        if spec.flags.has(Flags::WRITE) && !has_failed {
+            self.write_time.update(|time| time.saturating_add(took));
+        }
+    }
+
+    /// Returns the time when writes last made a snapshot due, which may be `now`. `memory_bytes` is the memory of the shard's keys.
+    pub(crate) fn snapshot_due_at(&self, memory_bytes: u64, now: WallTime) -> Option<WallTime> {
+        let time_max = Duration::from_secs(memory_bytes / BYTES_PER_REPLAY_SECOND).max(REPLAY_TIME_MIN);
+        if self.write_time.get() >= time_max {
+            self.write_time.take();
+            self.snapshot_due_at.set(Some(now));
+        }
+        self.snapshot_due_at.get()
     }
 
     /// Counts a call that ended after `took`, only in the statistics of its command.

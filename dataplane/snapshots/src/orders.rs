@@ -42,6 +42,20 @@ pub(crate) struct Order {
     pub(crate) begins_with_data: bool,
     /// Memory limit of the shard's keys; `None` if there is no limit.
     pub(crate) memory_bytes_max: Option<u64>,
+    /// Maximum size of the files that only the restore window needs; `None` if there is no limit.
+    pub(crate) archive_bytes_max: Option<u64>,
+}
+
+impl Order {
+    /// Returns an upper bound of the memory that the order needs for the data of its shard. The ceiling of a shard is at most twice its
+    /// memory limit.
+    pub(crate) fn data_bytes_max(&self) -> u64 {
+        match self.memory_bytes_max {
+            _ if self.remove => 0,
+            Some(bytes) => bytes.saturating_mul(2),
+            None => u64::MAX,
+        }
+    }
 }
 
 /// Initial data of a stream.
@@ -101,6 +115,7 @@ impl From<wire::StreamOrder> for Order {
             remove: order.remove,
             begins_with_data: order.begins_with_snapshot,
             memory_bytes_max: Some(order.memory_bytes).filter(|bytes| *bytes > 0),
+            archive_bytes_max: Some(order.archive_bytes_max).filter(|bytes| *bytes > 0),
         }
     }
 }

@@ -247,7 +247,7 @@ impl Rounds {
         // All records of a deleted stream are in the archive.
         let trim = trim.or(end.filter(|_| description.is_none()));
         let mut history = History::from(position, stream, &self.store, log, &contents.parts, trim);
-        let mut replaying = Replaying::begin(data, self.memory_bytes_max);
+        let mut replaying = Replaying::begin(data, self.memory_bytes_max, None);
         let mut is_past = false;
         while !is_past {
             let batch = match history.next(end).await {
@@ -262,7 +262,9 @@ impl Rounds {
             let until = positions.position(|(lsn, record)| !moment.includes(Some(lsn), record.written_at));
             is_past = until.is_some();
             records.truncate(until.unwrap_or(records.len()));
-            replaying.add(records).await?;
+            if !replaying.add(records).await {
+                break;
+            }
         }
         // If the moment lies within a turn, the data is that before the turn.
         let (mut data, _) = replaying.finish().await?;

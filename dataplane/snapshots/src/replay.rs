@@ -2,10 +2,12 @@
 //! Guarantees that only a few batches are queued, and that a shard that exceeds the memory limit ends the replay and not the process. The
 //! data always corresponds to the end of a turn: a turn with several records is applied when its last record arrives.
 
+use std::sync::Arc;
+
 use tenure_engine::slices::PAYLOAD_VERSION;
 use tenure_engine::{EffectError, Image};
-use tenure_log::{EngineVersion, Record};
-use tenure_types::WallTime;
+use tenure_log::{Chain, EngineVersion, Record};
+use tenure_types::{BootTime, Clock, WallTime};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
@@ -55,45 +57,83 @@ pub(crate) enum ReplayError {
 /// Replay in progress.
 pub(crate) struct Replaying {
     to: mpsc::Sender<Vec<Record>>,
-    done: JoinHandle<Result<Data, ReplayError>>,
+    done: JoinHandle<Result<(Data, Option<Cut>), ReplayError>>,
+}
+
+/// Time after which a replay begins no further turn. The first turn is replayed in any case.
+pub(crate) struct Deadline {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) at: BootTime,
+}
+
+/// End of a replay.
+pub(crate) enum End {
+    /// All records were applied.
+    Complete,
+    /// The records ended within a turn, of which nothing is in the data.
+    WithinTurn,
+    /// The deadline has passed, and records are left.
+    Cut(Cut),
+}
+
+/// Records that were replayed before the deadline. The last of them ends a turn.
+#[derive(Clone, Copy)]
+pub(crate) struct Cut {
+    pub(crate) records: u64,
+    pub(crate) charged_bytes: u64,
+    /// Chain of the last record.
+    pub(crate) chain: Chain,
 }
 
 impl Replaying {
-    pub(crate) fn begin(mut data: Data, memory_bytes_max: u64) -> Self {
+    pub(crate) fn begin(mut data: Data, memory_bytes_max: u64, deadline: Option<Deadline>) -> Self {
         let (to, mut batches) = mpsc::channel::<Vec<Record>>(QUEUED_MAX);
+        let is_late = move || deadline.as_ref().is_some_and(|late| late.clock.boot() >= late.at);
         let done = spawn_blocking(move || {
+            let (mut records, mut charged_bytes, mut cut) = (0, 0, None);
             data.check_size(memory_bytes_max)?;
             while let Some(batch) = batches.blocking_recv() {
                 for record in &batch {
-                    data.replay(record)?;
+                    if cut.is_some() && is_late() {
+                        return Ok((data, cut));
+                    }
+                    let ends_turn = data.replay(record)?;
+                    // One short record can copy a large value.
+                    data.check_size(memory_bytes_max)?;
+                    (records, charged_bytes) = (records + 1, charged_bytes + record.charged_bytes());
+                    cut = ends_turn.then_some(Cut {
+                        records,
+                        charged_bytes,
+                        chain: record.chain,
+                    });
                 }
-                data.check_size(memory_bytes_max)?;
             }
-            Ok(data)
+            Ok((data, None))
         });
         Self { to, done }
     }
 
-    /// Adds the next records, in order.
-    pub(crate) async fn add(&mut self, records: Vec<Record>) -> Result<(), ReplayError> {
-        if self.to.send(records).await.is_ok() {
-            return Ok(());
-        }
-        // The thread has ended early, so it has returned an error.
-        (&mut self.done).await?.map(drop)
+    /// Adds the next records, in order. Returns false if the replay has ended early. [`finish`](Self::finish) has the reason.
+    pub(crate) async fn add(&mut self, records: Vec<Record>) -> bool {
+        self.to.send(records).await.is_ok()
     }
 
-    /// Returns the data with all complete turns, and whether the records ended within a turn. Nothing of an incomplete turn is in the data.
-    pub(crate) async fn finish(self) -> Result<(Data, bool), ReplayError> {
+    /// Returns the data with all turns that were replayed completely.
+    pub(crate) async fn finish(self) -> Result<(Data, End), ReplayError> {
         drop(self.to);
-        let mut data = self.done.await??;
-        let is_within_turn = data.image.drop_open_turn();
-        Ok((data, is_within_turn))
+        let (mut data, cut) = self.done.await??;
+        let end = match cut {
+            Some(cut) => End::Cut(cut),
+            None if data.image.drop_open_turn() => End::WithinTurn,
+            None => End::Complete,
+        };
+        Ok((data, end))
     }
 }
 
 impl Data {
-    fn replay(&mut self, record: &Record) -> Result<(), ReplayError> {
+    /// Replays a record, and returns whether it ends a turn.
+    fn replay(&mut self, record: &Record) -> Result<bool, ReplayError> {
         let found = record.engine_version;
         if found > ENGINE_VERSION {
             return Err(ReplayError::Newer { found });
@@ -102,11 +142,11 @@ impl Data {
             .image
             .replay_record(record.epoch, record.written_at, &record.payload)?;
         if !is_complete {
-            return Ok(());
+            return Ok(false);
         }
         self.written_at = self.written_at.max(record.written_at);
         self.engine_version = self.engine_version.max(found);
-        Ok(())
+        Ok(true)
     }
 
     fn check_size(&self, memory_bytes_max: u64) -> Result<(), ReplayError> {

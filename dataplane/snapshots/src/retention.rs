@@ -1,7 +1,7 @@
 //! Decides which snapshots and archive parts can be removed. Pure functions.
 //! Guarantees:
 //! - The newest snapshots of the two newest positions are kept in any case, because the log was trimmed by them.
-//! - All snapshots from the beginning of the restore window on are kept.
+//! - All snapshots from the beginning of the restore window on are kept, unless they exceed the limit of the archive.
 //! - Only the oldest snapshots are removed. One in the middle may be the beginning of the window for another snapshotter that has already
 //!   removed the older ones (`RemoveOldestOnly` in the model).
 //! - A clock that is ahead removes nothing: the window ends at the newest snapshot at the latest, so an idle stream keeps its window.
@@ -11,6 +11,9 @@
 use tenure_types::{Lsn, WallTime};
 
 use crate::names::PartName;
+
+/// Maximum number of snapshots in the archive of a stream. Every round lists them all, however small they are.
+const ARCHIVED_SNAPSHOTS_MAX: usize = 10_000;
 
 /// Facts about a snapshot that decide whether it is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +45,30 @@ pub(crate) fn retained(snapshots: &[SnapshotPoint], now: WallTime, window_millis
 pub(crate) fn window_from(snapshots: &[SnapshotPoint], now: WallTime, window_millis: u64) -> WallTime {
     let newest = snapshots.last().map_or(now, |newest| newest.written_at);
     WallTime::from_unix_millis(now.min(newest).as_unix_millis().saturating_sub(window_millis))
+}
+
+/// Returns the position from which the archive fits into `bytes_max`: that of the oldest snapshot to keep. `None` if everything fits.
+///
+/// `snapshots` and `parts` are the files that the restore window needs, with their sizes: snapshots of different positions from oldest to
+/// newest, and parts by their last record. The archive is everything before the second newest snapshot.
+pub(crate) fn fits_from(snapshots: &[(Option<Lsn>, u64)], parts: &[(Lsn, u64)], bytes_max: u64) -> Option<Lsn> {
+    let mut snapshots = snapshots.iter().rev().skip(1);
+    let mut oldest = snapshots.next()?.0?;
+    let mut parts: Vec<_> = parts.iter().filter(|(last, _)| *last <= oldest).collect();
+    parts.sort_unstable();
+    let mut bytes = 0_u64;
+    // Each step adds an older snapshot with the records after it. The last one adds the records before the first snapshot.
+    for (count, (lsn, snapshot_bytes)) in snapshots.chain(&[(None, 0)]).enumerate() {
+        let after = parts.drain(parts.partition_point(|(last, _)| Some(*last) <= *lsn)..);
+        bytes = after.fold(bytes.saturating_add(*snapshot_bytes), |sum, (_, bytes)| {
+            sum.saturating_add(*bytes)
+        });
+        if bytes > bytes_max || count == ARCHIVED_SNAPSHOTS_MAX {
+            return Some(oldest);
+        }
+        oldest = (*lsn)?;
+    }
+    None
 }
 
 /// Returns the archive parts that are not needed if `oldest` is the position of the oldest snapshot that is kept. `None` if all parts are
@@ -78,7 +105,6 @@ mod tests {
             (&[(0, 50), (5, 20), (9, 10)], 100, &[0, 5, 9]),
             // The newest snapshot before the window is its beginning.
             (&[(1, 300), (2, 200), (3, 90), (4, 50), (5, 1)], 100, &[2, 3, 4, 5]),
-            // The number of snapshots in a window is not limited.
             (&[(1, 99), (2, 90), (3, 80), (4, 70), (5, 60)], 100, &[1, 2, 3, 4, 5]),
             // The two newest snapshots are kept at any age.
             (&[(1, 9000), (2, 8000), (3, 7000)], 100, &[2, 3]),
@@ -124,6 +150,27 @@ mod tests {
             assert!(begins <= now.saturating_sub(window).max(7), "at {now}: {snapshots:?}");
             assert!(snapshots.len() <= 17, "at {now}: {snapshots:?}");
         }
+    }
+
+    #[test]
+    fn the_limit_removes_the_oldest_files_but_never_the_two_newest_snapshots() {
+        let snapshots = [10, 20, 30, 40].map(|lsn| (Lsn::new(lsn), 100));
+        // The part that ends at 31 also has records before the second newest snapshot, and is kept in any case.
+        let parts = [5, 10, 20, 25, 31, 40].map(|last| (Lsn::new(last).unwrap(), 1));
+        for (bytes_max, from) in [(0, 30), (100, 30), (101, 20), (201, 20), (202, 10), (203, 10), (204, 0)] {
+            assert_eq!(fits_from(&snapshots, &parts, bytes_max), Lsn::new(from), "{bytes_max}");
+        }
+        assert_eq!(fits_from(&snapshots[..1], &parts, 0), None);
+        let with_initial_data = [(None, 100), snapshots[0], snapshots[1]];
+        assert_eq!(fits_from(&with_initial_data, &parts, 101), Lsn::new(10));
+        assert_eq!(fits_from(&with_initial_data, &parts, 102), None);
+        assert_eq!(fits_from(&with_initial_data[..2], &parts, 0), None);
+    }
+
+    #[test]
+    fn the_number_of_snapshots_is_limited_however_small_they_are() {
+        let snapshots: Vec<_> = (1..=10_005).map(|lsn| (Lsn::new(lsn), 0)).collect();
+        assert_eq!(fits_from(&snapshots, &[], u64::MAX), Lsn::new(4));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! - The log drops only records that two snapshots cover, both of which were loaded in this round. If there is a restore window, the
 //!   records must also be archived.
 //! - Nothing is removed from the store before that.
+//! - A slow replay is cut, and ends with a snapshot of what it has reached. The next round continues there.
 //! - A round that ends at any point leaves all existing data intact, and the next round starts again.
 //!
 //! ```text
@@ -13,6 +14,7 @@
 //!   ◀─ 4 trim ─┘  ◀─ 5 remove snapshots and archive parts that the restore window does not need
 //! ```
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -36,7 +38,7 @@ use crate::names::{SnapshotName, snapshots_folder};
 use crate::objects::ObjectError;
 use crate::orders::Order;
 use crate::position::Position;
-use crate::replay::{Data, ENGINE_VERSION, ReplayError, Replaying};
+use crate::replay::{Cut, Data, Deadline, ENGINE_VERSION, End, ReplayError, Replaying};
 use crate::retention::{self, SnapshotPoint};
 use crate::store::{Draft, LoadError, PutError, Snapshot, Store, StreamContents};
 
@@ -46,6 +48,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Minimum age of an RDB file without a manifest at which no snapshotter can still be working on it.
 const ORPHAN_AGE_MIN: Duration = Duration::from_secs(3600);
+
+/// Time that a replay may take, as a multiple of the time to load its data. Writing and verifying a snapshot takes about twice as long as
+/// loading it, so a round that is cut has spent more than half of its time on the replay.
+const REPLAY_PER_LOAD: u32 = 4;
 
 /// Reason why a snapshot cannot be created, or why old ones cannot be removed.
 #[derive(Debug, thiserror::Error)]
@@ -126,11 +132,29 @@ pub(crate) struct Rounds {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) memory_bytes_max: u64,
     pub(crate) replay_bytes_min: u64,
+    pub(crate) replay_time_min: Duration,
     /// Random number of this process.
     pub(crate) process: NonZeroU64,
     /// Number of unique names that this process has used.
     pub(crate) named: Arc<AtomicU64>,
     pub(crate) accepted: Arc<AcceptedStore>,
+}
+
+/// State of a stream that a round leaves for the next one. Rounds are correct without it.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// End of the archive.
+    archived: Option<Position>,
+    /// Goal of a round that was cut, until a round reaches the tail of the log.
+    pub(crate) goal: Option<Goal>,
+}
+
+/// Tail of the log at the start of a round. A snapshot that reaches it has all records that were committed by then, even if it is cut.
+/// Without that, a shard that writes as fast as it is replayed would never get a requested snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Goal {
+    tail: Option<Lsn>,
+    begun_at: WallTime,
 }
 
 /// Result of a round.
@@ -154,8 +178,9 @@ struct Replayed {
     position: Position,
     /// Bytes charged for the records, as in [`Manifest::appended_bytes`](crate::Manifest).
     appended_bytes: u64,
-    /// Whether the last turn was omitted although it is complete.
-    omits_last_turn: bool,
+    /// Whether turns were omitted although they are complete: the last one, or all after the cut.
+    omits_turns: bool,
+    is_cut: bool,
 }
 
 /// Newest turn of a stream.
@@ -171,15 +196,16 @@ struct Base {
     position: Position,
     /// Snapshot of the data; `None` if the stream began empty and is replayed from its first record.
     snapshot: Option<Snapshot>,
+    /// Time that loading the data took.
+    load_time: Duration,
 }
 
 impl Rounds {
-    /// Creates the next snapshot of a stream. `archived` is the end of the archive as this process left it, and `short_of_room` the state
-    /// of the log when the snapshot became due.
+    /// Creates the next snapshot of a stream. `short_of_room` is the state of the log when the snapshot became due.
     pub(crate) async fn snapshot(
         &self,
         order: &Order,
-        archived: &mut Option<Position>,
+        progress: &mut Progress,
         short_of_room: bool,
     ) -> Result<Outcome, RoundError> {
         let (stream, began) = (order.stream, self.clock.boot());
@@ -195,43 +221,45 @@ impl Rounds {
 
         let mut archiving = None;
         if description.restore_window || !order.window.is_zero() {
-            archiving = Some(Archiving::resume(&self.store, &contents, &description, *archived).await?);
+            archiving = Some(Archiving::resume(&self.store, &contents, &description, progress.archived).await?);
         }
         let replayed = self
             .replay(order, base, &mut archiving, &contents, &description, short_of_room)
             .await?;
-        *archived = match archiving {
+        progress.archived = match archiving {
             Some(archiving) => Some(archiving.finish().await?),
             None => None,
         };
 
-        let end = replayed.position;
+        let (end, archived) = (replayed.position, progress.archived);
+        let goal = Goal {
+            tail: description.tail,
+            begun_at,
+        };
+        let reached = progress.goal.take_if(|goal| goal.tail <= end.tail);
+        progress.goal = replayed.is_cut.then(|| progress.goal.unwrap_or(goal));
         if has_only_partial_write(order, begun_with.as_ref(), end, &description) {
             tokio::task::spawn_blocking(move || drop(replayed.data)).await?;
             let trimmed = match begun_with {
                 Some(newest) => {
-                    self.retry_missed_trim(&newest, &contents, description.trim, *archived)
+                    self.retry_missed_trim(&newest, &contents, description.trim, archived)
                         .await?
                 }
                 None => None,
             };
             return Ok(Outcome::PartialWrite { trimmed });
         }
-        let draft = replayed.draft(order, begun_with.as_ref(), &contents, begun_at);
+        let mut draft = replayed.draft(order, begun_with.as_ref(), &contents, begun_at);
+        if let Some(reached) = reached.filter(|_| replayed.is_cut) {
+            draft.begun_at = draft.begun_at.max(reached.begun_at);
+        }
         let (data, unique) = (replayed.data, self.unique());
         let name = SnapshotName { lsn: end.tail, unique };
         let manifest = self.store.put(draft, data, name, unique, self.image_options()).await?;
         let made = Snapshot { name, manifest };
         self.record_created(&made, began);
         let trimmed = self
-            .trim_and_remove(
-                order,
-                begun_with.as_ref(),
-                &made,
-                &contents,
-                description.trim,
-                *archived,
-            )
+            .trim_and_remove(order, begun_with.as_ref(), &made, &contents, description.trim, archived)
             .await?;
         Ok(Outcome::Made { trimmed })
     }
@@ -267,12 +295,13 @@ impl Rounds {
                     at: position.tail,
                 });
             }
+            let began = self.clock.boot();
             if let Some(data) = self.load(snapshot).await? {
-                let snapshot = Some(snapshot.clone());
                 return Ok(Base {
                     data,
                     position,
-                    snapshot,
+                    snapshot: Some(snapshot.clone()),
+                    load_time: self.clock.boot().elapsed_since(began),
                 });
             }
         }
@@ -281,6 +310,7 @@ impl Rounds {
             data: self.empty_data(),
             position: Position::start_of(stream),
             snapshot: None,
+            load_time: Duration::ZERO,
         })
     }
 
@@ -309,8 +339,8 @@ impl Rounds {
         }
     }
 
-    /// Replays the records up to the tail of the log, or up to the turn before the last one. Archives the records that the archive does not
-    /// contain yet.
+    /// Replays the records up to the tail of the log, or up to the turn before the last one, or until the time is over. Archives the
+    /// records that the archive does not contain yet.
     async fn replay(
         &self,
         order: &Order,
@@ -332,7 +362,9 @@ impl Rounds {
             .unwrap_or(base.position);
         let log = self.log.as_ref();
         let mut history = History::from(from, stream, &self.store, log, &contents.parts, description.trim);
-        let mut replaying = Replaying::begin(base.data, self.memory_bytes_max);
+        let deadline = self.deadline(base.load_time);
+        let mut replaying = Replaying::begin(base.data, self.memory_bytes_max, Some(deadline));
+        let manifest = base.snapshot.as_ref().map(|snapshot| &snapshot.manifest);
         while let Some(mut batch) = history.next(end.tail).await? {
             if let Some(archiving) = archiving {
                 archiving.add(&batch).await?;
@@ -348,7 +380,6 @@ impl Rounds {
                 && let Some(Turn { before, charged_bytes }) = newest
             {
                 let appended_before = description.appended_bytes.saturating_sub(charged_bytes);
-                let manifest = base.snapshot.as_ref().map(|snapshot| &snapshot.manifest);
                 let is_requested = manifest.is_some_and(|manifest| manifest.begun_at < order.begun_from);
                 let min = self.replay_bytes_min;
                 if before.tail > base.position.tail
@@ -359,12 +390,17 @@ impl Rounds {
                     batch.records.pop();
                 }
             }
-            replaying.add(batch.records_after(base.position.tail)).await?;
+            if !replaying.add(batch.records_after(base.position.tail)).await {
+                break;
+            }
         }
+        let (data, is_within_turn) = match replaying.finish().await? {
+            (data, End::Cut(cut)) => return Ok(Replayed::cut(data, manifest, cut)),
+            (data, end) => (data, matches!(end, End::WithinTurn)),
+        };
         if history.position() != end {
             return Err(RoundError::OtherHistory { stream, at: end.tail });
         }
-        let (data, is_within_turn) = replaying.finish().await?;
         let omitted = newest.filter(|_| omits_last_turn || is_within_turn);
         Ok(Replayed {
             data,
@@ -372,8 +408,18 @@ impl Rounds {
             appended_bytes: description
                 .appended_bytes
                 .saturating_sub(omitted.map_or(0, |turn| turn.charged_bytes)),
-            omits_last_turn,
+            omits_turns: omits_last_turn,
+            is_cut: false,
         })
+    }
+
+    /// Returns the deadline of a replay that begins now.
+    fn deadline(&self, load_time: Duration) -> Deadline {
+        let time = self.replay_time_min.max(load_time.saturating_mul(REPLAY_PER_LOAD));
+        Deadline {
+            clock: Arc::clone(&self.clock),
+            at: self.clock.boot().saturating_add(time),
+        }
     }
 
     fn record_created(&self, made: &Snapshot, began: BootTime) {
@@ -617,12 +663,27 @@ impl Rounds {
 }
 
 impl Replayed {
+    /// Creates the result of a replay that was cut. `base` is the snapshot that it started with.
+    fn cut(data: Data, base: Option<&crate::Manifest>, cut: Cut) -> Self {
+        let (lsn, appended_bytes) = base.map_or((None, 0), |base| (base.lsn, base.appended_bytes));
+        Self {
+            data,
+            position: Position {
+                tail: Lsn::new(Lsn::count(lsn) + cut.records),
+                chain: cut.chain,
+            },
+            appended_bytes: appended_bytes + cut.charged_bytes,
+            omits_turns: true,
+            is_cut: true,
+        }
+    }
+
     /// Returns the metadata of the new snapshot. `base` is the snapshot that the round started with, and `begun_at` the start time of the
     /// round.
     fn draft(&self, order: &Order, base: Option<&Snapshot>, contents: &StreamContents, begun_at: WallTime) -> Draft {
-        let begun_at = if self.omits_last_turn {
+        let begun_at = if self.omits_turns {
             let base_begun_at = base.map_or(WallTime::from_unix_millis(0), |base| base.manifest.begun_at);
-            start_without_last_turn(&self.data, base_begun_at, begun_at, order.begun_from)
+            start_without_turns(&self.data, base_begun_at, begun_at, order.begun_from)
         } else {
             begun_at
         };
@@ -664,7 +725,7 @@ impl Removals {
         Self { snapshots, others }
     }
 
-    /// Selects the files that the restore window does not need. `good` are the snapshots to consider, from oldest to newest.
+    /// Selects the files that the restore window does not need, or that exceed the limit of the archive. `good` are the snapshots to consider, from oldest to newest.
     fn of(order: &Order, contents: &StreamContents, good: &[&Snapshot], now: WallTime) -> Self {
         let points = good.iter().map(|snapshot| SnapshotPoint {
             lsn: snapshot.manifest.lsn,
@@ -673,17 +734,33 @@ impl Removals {
         let points: Vec<SnapshotPoint> = points.collect();
         let window_millis = u64::try_from(order.window.as_millis()).unwrap_or(u64::MAX);
         let retained = retention::retained(&points, now, window_millis);
-        let retained: Vec<&Snapshot> = good
+        let mut retained: Vec<&Snapshot> = good
             .iter()
             .zip(retained)
             .filter(|(_, retained)| *retained)
             .map(|(one, _)| *one)
             .collect();
+        // Moments of the window before the first snapshot are restored from records alone.
+        let window_from = retention::window_from(&points, now, window_millis);
+        let began_empty = !order.begins_with_data && !contents.began_with_data();
+        let first = retained.first().map(|first| &first.manifest);
+        let parts_from = first.filter(|first| !began_empty || first.written_at <= window_from);
+        let parts_from = parts_from.and_then(|first| first.lsn);
+
+        let sizes: Vec<_> = retained
+            .iter()
+            .map(|one| (one.manifest.lsn, one.manifest.bytes))
+            .collect();
+        let parts = contents.part_bytes.iter().map(|(part, bytes)| (part.last, *bytes));
+        let parts: Vec<_> = parts.filter(|(last, _)| Some(*last) > parts_from).collect();
+        let fits_from = retention::fits_from(&sizes, &parts, order.archive_bytes_max.unwrap_or(u64::MAX));
+        retained.retain(|snapshot| snapshot.manifest.lsn >= fits_from);
+        let parts_from = parts_from.max(fits_from);
         let oldest = retained.first().and_then(|oldest| oldest.manifest.lsn);
 
-        let is_kept = |name: &SnapshotName| retained.iter().any(|retained| retained.name == *name);
+        let kept: BTreeSet<SnapshotName> = retained.iter().map(|snapshot| snapshot.name).collect();
         let readable = contents.snapshots.iter().map(|snapshot| snapshot.name);
-        let readable = readable.filter(|name| !is_kept(name));
+        let readable = readable.filter(|name| !kept.contains(name));
         // Manifests that this version cannot read may be readable for a later one. They are kept unless the snapshots that are kept contain
         // everything that they could.
         let unreadable = contents.unreadable.iter().copied().filter(|name| name.lsn < oldest);
@@ -692,14 +769,8 @@ impl Removals {
         let files = contents
             .snapshots
             .iter()
-            .filter(|snapshot| snapshots.contains(&snapshot.name));
+            .filter(|snapshot| !kept.contains(&snapshot.name));
         let files = files.map(|snapshot| object_store::path::Path::from(snapshot.manifest.file.as_str()));
-        // Moments of the window before the first snapshot are restored from records alone.
-        let window_from = retention::window_from(&points, now, window_millis);
-        let began_empty = !order.begins_with_data && !contents.began_with_data();
-        let is_after = |first: &&Snapshot| first.manifest.written_at > window_from;
-        let are_needed = began_empty && retained.first().is_some_and(is_after);
-        let parts_from = oldest.filter(|_| !are_needed);
         let parts = retention::obsolete_parts(&contents.parts, parts_from).map(|part| part.path(order.stream));
         let others = files.chain(parts).chain(old_orphans(contents)).collect();
         Self { snapshots, others }
@@ -734,9 +805,9 @@ fn has_only_partial_write(order: &Order, base: Option<&Snapshot>, end: Position,
     !has_new_records && !is_requested && end.tail < description.tail
 }
 
-/// Returns the start time of a snapshot that omits the last turn: the time of its newest record, since it contains everything that the log
+/// Returns the start time of a snapshot that omits turns: the time of its newest record, since it contains everything that the log
 /// had then. It is always earlier than an ordered start time, since an ordered snapshot contains everything.
-fn start_without_last_turn(data: &Data, base_begun_at: WallTime, begun_at: WallTime, begun_from: WallTime) -> WallTime {
+fn start_without_turns(data: &Data, base_begun_at: WallTime, begun_at: WallTime, begun_from: WallTime) -> WallTime {
     let is_requested = base_begun_at < begun_from;
     let too_late = if is_requested { begun_from } else { begun_at };
     let before = WallTime::from_unix_millis(too_late.as_unix_millis().saturating_sub(1));

@@ -1,9 +1,8 @@
-//! The snapshotter: works on all streams that the control plane orders, one at a time.
+//! The snapshotter: works on all streams that the control plane orders. Tenants take `turns`.
 //! Guarantees:
 //! - It works only while it is the active snapshotter. When another one becomes active, it abandons its current work, which is safe at any
 //!   point.
-//! - Only one stream's data is in memory at a time.
-//! - A stream that fails is paused. No stream can delay the others forever, however urgent it is.
+//! - A stream that fails is paused.
 //!
 //! `round` and `origin` create the snapshots.
 
@@ -11,14 +10,14 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, StreamExt, future, stream};
 use prometheus::Registry;
 use tenure_log::Log;
-use tenure_types::{BootTime, Clock, NodeId, StreamId, WallTime};
+use tenure_types::{BootTime, Clock, NodeId, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -29,9 +28,10 @@ use crate::due::{self, Facts, Urgency};
 use crate::failure::Failure;
 use crate::metrics::{SNAPSHOTTER_FAMILIES, add};
 use crate::orders::{Order, Orders};
-use crate::round::{Outcome, Rounds};
+use crate::round::{Outcome, Progress, Rounds};
 use crate::store::Store;
 use crate::stream_state::{self, StreamState};
+use crate::turns::{Due, Task, Turns};
 
 /// Pause when nothing is due, and minimum interval between requests for the state of all streams.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,6 +45,9 @@ const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of streams whose objects are listed concurrently.
 const LISTINGS_IN_FLIGHT: usize = 8;
 
+/// Maximum number of turns that run concurrently. Each keeps about one processor busy.
+const TURNS_MAX: usize = 4;
+
 /// Settings of a snapshotter.
 #[derive(Debug, Clone)]
 pub struct SnapshotterOptions {
@@ -52,13 +55,16 @@ pub struct SnapshotterOptions {
     pub node: NodeId,
     /// Random number, drawn at every start of the process.
     pub process: NonZeroU64,
-    /// Maximum memory for the data of one shard. Default 4 GiB. A larger shard gets no snapshot, and the failure is reported to the control
-    /// plane. The machine needs this memory and about 200 MiB more, and while a shard is being loaded, space for a copy of the longest
-    /// value in a hash, sorted set, list or set. Since 0.1.
+    /// Maximum memory for the data of shards. Default 4 GiB. A larger shard gets no snapshot, and the failure is reported to the control
+    /// plane. Shards of different tenants are loaded concurrently if twice their memory limits fit. The machine needs this memory, and for
+    /// each of up to four shards about 200 MiB more and space for a copy of the longest value in a hash, sorted set, list or set. Since 0.1.
     pub memory_bytes_max: u64,
     /// Minimum size of the log after the newest snapshot at which the next one is created. Default 64 MiB, which takes only a moment to
     /// replay. For larger shards, the limit is the size of the newest snapshot. Since 0.1.
     pub replay_bytes_min: u64,
+    /// Time after which a replay ends with a snapshot of what it has reached, so that other tenants get a turn. Default 5 s. For a large
+    /// shard, the limit is four times as long as loading it took. Since 0.1.
+    pub replay_time_min: Duration,
     /// Address of the metrics endpoint for Prometheus. Default none. Since 0.1.
     pub metrics: Option<SocketAddr>,
 }
@@ -71,6 +77,7 @@ impl SnapshotterOptions {
             process,
             memory_bytes_max: 4 << 30,
             replay_bytes_min: 64 << 20,
+            replay_time_min: Duration::from_secs(5),
             metrics: None,
         }
     }
@@ -82,59 +89,22 @@ pub struct Snapshotter {
     rounds: Rounds,
     orders: watch::Sender<Arc<Orders>>,
     streams: Mutex<BTreeMap<StreamId, StreamState>>,
-    /// Number of streams that were processed so far.
-    processed: AtomicU64,
-    /// Time of the last request for the state of all streams in the log, in nanoseconds since boot.
-    asked_at_nanos: AtomicU64,
+    turns: Mutex<Turns>,
+    /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
+    asked_at: tokio::sync::Mutex<BootTime>,
 }
 
-/// Work that is due for a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Task {
-    /// Remove files that have left the restore window.
-    CleanUp,
-    Snapshot(Urgency),
-    /// Set aside snapshots with records that the log has lost. Until then, shards that load them cannot start.
-    SetLostAside,
-    /// Remove all data of the stream.
-    Remove,
-    /// Create the initial snapshot, for which a cluster is waiting.
-    Begin,
-    /// Create the initial snapshot after a failed attempt. Less urgent, since the request may be impossible.
-    RetryBegin,
+/// Running turn of a tenant. Ends when it is dropped, also if its work was abandoned.
+struct Turn<'a> {
+    snapshotter: &'a Snapshotter,
+    tenant: TenantId,
+    began: BootTime,
 }
 
-impl Task {
-    /// Returns the priority of the task. Greater values are more urgent.
-    fn rank(self) -> (u8, Option<Urgency>) {
-        match self {
-            Self::RetryBegin => (0, None),
-            Self::CleanUp => (1, None),
-            Self::Snapshot(urgency @ Urgency::Critical { .. }) => (5, Some(urgency)),
-            Self::Snapshot(urgency) => (2, Some(urgency)),
-            Self::Remove => (3, None),
-            Self::Begin => (4, None),
-            Self::SetLostAside => (5, None),
-        }
-    }
-}
-
-/// Stream with work that is due.
-#[derive(Debug, Clone, Copy)]
-struct Due {
-    stream: StreamId,
-    task: Task,
-    /// Time when work on the stream last began.
-    worked_at: Option<BootTime>,
-}
-
-/// Chooses the next stream: alternately the most urgent one, and the one that has waited longest. Otherwise, a shard with constant writes
-/// could delay all others forever.
-fn choose(due: impl Iterator<Item = Due>, processed: u64) -> Option<Due> {
-    if processed.is_multiple_of(2) {
-        due.max_by_key(|due| due.task.rank())
-    } else {
-        due.min_by_key(|due| due.worked_at)
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let took = self.snapshotter.rounds.clock.boot().elapsed_since(self.began);
+        self.snapshotter.turns().end(self.tenant, took);
     }
 }
 
@@ -147,17 +117,18 @@ impl Snapshotter {
             clock,
             memory_bytes_max: options.memory_bytes_max,
             replay_bytes_min: options.replay_bytes_min,
+            replay_time_min: options.replay_time_min,
             process: options.process,
             named: Arc::default(),
             accepted: Arc::default(),
         };
         Self {
+            turns: Mutex::new(Turns::new(options.memory_bytes_max)),
             options,
             rounds,
             orders: watch::Sender::new(Arc::default()),
             streams: Mutex::default(),
-            processed: AtomicU64::new(0),
-            asked_at_nanos: AtomicU64::new(0),
+            asked_at: tokio::sync::Mutex::new(BootTime::from_nanos(0)),
         }
     }
 
@@ -243,8 +214,9 @@ impl Snapshotter {
                 continue;
             }
             info!("this snapshotter is active");
+            let lanes = [(); TURNS_MAX].map(|()| Box::pin(self.process_streams()));
             tokio::select! {
-                never = self.process_streams() => match never {},
+                (never, ..) = future::select_all(lanes) => match never {},
                 _ = updates.wait_for(|orders| !orders.works) => info!("another snapshotter is active"),
             }
         }
@@ -266,18 +238,14 @@ impl Snapshotter {
         }
     }
 
-    /// Updates the state of all streams and does the most urgent work. Returns false if nothing was due.
+    /// Updates the state of all streams and does the work of the next turn. Returns false if none could begin.
     pub(crate) async fn pass(&self) -> bool {
         let orders = self.orders.borrow().clone();
         self.refresh(&orders).await;
-        let Some((stream, task)) = self.next(&orders) else {
+        let Some((turn, order, task)) = self.begin_turn(&orders) else {
             return false;
         };
-        let Some(order) = orders.streams.get(&stream) else {
-            return false;
-        };
-        let began = self.rounds.clock.boot();
-        self.processed.fetch_add(1, Relaxed);
+        let (stream, began) = (order.stream, turn.began);
         self.with(stream, |state| state.worked_at = Some(began));
         let done = async {
             // The store of another platform may have been mounted instead. Nothing must be removed there.
@@ -365,16 +333,18 @@ impl Snapshotter {
         }
         self.rounds.set_lost_aside(order).await?;
         self.check_store().await?;
-        self.with(order.stream, |state| (state.losses, state.archived) = (losses, None));
+        self.with(order.stream, |state| {
+            (state.losses, state.progress) = (losses, Progress::default())
+        });
         Ok(())
     }
 
     async fn make_snapshot(&self, order: &Order) -> Result<(), Failure> {
         let began = self.rounds.clock.boot();
         let short_of_room = self.with(order.stream, |state| state.short_of_room);
-        let mut archived = self.with(order.stream, |state| state.archived.take());
-        let made = self.rounds.snapshot(order, &mut archived, short_of_room).await;
-        self.with(order.stream, |state| state.archived = archived);
+        let mut progress = self.with(order.stream, |state| std::mem::take(&mut state.progress));
+        let made = self.rounds.snapshot(order, &mut progress, short_of_room).await;
+        self.with(order.stream, |state| state.progress = progress);
         let outcome = made?;
         let now = self.rounds.clock.boot();
         self.with(order.stream, |state| match outcome {
@@ -388,7 +358,11 @@ impl Snapshotter {
     }
 
     /// Updates the state of all streams: lists the files of new streams, and asks the log for the state of all streams.
+    /// Does nothing while an update is running.
     async fn refresh(&self, orders: &Orders) {
+        let Ok(mut asked_before) = self.asked_at.try_lock() else {
+            return;
+        };
         let is_ordered = |stream: &StreamId| orders.streams.contains_key(stream);
         self.rounds.store.retain_cached_manifests(is_ordered);
         let new: Vec<&Order> = {
@@ -407,21 +381,16 @@ impl Snapshotter {
             .await;
 
         // Limited in frequency, since there may be thousands of streams to work on at first.
-        let asked_before = self.asked_at_nanos.load(Relaxed);
-        if !has_new && now.elapsed_since(BootTime::from_nanos(asked_before)) < IDLE_INTERVAL {
+        if !has_new && now.elapsed_since(*asked_before) < IDLE_INTERVAL {
             return;
         }
-        self.asked_at_nanos.store(now.as_nanos(), Relaxed);
+        *asked_before = now;
         let asked_at = self.rounds.clock.wall();
         let mut answers = self.rounds.log.describe(orders.streams.keys().copied().collect());
         while let Some(answer) = answers.next().await {
             // If the log does not answer, the previous state is kept.
             if let Ok(status) = answer.outcome {
-                self.with(answer.stream, |state| {
-                    state.short_of_room = status.is_some_and(|status| status.short_of_room);
-                    state.description = status.map(|status| status.description);
-                    state.described_at = Some(asked_at);
-                });
+                self.with(answer.stream, |state| state.described(status, asked_at));
             }
         }
     }
@@ -442,19 +411,21 @@ impl Snapshotter {
         });
     }
 
-    /// Returns the next stream with its most urgent work.
-    fn next(&self, orders: &Orders) -> Option<(StreamId, Task)> {
+    /// Begins the next turn, and returns it with its stream and the most urgent work for that.
+    fn begin_turn<'a>(&'a self, orders: &'a Orders) -> Option<(Turn<'a>, &'a Order, Task)> {
         let streams = self.lock();
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
         let due = orders.streams.values().filter_map(|order| {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
             Some(Due {
+                tenant: order.tenant,
                 stream: order.stream,
                 task: self.due(order, state, boot, now)?,
+                memory_bytes: order.data_bytes_max(),
                 worked_at: state.worked_at,
             })
         });
-        let next = choose(due, self.processed.load(Relaxed));
+        let next = self.turns().begin(due);
 
         let counts = self.rounds.store.counts();
         let failing = streams.values().filter(|state| state.is_failing()).count();
@@ -462,7 +433,13 @@ impl Snapshotter {
         counts.streams_failing.store(failing as u64, Relaxed);
         let stalest = streams.values().filter_map(behind_since).min().unwrap_or(now);
         counts.stalest_at_millis.store(stalest.as_unix_millis(), Relaxed);
-        next.map(|next| (next.stream, next.task))
+        let next = next?;
+        let turn = Turn {
+            snapshotter: self,
+            tenant: next.tenant,
+            began: boot,
+        };
+        Some((turn, orders.streams.get(&next.stream)?, next.task))
     }
 
     fn due(&self, order: &Order, state: &StreamState, boot: BootTime, now: WallTime) -> Option<Task> {
@@ -496,7 +473,9 @@ impl Snapshotter {
             replay_bytes_min: self.options.replay_bytes_min,
             short_of_room: state.short_of_room,
         };
-        let urgency = due::urgency(facts).map(Task::Snapshot);
+        // The rest of a replay that was cut may be short in the log, and slow as well.
+        let rest = state.progress.goal.map(|_| Urgency::Grown { per_mille: 1000 });
+        let urgency = due::urgency(facts).max(rest).map(Task::Snapshot);
         let is_clean = state
             .cleaned_up_at
             .is_some_and(|at| boot.elapsed_since(at) < CLEAN_UP_INTERVAL);
@@ -539,54 +518,14 @@ impl Snapshotter {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, StreamState>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn turns(&self) -> MutexGuard<'_, Turns> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Returns the start time of the newest snapshot if the stream has newer records.
 fn behind_since(state: &StreamState) -> Option<WallTime> {
     let newest = &state.contents.as_ref()?.snapshots.last()?.manifest;
     (state.description?.tail > newest.lsn).then_some(newest.begun_at)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tenure_types::GroupId;
-
-    fn due(tasks: &[Task]) -> impl Iterator<Item = Due> {
-        (0..).zip(tasks).map(|(number, task)| Due {
-            stream: StreamId::new(GroupId::new(0), number),
-            task: *task,
-            // Streams later in the list have waited longer.
-            worked_at: Some(BootTime::from_nanos(100 - u64::from(number))),
-        })
-    }
-
-    /// A full log blocks all tenants. A restore that failed may be impossible.
-    #[test]
-    fn a_stream_that_fills_the_log_comes_first_and_a_failed_restore_last() {
-        let ranked = [
-            Task::RetryBegin,
-            Task::CleanUp,
-            Task::Snapshot(Urgency::Old),
-            Task::Snapshot(Urgency::First),
-            Task::Snapshot(Urgency::Grown { per_mille: 1100 }),
-            Task::Snapshot(Urgency::Grown { per_mille: 1900 }),
-            Task::Snapshot(Urgency::Requested),
-            Task::Remove,
-            Task::Begin,
-            Task::SetLostAside,
-            Task::Snapshot(Urgency::Critical { per_mille: 2000 }),
-        ];
-        for count in 1..=ranked.len() {
-            let chosen = choose(due(&ranked[..count]), 0).unwrap();
-            assert_eq!(chosen.task, ranked[count - 1]);
-        }
-    }
-
-    #[test]
-    fn every_second_choice_is_the_stream_that_has_waited_longest() {
-        let tasks = [Task::Snapshot(Urgency::Critical { per_mille: 9000 }), Task::RetryBegin];
-        let chosen = [0, 1, 2, 3].map(|processed| choose(due(&tasks), processed).unwrap().task);
-        assert_eq!(chosen, [tasks[0], tasks[1], tasks[0], tasks[1]]);
-    }
 }

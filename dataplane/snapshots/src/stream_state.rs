@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tenure_log::Description;
+use tenure_log::{Description, StreamStatus};
 use tenure_types::{BootTime, Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use crate::archive::covered_from;
 use crate::failure::Failure;
-use crate::position::Position;
+use crate::round::Progress;
 use crate::store::StreamContents;
 
 /// Maximum number of streams in one report.
@@ -48,9 +48,9 @@ pub(crate) struct StreamState {
     /// Whether the log is short of space for the stream's tenant.
     pub(crate) short_of_room: bool,
     /// Time when the log was asked for `description`.
-    pub(crate) described_at: Option<WallTime>,
-    /// End of the archive, as this process left it.
-    pub(crate) archived: Option<Position>,
+    described_at: Option<WallTime>,
+    /// State that the previous round of this process left.
+    pub(crate) progress: Progress,
     /// Number of losses of the log for which this process has set the affected files aside.
     pub(crate) losses: u64,
     /// Time when work on the stream last began.
@@ -72,6 +72,7 @@ struct Summary {
     listings: u64,
     stored_bytes: u64,
     restorable: Option<(u64, u64)>,
+    truncated: bool,
     failure: Option<Failure>,
     removed: bool,
     unlisted: bool,
@@ -85,6 +86,20 @@ struct Failed {
 }
 
 impl StreamState {
+    /// Stores an answer of the log, which was asked at `asked_at`. `None` if the stream does not exist there.
+    pub(crate) fn described(&mut self, status: Option<StreamStatus>, asked_at: WallTime) {
+        let before = std::mem::replace(&mut self.description, status.map(|status| status.description));
+        self.short_of_room = status.is_some_and(|status| status.short_of_room);
+        self.described_at = Some(asked_at);
+        // A round may have trimmed the stream since the log was asked.
+        if let Some((before, now)) = before.zip(self.description)
+            && before.losses() == now.losses()
+            && before.trim <= now.tail
+        {
+            self.trimmed(before.trim);
+        }
+    }
+
     /// Updates the description after the log has dropped records.
     pub(crate) fn trimmed(&mut self, upto: Option<Lsn>) {
         if let Some(description) = &mut self.description {
@@ -135,10 +150,12 @@ impl StreamState {
         if self.contents.is_none() && failure.is_none() && !self.removed {
             return None;
         }
+        let restorable = self.restorable();
         Some(Summary {
             listings: self.listings,
             stored_bytes: self.contents.as_ref().map_or(0, |contents| contents.stored_bytes),
-            restorable: self.restorable(),
+            restorable: restorable.map(|(range, _)| range),
+            truncated: restorable.is_some_and(|(_, is_truncated)| is_truncated),
             failure,
             removed: self.removed,
             unlisted: self.contents.is_none() && !self.removed,
@@ -164,13 +181,14 @@ impl StreamState {
             removed: summary.removed,
             unlisted: summary.unlisted,
             stored_bytes: summary.stored_bytes,
+            truncated: summary.truncated,
         }
     }
 
     /// Returns the range of time from which the stream can be restored, in milliseconds. It begins with the first snapshot after which the
     /// log and the archive have all records. Newer records are in the log. If all records of the stream exist and reproduce its data, the
-    /// range begins at 0.
-    fn restorable(&self) -> Option<(u64, u64)> {
+    /// range begins at 0. Also returns whether the stream had earlier moments.
+    fn restorable(&self) -> Option<((u64, u64), bool)> {
         let contents = self.contents.as_ref()?;
         let trim = self.description.and_then(|description| description.trim);
         let first = &contents.restorable_from(trim)?.manifest;
@@ -186,7 +204,7 @@ impl StreamState {
         let now = described.map_or(0, |at| {
             at.as_unix_millis() / RESTORABLE_STEP_MILLIS * RESTORABLE_STEP_MILLIS
         });
-        Some((from, now.max(newest).max(from)))
+        Some(((from, now.max(newest).max(from)), !is_complete && first.lsn.is_some()))
     }
 }
 
@@ -316,6 +334,7 @@ mod tests {
             listings: 1,
             stored_bytes: 7,
             restorable: Some((5, to)),
+            truncated: false,
             failure: None,
             removed: false,
             unlisted: false,

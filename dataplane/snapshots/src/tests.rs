@@ -35,6 +35,7 @@ mod compressed;
 mod crashes;
 mod exchange;
 mod faults;
+mod limits;
 mod origins;
 mod rounds;
 mod s3;

@@ -30,6 +30,7 @@ fn each_endpoint_has_its_method_path_and_body() {
         eviction_policy: None,
         tls: None,
         restore_window_seconds: None,
+        archive_bytes_max: None,
         restore: None,
         password: "0123456789abcdef".to_owned(),
     };
@@ -88,6 +89,7 @@ fn each_endpoint_has_its_method_path_and_body() {
     let restored = CreateCluster {
         shards: None,
         restore_window_seconds: Some(3600),
+        archive_bytes_max: None,
         restore: Some(Restore {
             cluster: Some("old".to_owned()),
             at: Some("2026-11-22T10:15:00Z".to_owned()),
@@ -275,6 +277,7 @@ fn debug_output_omits_the_body() {
         eviction_policy: None,
         tls: None,
         restore_window_seconds: None,
+        archive_bytes_max: None,
         restore: None,
         password: "0123456789abcdef".to_owned(),
     };

@@ -27,6 +27,7 @@ pub(super) fn rows() -> Vec<Row> {
                 unlisted: true,
                 failure_is_final: true,
                 stored_bytes: 0,
+                truncated: false,
             },
             "09 2a00000003000000  12 1d 08ac021080d095ffbc311881d095ffbc31200528ac023205612e726462 \
              18 00  20 ac02  2a 08 6974206661696c73  30 01  38 01  40 01",
@@ -38,6 +39,27 @@ pub(super) fn rows() -> Vec<Row> {
                 ..StreamSnapshots::default()
             },
             "09 2a00000003000000  48 ac02",
+        ),
+        Row::of(
+            StreamSnapshots {
+                truncated: true,
+                ..StreamSnapshots::default()
+            },
+            "50 01",
+        ),
+        Row::of(
+            StreamOrder {
+                archive_bytes_max: 300,
+                ..StreamOrder::default()
+            },
+            "60 ac02",
+        ),
+        Row::of(
+            ReplicaReport {
+                snapshot_due_at_millis: 300,
+                ..ReplicaReport::default()
+            },
+            "60 ac02",
         ),
         Row::of(
             SnapshotterReport {
@@ -74,6 +96,7 @@ pub(super) fn rows() -> Vec<Row> {
                 remove: true,
                 begins_with_snapshot: true,
                 memory_bytes: 300,
+                archive_bytes_max: 0,
             },
             "09 2a00000003000000  10 0b  1a 04 73686f70  22 04 30303031  2a 03 10ff3f  30 80a305  38 ac02 \
              42 12 0a10092a0000000300000010ac0218012005  48 01  50 01  58 ac02",

@@ -297,6 +297,7 @@ mod tests {
 tenure_cluster_certificate_expires_at_seconds{cluster="shop",tenant="demo"} 1800000000
 tenure_cluster_condition{cluster="shop",condition="Available",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="ReplicasReady",tenant="demo"} 1
+tenure_cluster_condition{cluster="shop",condition="RestoreWindowKept",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="Scheduled",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="SnapshotsFresh",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="ZoneRedundant",tenant="demo"} 1

@@ -1,7 +1,7 @@
-//! Snapshots: the data of restored clusters, requested snapshots, and events when snapshots are stale.
+//! Snapshots: the data of restored clusters, requested snapshots, and events when snapshots are stale or a restore window is short.
 //! Guarantees that nodes start a restored cluster only once each of its shards has its data. Events are added only for changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tenure_control_model::{
@@ -12,7 +12,7 @@ use tenure_types::WallTime;
 use super::View;
 use super::progress::{Progress, advanced};
 use super::view::{change, put_shard};
-use crate::snapshots::{Freshness, Idle, Stale, freshness, idle};
+use crate::snapshots::{Freshness, Idle, Stale, freshness, idle, short_window};
 
 /// Time that a request for snapshots waits for a snapshotter. Only time in which this process was watching counts.
 const SNAPSHOTTER_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -132,30 +132,34 @@ fn failed(code: &str, detail: &str) -> Progress {
     })
 }
 
-/// Adds events when snapshots become stale, and when they are fresh again.
+/// Adds events when snapshots become stale or a restore window becomes short, and when that is over.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     /// Reason why no snapshotter was active, if there was none. The outer `None` means not known yet.
     idle: Option<Option<Stale>>,
     /// Whether the snapshots of each cluster were fresh.
     fresh: BTreeMap<ClusterId, bool>,
+    /// Clusters whose restore window was short.
+    short: BTreeSet<ClusterId>,
 }
 
 impl Snapshots {
     pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
         let clusters = &view.world.clusters;
-        self.fresh
-            .retain(|id, _| clusters.binary_search_by_key(id, |cluster| cluster.id).is_ok());
+        let exists = |id: &ClusterId| clusters.binary_search_by_key(id, |cluster| cluster.id).is_ok();
+        self.fresh.retain(|id, _| exists(id));
+        self.short.retain(exists);
+        let mut shards: BTreeMap<ClusterId, Vec<&Shard>> = BTreeMap::new();
+        for shard in &view.world.shards {
+            shards.entry(shard.cluster).or_default().push(shard);
+        }
         let mut changes = Vec::new();
         let mut idle = None;
         for cluster in clusters.iter().filter(|cluster| cluster.state == ClusterState::Active) {
-            let state = freshness(
-                view.world,
-                view.observed,
-                view.now,
-                view.watching_for,
-                view.world.shards.iter().filter(|shard| shard.cluster == cluster.id),
-            );
+            let shards = shards.get(&cluster.id).into_iter().flatten().copied();
+            let short = short_window(view.world, cluster, shards.clone(), view.now);
+            changes.extend(self.window_event(view, cluster, short));
+            let state = freshness(view.world, view.observed, view.now, view.watching_for, shards);
             let stale = match state {
                 Freshness::Unknown => continue,
                 // One event for all clusters together.
@@ -182,6 +186,17 @@ impl Snapshots {
         changes
     }
 
+    /// Returns the event for a change of a cluster's restore window. `short` is the message if it is short.
+    fn window_event(&mut self, view: &View<'_>, cluster: &Cluster, short: Option<String>) -> Option<Change> {
+        let (kind, message) = match short {
+            Some(why) if self.short.insert(cluster.id) => ("restore-window-shortened", format!("is short: {why}")),
+            None if self.short.remove(&cluster.id) => ("restore-window-kept", "has its full length again".to_owned()),
+            Some(_) | None => return None,
+        };
+        let message = format!("the restore window of cluster {} {message}", cluster.name);
+        Some(change(Write::AddEvent(view.event(kind, Some(cluster), message))))
+    }
+
     /// Returns the event for a change of `idle`: the reason why no snapshotter is active, with a message.
     fn idle_event(&mut self, view: &View<'_>, idle: Option<(Stale, String)>) -> Option<Change> {
         let reason = idle.as_ref().map(|(reason, _)| *reason);
@@ -205,7 +220,7 @@ mod tests {
     use super::*;
     use crate::shared::Options;
     use crate::testing::{SHOP, before, failure, observed, operation, saved, world};
-    use tenure_control_model::{OperationState, Origin, World};
+    use tenure_control_model::{Moments, OperationState, Origin, World};
 
     fn plans(world: &World) -> Vec<Change> {
         let (observed, options) = (observed(), Options::default());
@@ -300,5 +315,11 @@ mod tests {
         assert_eq!(event_kinds(&world), nothing);
         world.snapshotters[0].store = Some("one".to_owned());
         assert_eq!(event_kinds(&world), ["snapshotter-back"]);
+        let from = before(1000);
+        (world.saved[0].restorable, world.saved[0].is_truncated) = (Some(Moments { from, to: from }), true);
+        assert_eq!(event_kinds(&world), ["restore-window-shortened"]);
+        assert_eq!(event_kinds(&world), nothing);
+        world.clusters[SHOP].spec.restore_window_seconds = 1;
+        assert_eq!(event_kinds(&world), ["restore-window-kept"]);
     }
 }

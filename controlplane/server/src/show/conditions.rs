@@ -13,7 +13,7 @@ use super::text::log_node;
 use super::{Moment, View, data_node};
 use crate::clients::Clients;
 use crate::observed::Observed;
-use crate::snapshots::{Freshness, Stale, freshness};
+use crate::snapshots::{Freshness, Stale, freshness, short_window};
 
 /// Returns all conditions of a cluster, always in the same order.
 pub(super) fn conditions(view: &View<'_>, cluster: &Cluster) -> Vec<Condition> {
@@ -25,6 +25,7 @@ pub(super) fn conditions(view: &View<'_>, cluster: &Cluster) -> Vec<Condition> {
         condition(ConditionType::ZoneRedundant, zone_redundant(view, cluster, shards)),
         condition(ConditionType::Scheduled, scheduled(view, cluster, shards)),
         condition(ConditionType::SnapshotsFresh, snapshots_fresh(view, shards)),
+        condition(ConditionType::RestoreWindowKept, window_kept(view, cluster, shards)),
     ]
 }
 
@@ -244,6 +245,17 @@ fn snapshots_fresh(view: &View<'_>, shards: &[&Shard]) -> Finding {
             };
             (ConditionStatus::False, reason, message)
         }
+    }
+}
+
+fn window_kept(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding {
+    match short_window(view.world, cluster, shards.iter().copied(), view.moment.now) {
+        Some(message) => (ConditionStatus::False, "ArchiveFull", message),
+        None => (
+            ConditionStatus::True,
+            "ArchiveFits",
+            "the archive has room for the restore window".to_owned(),
+        ),
     }
 }
 

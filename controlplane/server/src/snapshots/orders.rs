@@ -37,6 +37,8 @@ struct Index<'a> {
     clusters: BTreeMap<ClusterId, &'a Cluster>,
     /// Earliest begin of the snapshots that were requested of a cluster.
     requested_from: BTreeMap<ClusterId, WallTime>,
+    /// Times when slow writes made a snapshot of a stream due.
+    due_at: BTreeMap<StreamId, WallTime>,
     /// Streams that new clusters are restored from, and the necessary restore window in seconds.
     needed: BTreeMap<StreamId, u64>,
     /// Streams that began with data.
@@ -52,6 +54,14 @@ impl<'a> Index<'a> {
             if let (OperationKind::CreateSnapshots { begun_from }, Some(cluster)) = (&operation.kind, operation.cluster)
             {
                 requested_from.insert(cluster, *begun_from);
+            }
+        }
+        let mut due_at = BTreeMap::new();
+        for seen in world.reports.iter().flat_map(|report| &report.replicas) {
+            // A snapshot that is ordered for a later time would count for every request until then.
+            if let Some(at) = seen.snapshot_due_at.filter(|at| *at <= now) {
+                let newest = due_at.entry(seen.stream).or_insert(at);
+                *newest = at.max(*newest);
             }
         }
         let is_created = |operation: &&Operation| operation.kind == OperationKind::CreateCluster;
@@ -83,6 +93,7 @@ impl<'a> Index<'a> {
             tenants: world.tenants.iter().map(|tenant| (tenant.id, tenant)).collect(),
             clusters: world.clusters.iter().map(|cluster| (cluster.id, cluster)).collect(),
             requested_from,
+            due_at,
             needed,
             began_with_data: began_with_data.map(|shard| shard.stream).collect(),
             abandoned,
@@ -97,7 +108,10 @@ impl<'a> Index<'a> {
         }
         let window = cluster.spec.restore_window_seconds;
         let needed = self.needed.get(&shard.stream).copied().unwrap_or(0);
-        let requested_from = self.requested_from.get(&cluster.id);
+        let requested_from = self.requested_from.get(&cluster.id).max(self.due_at.get(&shard.stream));
+        // The moment that a restore waits for may be the oldest in a full archive. Without any limit, a tenant could fill the store by
+        // restoring all the time.
+        let archives = if needed > 0 { 2 } else { 1 };
         Some(wire::StreamOrder {
             stream: shard.stream.to_bits(),
             tenant: self.tenants.get(&cluster.tenant)?.number.get(),
@@ -110,6 +124,7 @@ impl<'a> Index<'a> {
             remove: false,
             begins_with_snapshot: shard.beginning != Beginning::Empty,
             memory_bytes: cluster.spec.memory_bytes,
+            archive_bytes_max: cluster.spec.archive_bytes().saturating_mul(archives),
         })
     }
 
@@ -200,6 +215,7 @@ mod tests {
             slots: vec![wire::SlotRange { first: 0, last: 8191 }],
             restore_window_seconds: 86_400,
             memory_bytes: 1 << 20,
+            archive_bytes_max: 256 << 20,
             ..wire::StreamOrder::default()
         };
         assert_eq!((sent.len(), &sent[0]), (2, &expected));
@@ -244,6 +260,20 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_is_ordered_when_a_node_reports_slow_writes() {
+        let mut world = world();
+        let stream = world.reports[0].replicas[0].stream.to_bits();
+        let ahead = WallTime::from_unix_millis(NOW.as_unix_millis() + 1);
+        for (due_at, begun_from) in [(before(5), before(5).as_unix_millis()), (ahead, 0)] {
+            world.reports[0].replicas[0].snapshot_due_at = Some(due_at);
+            for order in orders(&world, NOW) {
+                let expected = if order.stream == stream { begun_from } else { 0 };
+                assert_eq!(order.begun_from_millis, expected);
+            }
+        }
+    }
+
+    #[test]
     fn the_source_of_a_restore_is_retained_until_the_restore_is_done() {
         let mut world = world();
         world.clusters[SHOP].spec.restore_window_seconds = 60;
@@ -268,6 +298,7 @@ mod tests {
         );
         let windows = [sent[0].restore_window_seconds, sent[1].restore_window_seconds];
         assert_eq!(windows, [4 * 3600, 60], "longer than the configured window");
+        assert_eq!(sent[0].archive_bytes_max, 2 * sent[1].archive_bytes_max);
         for shard in &mut world.shards {
             shard.beginning = Beginning::Restored;
         }

@@ -69,6 +69,7 @@ fn stream_report(report: wire::StreamSnapshots) -> StreamReport {
             stream: StreamId::from_bits(report.stream),
             newest,
             restorable: restorable(report.restorable_from_millis, report.restorable_to_millis),
+            is_truncated: report.truncated,
             failure: report.failure.map(|reason| SnapshotFailure {
                 reason: truncated(reason),
                 is_final: report.failure_is_final,

@@ -67,6 +67,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
             eviction_policy: EvictionPolicy::AllKeysLru,
             tls: true,
             restore_window_seconds: 3_024_000,
+            archive_bytes_max: Some(6),
             connections_max: 5,
             clients_memory_bytes_max: Some(1 << 30),
         },
@@ -179,6 +180,7 @@ pub(super) fn report(node: u64) -> NodeReport {
         memory_bytes: u64::MAX,
         clients: 1,
         slots_crossed_at: lsn.map(|_| at(1_700_000_000_001)),
+        snapshot_due_at: lsn.map(|_| at(1_700_000_000_003)),
     };
     NodeReport {
         node: NodeId::new(node),
@@ -254,6 +256,7 @@ pub(super) fn saved(shard: &Shard, snapshots: &[Snapshot]) -> SavedStream {
         }),
         failure: Some(failure()),
         stored_bytes: u64::MAX,
+        is_truncated: true,
     }
 }
 

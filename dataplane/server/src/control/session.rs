@@ -251,6 +251,7 @@ fn replica(report: &ReplicaReport) -> wire::ReplicaReport {
             total_bytes: loading.total_bytes,
         }),
         slots_crossed_at_millis: report.slots_crossed_at.map_or(0, WallTime::as_unix_millis),
+        snapshot_due_at_millis: report.snapshot_due_at.map_or(0, WallTime::as_unix_millis),
     }
 }
 

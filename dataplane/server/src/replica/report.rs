@@ -31,6 +31,8 @@ pub struct ReplicaReport {
     pub clients: u64,
     /// Time when keys of different slots last met in a command or transaction. `None`: not since the replica was created.
     pub slots_crossed_at: Option<WallTime>,
+    /// Time when writes on this replica last made a snapshot due, because replaying them would take long. `None` if they never did.
+    pub snapshot_due_at: Option<WallTime>,
     /// Whether it has ever served, or seen another replica serve.
     pub has_settled: bool,
     /// Unexpected problem that keeps it from serving. It retries by itself.

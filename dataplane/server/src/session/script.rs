@@ -198,7 +198,7 @@ impl ScriptHost<'_, '_, '_> {
             self.writes_took += self.dispatch.turn.looked_at().elapsed_since(began);
         }
         let statistics = &self.dispatch.replica.statistics;
-        statistics.count(spec.name, took, outcome.is_err());
+        statistics.count_run(&spec, took, outcome.is_err());
         self.dispatch.client.commands.update(|count| count + 1);
         self.dispatch.show_to_monitors(&spec, args, &"lua");
         outcome

@@ -2,6 +2,8 @@
 
 mod manifests;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use object_store::path::Path;
 use tenure_types::{Lsn, StreamId};
 use tracing::warn;
@@ -31,6 +33,8 @@ pub(crate) struct StreamContents {
     pub(crate) snapshots: Vec<Snapshot>,
     /// Parts of the archive, ordered by their first record.
     pub(crate) parts: Vec<PartName>,
+    /// Size of each part.
+    pub(crate) part_bytes: BTreeMap<PartName, u64>,
     /// Parts of the archive, merged where they follow each other, since there may be very many.
     pub(crate) archived: Vec<PartName>,
     /// Manifests that cannot be read, because they are damaged or from a later version.
@@ -70,11 +74,11 @@ impl Store {
                 Some(Kind::Manifest(name)) => manifests.push((name, object)),
                 Some(Kind::RdbFile(_)) => files.push(file),
                 Some(Kind::Lost(name)) => set_aside.push(name.rdb_file(stream)),
-                Some(Kind::Part(name)) => contents.parts.push(name),
+                Some(Kind::Part(name)) => drop(contents.part_bytes.insert(name, object.size)),
                 None => {}
             }
         }
-        contents.parts.sort();
+        contents.parts = contents.part_bytes.keys().copied().collect();
         contents.archived = joined(&contents.parts);
         for (name, found) in self.manifests(stream, manifests).await? {
             match found {
@@ -90,13 +94,14 @@ impl Store {
         }
         let age = |snapshot: &Snapshot| (snapshot.manifest.lsn, snapshot.manifest.begun_at, snapshot.name);
         contents.snapshots.sort_by_key(age);
-        let is_named = |file: &Listed| {
-            let manifests = contents.snapshots.iter().map(|snapshot| &snapshot.manifest.file);
-            manifests.into_iter().any(|named| named == file.path.as_ref())
-        };
+        let named: BTreeSet<&str> = contents
+            .snapshots
+            .iter()
+            .map(|one| one.manifest.file.as_str())
+            .collect();
         // A manifest that cannot be read may refer to any of the files.
         if contents.unreadable.is_empty() {
-            let is_orphan = |file: &Listed| !is_named(file) && !set_aside.contains(&file.path);
+            let is_orphan = |file: &Listed| !named.contains(file.path.as_ref()) && !set_aside.contains(&file.path);
             contents.orphans = files.into_iter().filter(is_orphan).collect();
         }
         Ok(contents)

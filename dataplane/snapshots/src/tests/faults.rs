@@ -5,7 +5,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -48,6 +48,8 @@ pub(super) struct Faulty {
     flips_writes: Arc<AtomicBool>,
     /// Delay for each object in a listing.
     listing_millis: Arc<AtomicU64>,
+    /// Folder in which no write is answered.
+    hanging: Arc<OnceLock<Path>>,
 }
 
 impl Faulty {
@@ -59,6 +61,7 @@ impl Faulty {
             is_down: Arc::default(),
             flips_writes: Arc::default(),
             listing_millis: Arc::default(),
+            hanging: Arc::default(),
         }
     }
 
@@ -72,6 +75,10 @@ impl Faulty {
 
     pub(super) fn set_flips_writes(&self, flips: bool) {
         self.flips_writes.store(flips, SeqCst);
+    }
+
+    pub(super) fn hang_writes_below(&self, folder: Path) {
+        self.hanging.set(folder).unwrap();
     }
 
     pub(super) fn set_listing_pause(&self, of_each: Duration) {
@@ -124,6 +131,9 @@ impl Faulty {
     }
 
     async fn write(&self, path: &Path, bytes: Bytes, options: PutOptions) -> Result<PutResult> {
+        if self.hanging.get().is_some_and(|folder| path.prefix_matches(folder)) {
+            std::future::pending::<()>().await;
+        }
         let mut fate = self.fate().await?;
         if self.flips_writes.load(SeqCst) {
             fate = Fate::Flips;

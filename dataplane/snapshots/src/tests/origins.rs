@@ -14,7 +14,7 @@ use super::STREAM;
 use super::world::{OPTIONS, World, Writer, order_of};
 
 /// Creates a new stream and an order with its initial data.
-fn beginning(number: u32, origin: Origin) -> (StreamId, wire::StreamOrder) {
+pub(super) fn beginning(number: u32, origin: Origin) -> (StreamId, wire::StreamOrder) {
     let stream = StreamId::new(GroupId::new(0), number);
     let order = wire::StreamOrder {
         origin: Some(wire::Origin { origin: Some(origin) }),
@@ -23,7 +23,7 @@ fn beginning(number: u32, origin: Origin) -> (StreamId, wire::StreamOrder) {
     (stream, order)
 }
 
-fn moment(at: WallTime) -> Origin {
+pub(super) fn moment(at: WallTime) -> Origin {
     Origin::Moment(wire::Moment {
         stream: STREAM.to_bits(),
         at_millis: at.as_unix_millis(),
@@ -32,7 +32,7 @@ fn moment(at: WallTime) -> Origin {
     })
 }
 
-fn with_window() -> wire::StreamOrder {
+pub(super) fn with_window() -> wire::StreamOrder {
     wire::StreamOrder {
         restore_window_seconds: 1_000_000,
         ..order_of(STREAM)
@@ -261,7 +261,7 @@ async fn a_compressed_file_is_imported() {
 
 #[tokio::test]
 async fn a_file_that_unpacks_to_too_much_is_refused_even_if_its_keys_are_of_other_shards() {
-    let world = World::new(1).with_memory(100_000);
+    let world = World::new(1).with_options(|options| options.memory_bytes_max = 100_000);
     let (stream, order) = importing(&world, 2, &[("bar", 1)]).await;
     let (name, file) = ("imports/2.rdb", PutPayload::from_static(super::compressed::LZ4));
     world.faulty.inner.put(&Path::from(name), file).await.unwrap();
@@ -297,7 +297,7 @@ async fn importing(world: &World, number: u32, keys: &[(&str, usize)]) -> (Strea
 
 #[tokio::test]
 async fn an_rdb_file_may_be_larger_than_the_memory_for_one_shard() {
-    let world = World::new(1).with_memory(1 << 20);
+    let world = World::new(1).with_options(|options| options.memory_bytes_max = 1 << 20);
     let (stream, order) = importing(&world, 2, &[("foo", 10), ("bar", 2 << 20)]).await;
     world.order(&[order]);
     world.settle().await;
@@ -308,7 +308,7 @@ async fn an_rdb_file_may_be_larger_than_the_memory_for_one_shard() {
 
 #[tokio::test]
 async fn an_import_that_needs_too_much_memory_is_refused_with_a_hint() {
-    let world = World::new(1).with_memory(1 << 20);
+    let world = World::new(1).with_options(|options| options.memory_bytes_max = 1 << 20);
     let cases = [
         (200_000, 100_000, None),
         (0, 100_000, None),

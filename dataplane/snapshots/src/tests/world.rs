@@ -101,12 +101,10 @@ impl World {
         world
     }
 
-    /// Restarts the snapshotter with this memory limit.
-    pub(super) fn with_memory(mut self, memory_bytes_max: u64) -> Self {
-        let options = SnapshotterOptions {
-            memory_bytes_max,
-            ..self.snapshotter.options.clone()
-        };
+    /// Restarts the snapshotter with other options.
+    pub(super) fn with_options(mut self, change: impl FnOnce(&mut SnapshotterOptions)) -> Self {
+        let mut options = self.snapshotter.options.clone();
+        change(&mut options);
         let store = Store::new(Arc::new(self.faulty.clone()), self.retry_policy);
         let clock = Arc::clone(&self.clock) as Arc<dyn Clock>;
         self.snapshotter = Snapshotter::new(options, Arc::new(self.log.clone()), store, clock);
@@ -242,6 +240,7 @@ pub(super) fn order_of(stream: StreamId) -> wire::StreamOrder {
         remove: false,
         begins_with_snapshot: false,
         memory_bytes: 0,
+        archive_bytes_max: 0,
     }
 }
 

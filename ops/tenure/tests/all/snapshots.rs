@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster_async::ClusterConnection;
 use redis::{Value, cmd, pipe};
-use tenure_admin::{List, LogGroups, Snapshot};
+use tenure_admin::{ConditionType, List, LogGroups, Snapshot};
 use tenure_devcluster::{Direction, Flow, Profile, Seen};
 use tenure_types::{Lsn, StreamId};
 
@@ -149,6 +149,56 @@ async fn a_restored_cluster_has_all_writes_acknowledged_before_and_none_sent_aft
     let mut client = shop.client().await;
     let found: Option<u64> = cmd("GET").arg("only:here").query_async(&mut client).await.unwrap();
     assert_eq!(found, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_full_archive_shortens_the_restore_window_and_says_so() {
+    let plane = Plane::start("archive", shape()).await;
+    let shop = plane
+        .shell
+        .create("shop", &["--replicas", "0", "--archive-max", "1MiB"]);
+    let (mut client, began) = (shop.client().await, SystemTime::now());
+    let window = || {
+        let mut conditions = plane.show("shop").cluster.conditions.into_iter();
+        conditions
+            .find(|one| one.kind == ConditionType::RestoreWindowKept)
+            .unwrap()
+    };
+    assert_eq!(window().reason, "ArchiveFits");
+    // Random enough not to be compressed.
+    let value = |round: u64| -> Vec<u8> {
+        let word = |at: u64| (at + round).wrapping_pow(7).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (0..50_000).flat_map(|at| word(at).to_le_bytes()).collect()
+    };
+    for round in 0..5 {
+        let () = cmd("SET")
+            .arg("key")
+            .arg(value(round))
+            .query_async(&mut client)
+            .await
+            .unwrap();
+        plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
+    }
+    until_true("an event says so", async || {
+        plane
+            .events()
+            .iter()
+            .any(|event| event.kind == "restore-window-shortened")
+    })
+    .await;
+    let window = window();
+    assert!(
+        window.reason == "ArchiveFull" && window.message.ends_with("1 MiB"),
+        "{window:?}"
+    );
+
+    let ran = plane
+        .shell
+        .run(&["cluster", "restore", "--from", "shop", "--at", &text_of(began)]);
+    assert!(ran.err.contains("can be restored to any time from"), "{ran:?}");
+    let mut fork = plane.shell.fork("shop", "twin").client().await;
+    let found: Vec<u8> = cmd("GET").arg("key").query_async(&mut fork).await.unwrap();
+    assert!(found == value(4));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

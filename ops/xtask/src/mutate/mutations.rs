@@ -476,6 +476,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "tests::rounds::a_snapshot_never_ends_within_a_turn_and_interrupted_turns_are_trimmed",
     },
     Mutation {
+        name: "cut-between-turns",
+        file: "dataplane/snapshots/src/replay.rs",
+        text: "cut = ends_turn.then_some(Cut {",
+        without: "cut = (ends_turn || records > 0).then_some(Cut {",
+        target: "--package tenure-snapshots --lib",
+        test: "tests::limits::a_slow_replay_is_cut_between_turns_and_the_next_round_continues_there",
+    },
+    Mutation {
+        name: "archive-limit-spares-two-snapshots",
+        file: "dataplane/snapshots/src/retention.rs",
+        text: "snapshots.iter().rev().skip(1);",
+        without: "snapshots.iter().rev();",
+        target: "--package tenure-snapshots --lib",
+        test: "tests::limits::a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored",
+    },
+    Mutation {
         name: "platform",
         file: "controlplane/server/src/snapshots.rs",
         text: "None => (!store.starts_with(&format!(\"{}-\", world.platform))).then(|| {",

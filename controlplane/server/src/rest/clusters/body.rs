@@ -3,11 +3,11 @@
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tenure_admin::CreateCluster;
-use tenure_control_model::PluginVersion;
+use tenure_control_model::{ApiKey, PluginVersion};
 use tenure_types::{ClusterSpec, EvictionPolicy, User};
 
 use crate::rest::body::{Field, Part, is_whole};
-use crate::rest::problem::ApiError;
+use crate::rest::problem::{ApiError, Code};
 use crate::rest::rules;
 use crate::show::time_of;
 
@@ -80,6 +80,12 @@ pub(super) const FIELDS: &[Field] = &[
         is_valid: |value| is_whole(value, 0..=RESTORE_WINDOW_SECONDS_MAX),
     },
     Field {
+        name: "archive_bytes_max",
+        optional: true,
+        rule: "size of the archive of one shard in bytes, a whole number from 1048576 (1 MiB)",
+        is_valid: |value| is_whole(value, MIB..=u64::MAX),
+    },
+    Field {
         name: "restore",
         optional: true,
         rule: "an object with cluster, and optionally at or lsns; or with rdb_file",
@@ -144,6 +150,7 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
         eviction_policy,
         tls,
         restore_window_seconds,
+        archive_bytes_max,
         restore: _,
         password: _,
     } = requested;
@@ -162,12 +169,24 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
         eviction_policy: eviction_policy.as_ref().map_or(default.eviction_policy, policy),
         tls: tls.unwrap_or(default.tls),
         restore_window_seconds: restore_window_seconds.unwrap_or(default.restore_window_seconds),
+        // Not inherited, or a tenant could multiply a limit that an operator has raised for one cluster.
+        archive_bytes_max: *archive_bytes_max,
         ..default
     };
     // A restored cluster has settings of another one, which may not fit the requested ones.
     spec.check()
         .map_err(|error| ApiError::invalid_field("/request_bytes_max", error.to_string()))?;
     Ok(spec)
+}
+
+/// Checks that only an operator raises the limit that protects the object store.
+pub(super) fn permit(caller: &ApiKey, spec: &ClusterSpec) -> Result<(), ApiError> {
+    let default = spec.archive_bytes_default();
+    if caller.tenant.is_none() || spec.archive_bytes() <= default {
+        return Ok(());
+    }
+    let detail = format!("an archive of more than {default} bytes needs an API key of the platform, not of a tenant");
+    Err(ApiError::new(Code::Forbidden, detail))
 }
 
 /// Returns name and version of an eviction policy that is a plugin, such as `plugin:gdsf@1.0.0`.

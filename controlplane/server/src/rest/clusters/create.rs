@@ -65,6 +65,7 @@ pub(in crate::rest) async fn create_cluster(
     let world = rest.shared.store.world().await?;
     let source = restore::source(&world, tenant, &requested)?;
     let spec = body::spec(&requested, source.map(|source| &source.spec))?;
+    body::permit(&call.key, &spec)?;
     let cluster = new_cluster(&rest, tenant, name, spec, &requested);
     let policy = match source.filter(|_| requested.eviction_policy.is_none()) {
         Some(source) => attached_policy(&rest, &world, source).await?,

@@ -203,11 +203,13 @@ fn moment(world: &World, source: &Cluster, shards: &[&Shard], text: &str, now: W
 }
 
 /// Returns the earliest time that can be restored. A cluster that began empty and is younger than its restore window
-/// has all its records. Without a report of a snapshotter the creation time is assumed.
+/// has all its records, unless its archive was full. Without a report of a snapshotter the creation time is assumed.
 fn first_moment(world: &World, source: &Cluster, shards: &[&Shard], now: WallTime) -> WallTime {
     let age_millis = now.as_unix_millis().saturating_sub(source.created_at.as_unix_millis());
-    let is_complete = age_millis / 1000 < source.spec.restore_window_seconds
-        && shards.iter().all(|shard| shard.beginning == Beginning::Empty);
+    let has_all_records = |shard: &&Shard| {
+        shard.beginning == Beginning::Empty && world.saved_of(shard.stream).is_none_or(|saved| !saved.is_truncated)
+    };
+    let is_complete = age_millis / 1000 < source.spec.restore_window_seconds && shards.iter().all(has_all_records);
     if is_complete {
         return source.created_at;
     }

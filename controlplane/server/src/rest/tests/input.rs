@@ -59,6 +59,7 @@ async fn an_invalid_value_is_reported_with_its_field() {
         ("/tls", json!({"tls": "yes"})),
         ("/restore_window_seconds", json!({"restore_window_seconds": -1})),
         ("/restore_window_seconds", json!({"restore_window_seconds": 3_024_001})),
+        ("/archive_bytes_max", json!({"archive_bytes_max": 1_048_575})),
         ("/restore", json!({"restore": "shop"})),
         (
             "/restore/at",

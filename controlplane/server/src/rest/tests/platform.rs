@@ -225,6 +225,7 @@ impl TestPlatform {
             memory_bytes: 1000,
             clients: 1,
             slots_crossed_at: None,
+            snapshot_due_at: None,
         };
         let hosts = |shard: &&Shard| {
             let mut replicas = world.replicas.iter();

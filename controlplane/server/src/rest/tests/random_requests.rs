@@ -121,6 +121,7 @@ fn body(rng: &mut StdRng) -> Vec<u8> {
         "expires_in_days",
         "restore",
         "restore_window_seconds",
+        "archive_bytes_max",
         "\u{0}/~",
     ];
     let values = [

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Beginning, Cluster, ClusterState, Expect, Moments, OperationKind, Origin, SavedPoint, SavedStream, Shard, Snapshot,
-    StepState, Write,
+    Beginning, Cluster, ClusterState, Expect, Moments, OperationKind, Origin, Role, SavedPoint, SavedStream, Shard,
+    Snapshot, StepState, Write,
 };
 use tenure_control_store::Store;
 use tenure_types::{Clock, Epoch, Lsn, NodeId, WallTime};
@@ -49,6 +49,7 @@ impl TestPlatform {
             }),
             failure: None,
             stored_bytes: 4096,
+            is_truncated: false,
         };
         self.put(Write::PutSaved(saved, snapshots)).await;
     }
@@ -375,6 +376,33 @@ async fn an_impossible_restore_is_refused_with_the_field() {
     assert_eq!(foreign.is(), (404, "not-found"), "another tenant's");
     assert_eq!(platform.world().await.clusters.len(), 1);
     assert_eq!(platform.post(CLUSTERS, &restore(at(600))).await.status, 202);
+}
+
+#[tokio::test]
+async fn only_the_platform_raises_the_limit_of_an_archive_and_no_fork_inherits_it() {
+    let platform = shop_of_two().await;
+    let tenant = platform.world().await.tenants[0].id;
+    let (of_tenant, of_platform) = (
+        platform.key(Some(tenant), Role::Admin).await,
+        platform.key(None, Role::Admin).await,
+    );
+    platform
+        .put_shop(|shop| shop.spec.archive_bytes_max = Some(1 << 40))
+        .await;
+    let (path, default) = (format!("{CLUSTERS}?dry_run=true"), 256_u64 << 20);
+    for (key, bytes, status) in [
+        (&of_tenant, None, 200),
+        (&of_tenant, Some(default), 200),
+        (&of_tenant, Some(default + 1), 403),
+        (&of_platform, Some(u64::MAX), 200),
+    ] {
+        let mut body = restore(json!({"cluster": "shop", "at": time(platform.ago(60))}));
+        body["archive_bytes_max"] = json!(bytes);
+        let reply = platform.send("POST", &path, key, &[], Some(&body)).await;
+        assert_eq!(reply.status, status, "{bytes:?}: {}", reply.text);
+        let granted = reply.body["cluster"]["spec"]["archive_bytes_max"].as_u64();
+        assert_eq!(granted, bytes.filter(|_| status == 200));
+    }
 }
 
 #[tokio::test]

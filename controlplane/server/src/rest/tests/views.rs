@@ -31,7 +31,7 @@ async fn conditions(platform: &TestPlatform) -> Value {
 fn healthy() -> Value {
     json!({"Available": "True AllShardsAnswer", "Durable": "True LogHasLeaders", "ReplicasReady": "True AllReplicasFollow",
            "ZoneRedundant": "True ZonesDiffer", "Scheduled": "True AllReplicasPlaced",
-           "SnapshotsFresh": "True SnapshotsMade"})
+           "SnapshotsFresh": "True SnapshotsMade", "RestoreWindowKept": "True ArchiveFits"})
 }
 
 fn healthy_except(changes: Value) -> Value {

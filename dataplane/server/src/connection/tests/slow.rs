@@ -164,3 +164,28 @@ async fn no_request_begins_while_a_sign_of_life_is_requested() {
     assert!(pin!(pulse.beat::<()>()).now_or_never().is_none());
     peer.expect("+PONG\r\n").await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn slow_writes_make_a_snapshot_due_and_slow_reads_do_not() {
+    let script = eval("return redis.call('sunionstore', 'to', 'from')");
+    for write in [request("SUNIONSTORE to from"), script] {
+        let (served, mut peer) = serve_peer(cluster()).await;
+        peer.ask("SADD from member", ":1\r\n").await;
+        // Each command takes at least a millisecond.
+        let mut run = async |request: &[u8]| {
+            for _ in 0..50 {
+                served.advance_clock_on_read(Duration::from_millis(1));
+                peer.send(request.repeat(100)).await;
+                peer.expect(":1\r\n".repeat(100)).await;
+                served.advance_clock_on_read(Duration::ZERO);
+                served.renew().await;
+                peer.ask("CONFIG RESETSTAT", "+OK\r\n").await;
+            }
+            served.replica.report().snapshot_due_at
+        };
+        assert_eq!(run(request("SCARD from").as_ref()).await, None);
+        let due_at = run(write.as_ref()).await;
+        assert!(due_at.is_some());
+        assert_eq!(run(request("SCARD from").as_ref()).await, due_at);
+    }
+}

@@ -57,6 +57,10 @@ pub(super) struct ClusterSettings {
     /// the value of the source cluster.
     #[arg(long, value_name = "TIME", value_parser = restore_window)]
     restore_window: Option<u64>,
+    /// Maximum size of the archive of one shard, which serves the restore window. At the limit, the window gets shorter.
+    /// Default 100 times the memory, and at least 256MiB. More needs an API key of the platform.
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
+    archive_max: Option<u64>,
     /// File that contains the password of the user `default`. By default, a password is generated and shown only once.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -121,6 +125,7 @@ pub(super) fn create_cluster(
         eviction_policy,
         tls: (settings.tls || settings.no_tls).then_some(settings.tls),
         restore_window_seconds: settings.restore_window,
+        archive_bytes_max: settings.archive_max,
         restore,
         password: given.or_else(|| generated.clone()).unwrap_or_default(),
     };

@@ -110,6 +110,8 @@ fn head(cluster: &Cluster) -> Table {
     }
     table.push(&["eviction", &eviction]);
     table.push(&["tls", if spec.tls { "yes" } else { "NO" }]);
+    let archive = size::text(spec.archive_bytes());
+    table.push(&["archive", &format!("up to {archive} per shard")]);
     table.push(&["users", &cluster.users.join(" ")]);
     for (at, endpoint) in cluster.endpoints.iter().enumerate() {
         table.push(&[if at == 0 { "endpoints" } else { "" }, endpoint]);
@@ -280,6 +282,7 @@ shards     1, replicas per shard: 1
 memory     256MiB per shard
 eviction   noeviction
 tls        yes
+archive    up to 25GiB per shard
 users      default
 endpoints  127.0.0.1:7501
            127.0.0.1:7502

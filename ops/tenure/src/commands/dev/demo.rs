@@ -46,6 +46,7 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
         eviction_policy: None,
         tls: Some(shape.tls),
         restore_window_seconds: None,
+        archive_bytes_max: None,
         restore: None,
         password: saved.password.clone(),
     };

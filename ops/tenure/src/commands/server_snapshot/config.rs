@@ -25,7 +25,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
 
   node = 1                            # unique among snapshotters
   after_bytes = 67108864              # size of new records after which a shard gets a new snapshot
-  memory_bytes = 4294967296           # memory for the data of one shard; a larger shard gets no snapshot
+  memory_bytes = 4294967296           # memory for the data of shards; a larger shard gets no snapshot
   log_format = "text"                 # or "json"
 
   [control]
@@ -60,8 +60,8 @@ pub(super) struct Config {
     /// Size of new records after which a shard gets a new snapshot. A shard that holds more data gets one after as much
     /// as it holds. Default 64 MiB. Since 0.1.
     after_bytes: Option<NonZeroU64>,
-    /// Maximum memory for the data of a shard. One shard is loaded at a time. A larger shard gets no snapshot, and a
-    /// condition of its cluster says so. Default 4 GiB. Since 0.1.
+    /// Maximum memory for the data of shards. Up to four are loaded at a time, if they fit. A larger shard gets no
+    /// snapshot, and a condition of its cluster says so. Default 4 GiB. Since 0.1.
     memory_bytes: Option<NonZeroU64>,
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]

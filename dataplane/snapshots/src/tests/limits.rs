@@ -1,0 +1,141 @@
+//! Limits of what one tenant takes: the time of the snapshotter, and space in the object store.
+
+use std::time::Duration;
+
+use tenure_types::{Clock, GroupId, Lsn, StreamId};
+use tenure_wire::control_v1 as wire;
+
+use super::STREAM;
+use super::origins::{beginning, moment, with_window};
+use super::world::{OPTIONS, World, Writer, order_of};
+use crate::names::folder;
+
+/// Creates a world in which every replay is cut after its first turn.
+async fn with_slow_replays(order: wire::StreamOrder) -> (World, Writer) {
+    let world = World::new(1).with_options(|options| options.replay_time_min = Duration::ZERO);
+    let writer = Writer::of(&world, STREAM, order.restore_window_seconds > 0).await;
+    world.order(&[order]);
+    world.settle().await;
+    (world, writer)
+}
+
+fn requested_now(world: &World, order: wire::StreamOrder) -> wire::StreamOrder {
+    world.clock.advance(Duration::from_secs(1));
+    wire::StreamOrder {
+        begun_from_millis: world.clock.wall().as_unix_millis(),
+        ..order
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_gets_its_snapshot_while_that_of_another_one_takes_long() {
+    let (world, other) = (World::new(1), StreamId::new(GroupId::new(0), 2));
+    let mut orders = Vec::new();
+    for (tenant, stream, records) in [(1, STREAM, 200), (2, other, 1)] {
+        Writer::of(&world, stream, false).await.write_some(records).await;
+        orders.push(wire::StreamOrder {
+            tenant,
+            memory_bytes: 1 << 20,
+            ..order_of(stream)
+        });
+    }
+    world.order(&orders);
+    world.accept_store().await;
+    world.faulty.hang_writes_below(folder(STREAM));
+    let until_there = async {
+        while world.clean.newest(other, OPTIONS).await.unwrap().is_none() {
+            tokio::task::yield_now().await;
+        }
+    };
+    world.snapshotter.run(Vec::new(), until_there).await;
+    let slow = world.reported(STREAM);
+    assert_eq!((slow.snapshots.len(), slow.failure), (0, None), "it has not ended");
+}
+
+#[tokio::test]
+async fn a_slow_replay_is_cut_between_turns_and_the_next_round_continues_there() {
+    let (world, mut writer) = with_slow_replays(with_window()).await;
+    writer.write_some(2).await;
+    writer.write_slices(3, 3).await;
+    writer.write_some(2).await;
+    let order = requested_now(&world, with_window());
+    world.order(std::slice::from_ref(&order));
+    for lsn in [1, 2, 5, 6, 7] {
+        assert!(world.snapshotter.pass().await);
+        let newest = world.clean.newest(STREAM, OPTIONS).await.unwrap().unwrap();
+        assert_eq!(newest.manifest.lsn, Lsn::new(lsn));
+        assert_eq!(
+            newest.image.digest(),
+            writer.moments[usize::try_from(lsn).unwrap() - 1].1
+        );
+        let counts_as_requested = newest.manifest.begun_at.as_unix_millis() >= order.begun_from_millis;
+        assert_eq!(counts_as_requested, lsn == 7);
+        assert_eq!(world.restored(STREAM).await, writer.digest());
+    }
+    assert_eq!(world.status(STREAM).await.description.trim, Lsn::new(6));
+    assert_eq!(world.reported(STREAM).restorable_from_millis, Some(0));
+}
+
+#[tokio::test]
+async fn the_rest_of_a_replay_that_was_cut_is_due_however_short_it_is() {
+    let (world, mut writer) = with_slow_replays(order_of(STREAM)).await;
+    writer.write_some(40).await;
+    world.settle().await;
+    assert!(world.reported(STREAM).snapshots.last().unwrap().lsn >= 39);
+}
+
+#[tokio::test]
+async fn a_requested_snapshot_is_made_although_the_replay_never_reaches_the_tail() {
+    let (world, mut writer) = with_slow_replays(order_of(STREAM)).await;
+    writer.write_some(3).await;
+    let order = requested_now(&world, order_of(STREAM));
+    world.order(std::slice::from_ref(&order));
+    for lsn in 1..=3 {
+        assert!(world.snapshotter.pass().await);
+        let newest = world.reported(STREAM).snapshots.pop().unwrap();
+        assert_eq!(newest.lsn, lsn);
+        assert_eq!(newest.begun_at_millis >= order.begun_from_millis, lsn == 3);
+        writer.write_some(2).await;
+    }
+}
+
+#[tokio::test]
+async fn a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored() {
+    // With the first limit, only the two newest snapshots and the records after them remain.
+    for (archive_bytes_max, snapshots) in [(1, 2..=2), (60_000, 4..=10)] {
+        let order = wire::StreamOrder {
+            archive_bytes_max,
+            ..with_window()
+        };
+        let (world, mut writer) = World::ordering(order.clone()).await;
+        world.settle().await;
+        assert!(!world.reported(STREAM).truncated);
+        for _ in 0..20 {
+            writer.write_some(40).await;
+            world.settle().await;
+            assert_eq!(world.restored(STREAM).await, writer.digest());
+        }
+        let reported = world.reported(STREAM);
+        assert!(
+            reported.truncated && snapshots.contains(&reported.snapshots.len()),
+            "{reported:?}"
+        );
+        // Two snapshots of 50 keys with their manifests, and the 40 records between them.
+        assert!(reported.stored_bytes < archive_bytes_max + 30_000, "{reported:?}");
+
+        let from = reported.restorable_from_millis.unwrap();
+        let first = writer.moments.iter().position(|(at, _)| at.as_unix_millis() == from);
+        let first = first.unwrap();
+        for (number, at) in (2..).zip([first - 1, first, first + 20, writer.moments.len() - 1]) {
+            let (written_at, digest) = writer.moments[at];
+            let (stream, restore) = beginning(number, moment(written_at));
+            world.order(&[order.clone(), restore]);
+            world.settle().await;
+            let restored = world.clean.newest(stream, OPTIONS).await.unwrap();
+            assert_eq!(
+                restored.map(|loaded| loaded.image.digest()),
+                (at >= first).then_some(digest)
+            );
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Turns: decides which work of which tenant the snapshotter begins next.
+//! Guarantees:
+//! - Tenants with work get equal shares of time, however many streams they have and however urgent these are.
+//! - A tenant has one turn at a time. So no files of a stream are removed while a restore reads them.
+//! - The shards of all running turns fit into the memory together.
+//!
+//! The order is that of start-time fair queueing (Goyal, Vin and Cheng, 1996), which needs no estimate of how long a turn will take.
+//! Reads no clock.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tenure_types::{BootTime, StreamId, TenantId};
+
+use crate::due::Urgency;
+
+/// Turns that are running, and the time that tenants have used.
+#[derive(Debug)]
+pub(crate) struct Turns {
+    memory_bytes_max: u64,
+    /// Virtual time at which the latest turn began. A tenant that was idle begins here, so it can't save time for later.
+    now: Duration,
+    tenants: BTreeMap<TenantId, Share>,
+}
+
+/// State of a tenant that has work, or has had more than its share.
+#[derive(Debug, Default)]
+struct Share {
+    /// Virtual time at which its next turn begins, or the running one began.
+    starts_at: Duration,
+    /// Memory that is reserved for its running turn. `None` if none is running.
+    reserved_bytes: Option<u64>,
+    /// Whether its next turn is for the stream that has waited longest.
+    is_for_oldest: bool,
+}
+
+/// Stream with work that is due.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Due {
+    pub(crate) tenant: TenantId,
+    pub(crate) stream: StreamId,
+    pub(crate) task: Task,
+    /// Upper bound of the memory that the work needs.
+    pub(crate) memory_bytes: u64,
+    /// Time when work on the stream last began.
+    pub(crate) worked_at: Option<BootTime>,
+}
+
+/// Work that is due for a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Task {
+    /// Remove files that have left the restore window.
+    CleanUp,
+    Snapshot(Urgency),
+    /// Set aside snapshots with records that the log has lost. Until then, shards that load them cannot start.
+    SetLostAside,
+    /// Remove all data of the stream.
+    Remove,
+    /// Create the initial snapshot, for which a cluster is waiting.
+    Begin,
+    /// Create the initial snapshot after a failed attempt. Less urgent, since the request may be impossible.
+    RetryBegin,
+}
+
+impl Turns {
+    /// Creates the state of a snapshotter that has this much memory for the data of shards.
+    pub(crate) const fn new(memory_bytes_max: u64) -> Self {
+        Self {
+            memory_bytes_max,
+            now: Duration::ZERO,
+            tenants: BTreeMap::new(),
+        }
+    }
+
+    /// Begins the next turn, which lasts until [`end`](Self::end). Returns `None` if nothing can begin now.
+    pub(crate) fn begin(&mut self, due: impl Iterator<Item = Due>) -> Option<Due> {
+        let mut waiting: BTreeMap<TenantId, Vec<Due>> = BTreeMap::new();
+        for due in due {
+            waiting.entry(due.tenant).or_default().push(due);
+        }
+        let now = self.now;
+        self.tenants.retain(|tenant, share| {
+            waiting.contains_key(tenant) || share.reserved_bytes.is_some() || share.starts_at > now
+        });
+
+        let candidates = waiting.iter().filter_map(|(tenant, due)| {
+            let share = self.tenants.entry(*tenant).or_default();
+            share.starts_at = share.starts_at.max(now);
+            Some((share.starts_at, share.next_of(due)?))
+        });
+        let (starts_at, next) = candidates.min_by_key(|(starts_at, due)| (*starts_at, Reverse(due.task.rank())))?;
+
+        // Smaller shards don't overtake one that waits for memory, or it could wait forever.
+        let bytes = next.memory_bytes.min(self.memory_bytes_max);
+        let reserved_bytes: u64 = self.tenants.values().filter_map(|share| share.reserved_bytes).sum();
+        if bytes > self.memory_bytes_max - reserved_bytes {
+            return None;
+        }
+        self.now = starts_at;
+        let share = self.tenants.get_mut(&next.tenant)?;
+        (share.reserved_bytes, share.is_for_oldest) = (Some(bytes), !share.is_for_oldest);
+        Some(next)
+    }
+
+    /// Ends the turn of a tenant.
+    pub(crate) fn end(&mut self, tenant: TenantId, took: Duration) {
+        if let Some(share) = self.tenants.get_mut(&tenant) {
+            (share.starts_at, share.reserved_bytes) = (share.starts_at.saturating_add(took), None);
+        }
+    }
+}
+
+impl Share {
+    /// Chooses among the streams of the tenant: alternately the most urgent one, and the one that has waited longest. Otherwise, a shard
+    /// with constant writes could delay all others forever. Returns `None` while a turn is running.
+    fn next_of(&self, due: &[Due]) -> Option<Due> {
+        let due = due.iter().copied();
+        match (self.reserved_bytes, self.is_for_oldest) {
+            (Some(_), _) => None,
+            (None, true) => due.min_by_key(|due| due.worked_at),
+            (None, false) => due.max_by_key(|due| due.task.rank()),
+        }
+    }
+}
+
+impl Task {
+    /// Returns the priority of the task. Greater values are more urgent.
+    fn rank(self) -> (u8, Option<Urgency>) {
+        match self {
+            Self::RetryBegin => (0, None),
+            Self::CleanUp => (1, None),
+            Self::Snapshot(urgency @ Urgency::Critical { .. }) => (5, Some(urgency)),
+            Self::Snapshot(urgency) => (2, Some(urgency)),
+            Self::Remove => (3, None),
+            Self::Begin => (4, None),
+            Self::SetLostAside => (5, None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tenure_types::GroupId;
+
+    const CRITICAL: Task = Task::Snapshot(Urgency::Critical { per_mille: 9000 });
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Returns streams with these tenants, tasks and sizes. Streams later in the list have waited longer.
+    fn due(streams: &[(u64, Task, u64)]) -> impl Iterator<Item = Due> {
+        (0..).zip(streams).map(|(number, (tenant, task, memory_bytes))| Due {
+            tenant: TenantId::new(*tenant),
+            stream: StreamId::new(GroupId::new(0), number),
+            task: *task,
+            memory_bytes: *memory_bytes,
+            worked_at: Some(BootTime::from_nanos(100 - u64::from(number))),
+        })
+    }
+
+    fn begin(turns: &mut Turns, streams: &[(u64, Task, u64)]) -> Option<u64> {
+        turns.begin(due(streams)).map(|due| due.tenant.get())
+    }
+
+    /// A full log blocks all writes of the tenant. A restore that failed may be impossible.
+    #[test]
+    fn a_stream_that_fills_the_log_comes_first_and_a_failed_restore_last() {
+        let ranked = [
+            Task::RetryBegin,
+            Task::CleanUp,
+            Task::Snapshot(Urgency::Old),
+            Task::Snapshot(Urgency::First),
+            Task::Snapshot(Urgency::Grown { per_mille: 1100 }),
+            Task::Snapshot(Urgency::Grown { per_mille: 1900 }),
+            Task::Snapshot(Urgency::Requested),
+            Task::Remove,
+            Task::Begin,
+            Task::SetLostAside,
+            Task::Snapshot(Urgency::Critical { per_mille: 2000 }),
+        ];
+        let streams = ranked.map(|task| (1, task, 1));
+        for count in 1..=ranked.len() {
+            let chosen = Turns::new(1).begin(due(&streams[..count])).unwrap();
+            assert_eq!(chosen.task, ranked[count - 1]);
+        }
+    }
+
+    #[test]
+    fn every_second_turn_of_a_tenant_is_for_its_stream_that_has_waited_longest() {
+        let (streams, mut turns) = ([(1, CRITICAL, 1), (1, Task::RetryBegin, 1)], Turns::new(1));
+        for task in [CRITICAL, Task::RetryBegin, CRITICAL, Task::RetryBegin] {
+            let next = turns.begin(due(&streams)).unwrap();
+            assert_eq!(next.task, task);
+            turns.end(next.tenant, SECOND);
+        }
+    }
+
+    #[test]
+    fn tenants_get_equal_time_whatever_their_streams_and_urgency() {
+        let mut streams = vec![(1, CRITICAL, 1); 50];
+        streams.push((2, Task::CleanUp, 1));
+        let (mut turns, mut seconds) = (Turns::new(1), BTreeMap::new());
+        for _ in 0..110 {
+            let tenant = begin(&mut turns, &streams).unwrap();
+            let took = if tenant == 1 { 10 } else { 1 };
+            turns.end(TenantId::new(tenant), took * SECOND);
+            *seconds.entry(tenant).or_insert(0) += took;
+        }
+        assert_eq!(seconds, BTreeMap::from([(1, 100), (2, 100)]));
+    }
+
+    #[test]
+    fn a_tenant_that_was_idle_is_next_but_has_saved_no_time() {
+        let (streams, mut turns) = ([(1, CRITICAL, 1), (2, Task::CleanUp, 1)], Turns::new(1));
+        let mut run = |streams: &[_]| {
+            let tenant = begin(&mut turns, streams).unwrap();
+            turns.end(TenantId::new(tenant), SECOND);
+            tenant
+        };
+        for _ in 0..100 {
+            run(&streams[..1]);
+        }
+        assert_eq!([(); 4].map(|()| run(&streams)), [2, 1, 2, 1]);
+    }
+
+    #[test]
+    fn a_tenant_has_one_turn_at_a_time() {
+        let streams = [(1, CRITICAL, 1), (1, CRITICAL, 1), (2, Task::CleanUp, 1)];
+        let mut turns = Turns::new(100);
+        assert_eq!([(); 3].map(|()| begin(&mut turns, &streams)), [Some(1), Some(2), None]);
+    }
+
+    #[test]
+    fn a_shard_waits_for_memory_and_is_not_overtaken() {
+        let streams = [(1, CRITICAL, 10), (2, Task::Begin, u64::MAX), (3, Task::CleanUp, 10)];
+        let mut turns = Turns::new(100);
+        for tenant in [1, 2, 3] {
+            let waiting = &streams[usize::try_from(tenant).unwrap() - 1..];
+            assert_eq!([(); 2].map(|()| begin(&mut turns, waiting)), [Some(tenant), None]);
+            turns.end(TenantId::new(tenant), SECOND);
+        }
+    }
+}
