@@ -4,7 +4,7 @@
 //! The control plane decides which streams get snapshots and which snapshotter is active. The log decides which records it trims.
 //!
 //! ```text
-//!   control plane ◀── exchange ──▶ snapshotter ────────── tenants take turns ───────────▶ round, origin
+//!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time for tenants ───▶ round, origin
 //!                                                                                              │      │
 //!                     history: log, else archive ──▶ replay ──▶ image ──▶ RDB file, manifest ◀─┴──────┘
 //!   data nodes ── Store::load_newest ──▶ newest intact snapshot
@@ -31,12 +31,12 @@ mod position;
 mod replay;
 mod retention;
 mod round;
+mod scheduler;
 mod snapshotter;
 mod store;
 mod stream_state;
 #[cfg(test)]
 mod tests;
-mod turns;
 
 pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};

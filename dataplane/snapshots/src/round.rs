@@ -725,7 +725,8 @@ impl Removals {
         Self { snapshots, others }
     }
 
-    /// Selects the files that the restore window does not need, or that exceed the limit of the archive. `good` are the snapshots to consider, from oldest to newest.
+    /// Selects the files that the restore window does not need, or that exceed the limit of the archive. `good` are the snapshots to
+    /// consider, from oldest to newest.
     fn of(order: &Order, contents: &StreamContents, good: &[&Snapshot], now: WallTime) -> Self {
         let points = good.iter().map(|snapshot| SnapshotPoint {
             lsn: snapshot.manifest.lsn,

@@ -1,4 +1,4 @@
-//! The snapshotter: works on all streams that the control plane orders. Tenants take `turns`.
+//! The snapshotter: works on all streams that the control plane orders. The `scheduler` chooses the next job.
 //! Guarantees:
 //! - It works only while it is the active snapshotter. When another one becomes active, it abandons its current work, which is safe at any
 //!   point.
@@ -29,9 +29,9 @@ use crate::failure::Failure;
 use crate::metrics::{SNAPSHOTTER_FAMILIES, add};
 use crate::orders::{Order, Orders};
 use crate::round::{Outcome, Progress, Rounds};
+use crate::scheduler::{Due, Scheduler, Task};
 use crate::store::Store;
 use crate::stream_state::{self, StreamState};
-use crate::turns::{Due, Task, Turns};
 
 /// Pause when nothing is due, and minimum interval between requests for the state of all streams.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,8 +45,8 @@ const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of streams whose objects are listed concurrently.
 const LISTINGS_IN_FLIGHT: usize = 8;
 
-/// Maximum number of turns that run concurrently. Each keeps about one processor busy.
-const TURNS_MAX: usize = 4;
+/// Maximum number of jobs that run concurrently. Each keeps about one processor busy.
+const JOBS_MAX: usize = 4;
 
 /// Settings of a snapshotter.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ pub struct SnapshotterOptions {
     /// Minimum size of the log after the newest snapshot at which the next one is created. Default 64 MiB, which takes only a moment to
     /// replay. For larger shards, the limit is the size of the newest snapshot. Since 0.1.
     pub replay_bytes_min: u64,
-    /// Time after which a replay ends with a snapshot of what it has reached, so that other tenants get a turn. Default 5 s. For a large
+    /// Time after which a replay ends with a snapshot of what it has reached, so that other tenants are served. Default 5 s. For a large
     /// shard, the limit is four times as long as loading it took. Since 0.1.
     pub replay_time_min: Duration,
     /// Address of the metrics endpoint for Prometheus. Default none. Since 0.1.
@@ -89,22 +89,22 @@ pub struct Snapshotter {
     rounds: Rounds,
     orders: watch::Sender<Arc<Orders>>,
     streams: Mutex<BTreeMap<StreamId, StreamState>>,
-    turns: Mutex<Turns>,
+    scheduler: Mutex<Scheduler>,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
     asked_at: tokio::sync::Mutex<BootTime>,
 }
 
-/// Running turn of a tenant. Ends when it is dropped, also if its work was abandoned.
-struct Turn<'a> {
+/// Running job of a tenant. Ends when it is dropped, also if its work was abandoned.
+struct Job<'a> {
     snapshotter: &'a Snapshotter,
     tenant: TenantId,
     began: BootTime,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Job<'_> {
     fn drop(&mut self) {
         let took = self.snapshotter.rounds.clock.boot().elapsed_since(self.began);
-        self.snapshotter.turns().end(self.tenant, took);
+        self.snapshotter.scheduler().end(self.tenant, took);
     }
 }
 
@@ -123,7 +123,7 @@ impl Snapshotter {
             accepted: Arc::default(),
         };
         Self {
-            turns: Mutex::new(Turns::new(options.memory_bytes_max)),
+            scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
             options,
             rounds,
             orders: watch::Sender::new(Arc::default()),
@@ -214,7 +214,7 @@ impl Snapshotter {
                 continue;
             }
             info!("this snapshotter is active");
-            let lanes = [(); TURNS_MAX].map(|()| Box::pin(self.process_streams()));
+            let lanes = [(); JOBS_MAX].map(|()| Box::pin(self.process_streams()));
             tokio::select! {
                 (never, ..) = future::select_all(lanes) => match never {},
                 _ = updates.wait_for(|orders| !orders.works) => info!("another snapshotter is active"),
@@ -238,14 +238,14 @@ impl Snapshotter {
         }
     }
 
-    /// Updates the state of all streams and does the work of the next turn. Returns false if none could begin.
+    /// Updates the state of all streams and does the next job. Returns false if none could begin.
     pub(crate) async fn pass(&self) -> bool {
         let orders = self.orders.borrow().clone();
         self.refresh(&orders).await;
-        let Some((turn, order, task)) = self.begin_turn(&orders) else {
+        let Some((job, order, task)) = self.begin_job(&orders) else {
             return false;
         };
-        let (stream, began) = (order.stream, turn.began);
+        let (stream, began) = (order.stream, job.began);
         self.with(stream, |state| state.worked_at = Some(began));
         let done = async {
             // The store of another platform may have been mounted instead. Nothing must be removed there.
@@ -411,8 +411,8 @@ impl Snapshotter {
         });
     }
 
-    /// Begins the next turn, and returns it with its stream and the most urgent work for that.
-    fn begin_turn<'a>(&'a self, orders: &'a Orders) -> Option<(Turn<'a>, &'a Order, Task)> {
+    /// Begins the next job, and returns it with its stream and the most urgent work for that.
+    fn begin_job<'a>(&'a self, orders: &'a Orders) -> Option<(Job<'a>, &'a Order, Task)> {
         let streams = self.lock();
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
         let due = orders.streams.values().filter_map(|order| {
@@ -425,7 +425,7 @@ impl Snapshotter {
                 worked_at: state.worked_at,
             })
         });
-        let next = self.turns().begin(due);
+        let next = self.scheduler().begin(due);
 
         let counts = self.rounds.store.counts();
         let failing = streams.values().filter(|state| state.is_failing()).count();
@@ -434,12 +434,12 @@ impl Snapshotter {
         let stalest = streams.values().filter_map(behind_since).min().unwrap_or(now);
         counts.stalest_at_millis.store(stalest.as_unix_millis(), Relaxed);
         let next = next?;
-        let turn = Turn {
+        let job = Job {
             snapshotter: self,
             tenant: next.tenant,
             began: boot,
         };
-        Some((turn, orders.streams.get(&next.stream)?, next.task))
+        Some((job, orders.streams.get(&next.stream)?, next.task))
     }
 
     fn due(&self, order: &Order, state: &StreamState, boot: BootTime, now: WallTime) -> Option<Task> {
@@ -519,8 +519,8 @@ impl Snapshotter {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn turns(&self) -> MutexGuard<'_, Turns> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    fn scheduler(&self) -> MutexGuard<'_, Scheduler> {
+        self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

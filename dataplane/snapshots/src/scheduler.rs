@@ -1,10 +1,10 @@
-//! Turns: decides which work of which tenant the snapshotter begins next.
+//! Scheduler: decides which job the snapshotter begins next. A job is one task on one stream.
 //! Guarantees:
 //! - Tenants with work get equal shares of time, however many streams they have and however urgent these are.
-//! - A tenant has one turn at a time. So no files of a stream are removed while a restore reads them.
-//! - The shards of all running turns fit into the memory together.
+//! - A tenant has one job at a time. So no files of a stream are removed while a restore reads them.
+//! - The shards of all running jobs fit into the memory together.
 //!
-//! The order is that of start-time fair queueing (Goyal, Vin and Cheng, 1996), which needs no estimate of how long a turn will take.
+//! The order is that of start-time fair queueing (Goyal, Vin and Cheng, 1996), which needs no estimate of how long a job will take.
 //! Reads no clock.
 
 use std::cmp::Reverse;
@@ -15,11 +15,11 @@ use tenure_types::{BootTime, StreamId, TenantId};
 
 use crate::due::Urgency;
 
-/// Turns that are running, and the time that tenants have used.
+/// Jobs that are running, and the time that tenants have used.
 #[derive(Debug)]
-pub(crate) struct Turns {
+pub(crate) struct Scheduler {
     memory_bytes_max: u64,
-    /// Virtual time at which the latest turn began. A tenant that was idle begins here, so it can't save time for later.
+    /// Virtual time at which the latest job began. A tenant that was idle begins here, so it can't save time for later.
     now: Duration,
     tenants: BTreeMap<TenantId, Share>,
 }
@@ -27,11 +27,11 @@ pub(crate) struct Turns {
 /// State of a tenant that has work, or has had more than its share.
 #[derive(Debug, Default)]
 struct Share {
-    /// Virtual time at which its next turn begins, or the running one began.
+    /// Virtual time at which its next job begins, or the running one began.
     starts_at: Duration,
-    /// Memory that is reserved for its running turn. `None` if none is running.
+    /// Memory that is reserved for its running job. `None` if none is running.
     reserved_bytes: Option<u64>,
-    /// Whether its next turn is for the stream that has waited longest.
+    /// Whether its next job is for the stream that has waited longest.
     is_for_oldest: bool,
 }
 
@@ -63,7 +63,7 @@ pub(crate) enum Task {
     RetryBegin,
 }
 
-impl Turns {
+impl Scheduler {
     /// Creates the state of a snapshotter that has this much memory for the data of shards.
     pub(crate) const fn new(memory_bytes_max: u64) -> Self {
         Self {
@@ -73,7 +73,7 @@ impl Turns {
         }
     }
 
-    /// Begins the next turn, which lasts until [`end`](Self::end). Returns `None` if nothing can begin now.
+    /// Begins the next job, which lasts until [`end`](Self::end). Returns `None` if nothing can begin now.
     pub(crate) fn begin(&mut self, due: impl Iterator<Item = Due>) -> Option<Due> {
         let mut waiting: BTreeMap<TenantId, Vec<Due>> = BTreeMap::new();
         for due in due {
@@ -103,7 +103,7 @@ impl Turns {
         Some(next)
     }
 
-    /// Ends the turn of a tenant.
+    /// Ends the job of a tenant.
     pub(crate) fn end(&mut self, tenant: TenantId, took: Duration) {
         if let Some(share) = self.tenants.get_mut(&tenant) {
             (share.starts_at, share.reserved_bytes) = (share.starts_at.saturating_add(took), None);
@@ -113,7 +113,7 @@ impl Turns {
 
 impl Share {
     /// Chooses among the streams of the tenant: alternately the most urgent one, and the one that has waited longest. Otherwise, a shard
-    /// with constant writes could delay all others forever. Returns `None` while a turn is running.
+    /// with constant writes could delay all others forever. Returns `None` while a job is running.
     fn next_of(&self, due: &[Due]) -> Option<Due> {
         let due = due.iter().copied();
         match (self.reserved_bytes, self.is_for_oldest) {
@@ -158,8 +158,8 @@ mod tests {
         })
     }
 
-    fn begin(turns: &mut Turns, streams: &[(u64, Task, u64)]) -> Option<u64> {
-        turns.begin(due(streams)).map(|due| due.tenant.get())
+    fn begin(scheduler: &mut Scheduler, streams: &[(u64, Task, u64)]) -> Option<u64> {
+        scheduler.begin(due(streams)).map(|due| due.tenant.get())
     }
 
     /// A full log blocks all writes of the tenant. A restore that failed may be impossible.
@@ -180,18 +180,18 @@ mod tests {
         ];
         let streams = ranked.map(|task| (1, task, 1));
         for count in 1..=ranked.len() {
-            let chosen = Turns::new(1).begin(due(&streams[..count])).unwrap();
+            let chosen = Scheduler::new(1).begin(due(&streams[..count])).unwrap();
             assert_eq!(chosen.task, ranked[count - 1]);
         }
     }
 
     #[test]
-    fn every_second_turn_of_a_tenant_is_for_its_stream_that_has_waited_longest() {
-        let (streams, mut turns) = ([(1, CRITICAL, 1), (1, Task::RetryBegin, 1)], Turns::new(1));
+    fn every_second_job_of_a_tenant_is_for_its_stream_that_has_waited_longest() {
+        let (streams, mut scheduler) = ([(1, CRITICAL, 1), (1, Task::RetryBegin, 1)], Scheduler::new(1));
         for task in [CRITICAL, Task::RetryBegin, CRITICAL, Task::RetryBegin] {
-            let next = turns.begin(due(&streams)).unwrap();
+            let next = scheduler.begin(due(&streams)).unwrap();
             assert_eq!(next.task, task);
-            turns.end(next.tenant, SECOND);
+            scheduler.end(next.tenant, SECOND);
         }
     }
 
@@ -199,11 +199,11 @@ mod tests {
     fn tenants_get_equal_time_whatever_their_streams_and_urgency() {
         let mut streams = vec![(1, CRITICAL, 1); 50];
         streams.push((2, Task::CleanUp, 1));
-        let (mut turns, mut seconds) = (Turns::new(1), BTreeMap::new());
+        let (mut scheduler, mut seconds) = (Scheduler::new(1), BTreeMap::new());
         for _ in 0..110 {
-            let tenant = begin(&mut turns, &streams).unwrap();
+            let tenant = begin(&mut scheduler, &streams).unwrap();
             let took = if tenant == 1 { 10 } else { 1 };
-            turns.end(TenantId::new(tenant), took * SECOND);
+            scheduler.end(TenantId::new(tenant), took * SECOND);
             *seconds.entry(tenant).or_insert(0) += took;
         }
         assert_eq!(seconds, BTreeMap::from([(1, 100), (2, 100)]));
@@ -211,10 +211,10 @@ mod tests {
 
     #[test]
     fn a_tenant_that_was_idle_is_next_but_has_saved_no_time() {
-        let (streams, mut turns) = ([(1, CRITICAL, 1), (2, Task::CleanUp, 1)], Turns::new(1));
+        let (streams, mut scheduler) = ([(1, CRITICAL, 1), (2, Task::CleanUp, 1)], Scheduler::new(1));
         let mut run = |streams: &[_]| {
-            let tenant = begin(&mut turns, streams).unwrap();
-            turns.end(TenantId::new(tenant), SECOND);
+            let tenant = begin(&mut scheduler, streams).unwrap();
+            scheduler.end(TenantId::new(tenant), SECOND);
             tenant
         };
         for _ in 0..100 {
@@ -224,20 +224,23 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_has_one_turn_at_a_time() {
+    fn a_tenant_has_one_job_at_a_time() {
         let streams = [(1, CRITICAL, 1), (1, CRITICAL, 1), (2, Task::CleanUp, 1)];
-        let mut turns = Turns::new(100);
-        assert_eq!([(); 3].map(|()| begin(&mut turns, &streams)), [Some(1), Some(2), None]);
+        let mut scheduler = Scheduler::new(100);
+        assert_eq!(
+            [(); 3].map(|()| begin(&mut scheduler, &streams)),
+            [Some(1), Some(2), None]
+        );
     }
 
     #[test]
     fn a_shard_waits_for_memory_and_is_not_overtaken() {
         let streams = [(1, CRITICAL, 10), (2, Task::Begin, u64::MAX), (3, Task::CleanUp, 10)];
-        let mut turns = Turns::new(100);
+        let mut scheduler = Scheduler::new(100);
         for tenant in [1, 2, 3] {
             let waiting = &streams[usize::try_from(tenant).unwrap() - 1..];
-            assert_eq!([(); 2].map(|()| begin(&mut turns, waiting)), [Some(tenant), None]);
-            turns.end(TenantId::new(tenant), SECOND);
+            assert_eq!([(); 2].map(|()| begin(&mut scheduler, waiting)), [Some(tenant), None]);
+            scheduler.end(TenantId::new(tenant), SECOND);
         }
     }
 }
