@@ -203,11 +203,11 @@ impl RequestParser {
         Ok(Parsed::Request { consumed: progress.at })
     }
 
-    /// Returns the offset of `end`, the byte that ends the line at `start`. Returns `None` if it has not arrived, or if
-    /// the line is longer than allowed.
-    fn line_end(&mut self, buffer: &[u8], start: usize, from: usize, end: u8) -> Option<usize> {
+    /// Returns the offset of `end`, the byte that ends a line. Returns `None` if it has not arrived, or if it is behind
+    /// the offset `last`, so that the line is longer than allowed.
+    fn line_end(&mut self, buffer: &[u8], from: usize, last: usize, end: u8) -> Option<usize> {
         let from = from.max(self.searched);
-        let until = buffer.len().min(start + LINE_BYTES_MAX + 1);
+        let until = buffer.len().min(last + 1);
         let found = buffer
             .get(from..until)
             .unwrap_or_default()
@@ -218,9 +218,9 @@ impl RequestParser {
     }
 
     /// Parses the number at `start` and returns it with the offset of the next line. Returns `None` if the line is
-    /// incomplete, and an inner `None` if the number is invalid. Leading zeros are invalid, as in Redis: otherwise a
-    /// length could have any number of digits, and the buffered part of a request would have no limit.
-    fn number(&mut self, buffer: &[u8], start: usize) -> Option<(Option<i64>, usize)> {
+    /// incomplete or ends behind `last`, and an inner `None` if the number is invalid. Leading zeros are invalid, as in
+    /// Redis: otherwise a length could have any number of digits, and the buffered part of a request would have no limit.
+    fn number(&mut self, buffer: &[u8], start: usize, last: usize) -> Option<(Option<i64>, usize)> {
         let at = match canonical(buffer, start)? {
             Ok(number) => {
                 self.searched = 0;
@@ -229,7 +229,7 @@ impl RequestParser {
             Err(at) => at,
         };
         // The error is reported only when the line is complete, so that the result does not depend on how it was split.
-        let end = self.line_end(buffer, start, at, b'\r')?;
+        let end = self.line_end(buffer, at, last, b'\r')?;
         Some((None, end + 2))
     }
 
@@ -247,12 +247,12 @@ impl RequestParser {
 
     /// Parses the header of an array, such as `*3`. The inner error is the result to return to the caller.
     fn array_head(&mut self, buffer: &[u8]) -> Result<Result<Progress, Parsed>, RequestError> {
-        let Some((count, at)) = self.number(buffer, 1) else {
-            let bytes_max = if self.authenticated {
-                LINE_BYTES_MAX
-            } else {
-                LINE_BYTES_MAX_BEFORE_AUTH
-            };
+        let bytes_max = if self.authenticated {
+            LINE_BYTES_MAX
+        } else {
+            LINE_BYTES_MAX_BEFORE_AUTH
+        };
+        let Some((count, at)) = self.number(buffer, 1, bytes_max) else {
             if buffer.len() > bytes_max {
                 return Err(RequestError::MultibulkCountTooLong);
             }
@@ -282,7 +282,7 @@ impl RequestParser {
         if *first != b'$' {
             return Err(RequestError::ExpectedDollar { got: *first });
         }
-        let Some((length, start)) = self.number(buffer, progress.at + 1) else {
+        let Some((length, start)) = self.number(buffer, progress.at + 1, progress.at + LINE_BYTES_MAX) else {
             if buffer.len() - progress.at > LINE_BYTES_MAX {
                 return Err(RequestError::BulkCountTooLong);
             }
@@ -314,7 +314,7 @@ impl RequestParser {
         if buffer.starts_with(TLS_HANDSHAKE) {
             return Err(RequestError::Tls);
         }
-        let Some(end) = self.line_end(buffer, 0, 0, b'\n') else {
+        let Some(end) = self.line_end(buffer, 0, LINE_BYTES_MAX, b'\n') else {
             if buffer.len() > LINE_BYTES_MAX {
                 return Err(RequestError::InlineTooLong);
             }

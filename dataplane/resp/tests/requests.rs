@@ -62,6 +62,29 @@ fn requests_of_both_forms_are_read() {
 }
 
 #[test]
+fn the_error_for_a_long_length_does_not_depend_on_how_it_is_split() {
+    for (before, kind, is_logged_in, line_bytes, expected) in [
+        ("", '*', false, 4 << 10, RequestError::InvalidMultibulkLength),
+        ("", '*', false, (4 << 10) + 1, RequestError::MultibulkCountTooLong),
+        ("", '*', true, (64 << 10) + 1, RequestError::MultibulkCountTooLong),
+        ("*1\r\n", '$', true, 64 << 10, RequestError::InvalidBulkLength),
+        ("*1\r\n", '$', true, (64 << 10) + 1, RequestError::BulkCountTooLong),
+    ] {
+        let bytes = format!("{before}{kind}{}\r\n", "1".repeat(line_bytes - 1)).into_bytes();
+        for first in [bytes.len() - 2, bytes.len()] {
+            let mut parser = RequestParser::new(REQUEST_BYTES_MAX);
+            parser.set_authenticated(is_logged_in);
+            let parsed = parser.parse(&bytes[..first]).and_then(|_| parser.parse(&bytes));
+            assert_eq!(
+                parsed,
+                Err(expected),
+                "{kind} with {line_bytes} bytes, {first} at first"
+            );
+        }
+    }
+}
+
+#[test]
 fn quotes_and_escapes_are_those_of_redis() {
     let cases: [(&[u8], &[u8]); 6] = [
         (b"ECHO \"a b\"\r\n", b"a b"),
