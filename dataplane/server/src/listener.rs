@@ -30,7 +30,7 @@ use tracing::{debug, error, warn};
 
 use crate::client::{Client, ClientIds, End};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::{Forwarded, Forwarders};
+use crate::forwarded::{Forwarders, read_header};
 use crate::replica::Replica;
 use crate::session::Table;
 
@@ -207,7 +207,7 @@ impl Listener {
     /// Returns `false` if the client belongs elsewhere, because the port had another shard or the primary has changed.
     async fn identify(&self, stream: &mut TcpStream, arrival: &mut Arrival, is_node: bool, is_tls: bool) -> bool {
         // Errors are found again by whoever reads next.
-        let Ok(Some((forwarded, shard))) = Forwarded::read(stream).await else {
+        let Ok(Some((forwarded, shard))) = read_header(stream).await else {
             return true;
         };
         arrival.is_forwarded = true;

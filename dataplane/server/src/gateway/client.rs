@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
+use tenure_preface::Hello;
 use tenure_types::NodeId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
@@ -16,7 +17,6 @@ use tokio::time::{sleep, timeout};
 
 use super::counters::{Counters, Refusal};
 use super::destinations::Destination;
-use super::hello::Hello;
 use super::pipes::Pipes;
 use crate::budget::Share;
 use crate::forwarded::Forwarded;

@@ -11,6 +11,7 @@ use tokio::io::AsyncReadExt;
 
 use super::pipes::STALLED_MAX;
 use super::*;
+use crate::forwarded::read_header;
 use crate::layout::{ReplicaLayout, RouteLayout};
 use crate::leases::observe_all;
 use crate::testing::{Peer, until};
@@ -80,7 +81,7 @@ impl World {
     async fn accept(&self, node: usize, first: &[u8]) -> Peer<TcpStream> {
         let accepted = timeout(Duration::from_secs(20), self.replicas[node - 1].accept());
         let (mut socket, _) = accepted.await.unwrap().unwrap();
-        let (_, stream) = Forwarded::read(&mut socket).await.unwrap().unwrap();
+        let (_, stream) = read_header(&mut socket).await.unwrap().unwrap();
         assert_eq!(stream, STREAM);
         let mut read = vec![0; first.len()];
         socket.read_exact(&mut read).await.unwrap();
