@@ -1,6 +1,6 @@
 //! `cargo xtask`: development tasks of this repository. Runs on any machine with a Rust toolchain.
-//! `verify` and `mutate` write only to the target folder, and `soak` also writes a report to `ops/docs/evidence`. `fix`
-//! makes only automatic corrections. `gen` writes only generated files.
+//! `verify`, `mutate` and `fuzz` write only to the target folder, and `soak` also writes a report to `ops/docs/evidence`.
+//! `fix` makes only automatic corrections. `gen` writes only generated files.
 //! The map, the allowed edges and the rules of pure packages are read from `ARCHITECTURE.md`.
 
 mod architecture;
@@ -9,6 +9,7 @@ mod checks;
 mod command;
 mod finding;
 mod fix;
+mod fuzz;
 mod generate;
 mod mutate;
 mod packages;
@@ -44,6 +45,8 @@ enum Task {
     /// Run long tests: all scopes of the model, thousands of simulated seeds, and an hour of fault injection on real
     /// processes.
     Soak(soak::Options),
+    /// Run coverage-guided fuzzers on everything that reads a stranger's bytes. Needs cargo-fuzz and clang.
+    Fuzz(fuzz::Options),
     /// Generate Rust code from the `.proto` files. Commit the result with them.
     Gen,
 }
@@ -55,6 +58,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Fix => fix::run(&repo).map(|()| ExitCode::SUCCESS),
         Task::Mutate(options) => mutate::run(&repo, &options),
         Task::Soak(options) => soak::run(&repo, &options),
+        Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::Gen => generate::run(&repo).map(|()| ExitCode::SUCCESS),
     }
 }
