@@ -169,7 +169,12 @@ impl Group {
         tasks.spawn(until_stopped(raft.clone(), Arc::clone(&leader_changes)));
         let leader_contact = LeaderContact::default();
         let heartbeat = Duration::from_millis(raft.config().heartbeat_interval);
-        tasks.spawn(run_clock(raft.clone(), heartbeat, leader_contact.clone()));
+        tasks.spawn(run_clock(
+            raft.clone(),
+            heartbeat,
+            leader_contact.clone(),
+            network.backoff.clone(),
+        ));
         Self {
             id,
             raft,
@@ -371,6 +376,7 @@ impl Group {
     /// response from a majority. openraft keeps reporting the last leader until there is another one.
     fn leader(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<NodeId> {
         let lately = Duration::from_millis(self.raft.config().election_timeout_max) * ELECTIONS_WITHOUT_LEADER;
+        let lately = self.network.backoff.extend(lately);
         let is_current = if metrics.state.is_leader() {
             let is_alone = metrics.membership_config.voter_ids().count() == 1;
             is_alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < lately)
@@ -416,6 +422,7 @@ impl Group {
             has_leader: self.leader(&metrics).is_some(),
             silent_voters: self.silent_voters(&metrics).count(),
             term: metrics.current_term,
+            timeout_factor: self.network.backoff.factor(),
             committed: metrics.cluster_committed.map_or(0, |committed| committed.index),
             leader_changes: self.leader_changes.load(Ordering::Relaxed),
             purged: self.store.purged().unwrap_or(0),

@@ -125,6 +125,11 @@ const GROUP_FAMILIES: &[Family] = &[
         "Number of times that this node saw a new leader or lost the leader.",
         |group| group.leader_changes as f64,
     ),
+    gauge(
+        "tenure_raft_timeout_factor",
+        "Factor by which this node has extended its timeouts, because other voters answered late.",
+        |group| f64::from(group.timeout_factor),
+    ),
     gauge("tenure_log_streams", "Number of streams in the log group.", |group| {
         group.streams as f64
     }),
@@ -244,6 +249,7 @@ pub(crate) struct MeasuredGroup {
     pub(crate) snapshot_bytes: u64,
     pub(crate) snapshot_age: Duration,
     pub(crate) leader_changes: u64,
+    pub(crate) timeout_factor: u32,
     pub(crate) streams: usize,
     pub(crate) tail_readers: usize,
     pub(crate) read_bytes: u64,

@@ -43,11 +43,13 @@ use crate::metrics::{self, CountedDisk, Syncs};
 use crate::purging::{PurgeLimits, purge_all};
 use crate::quota::Retained;
 use crate::raft::applier::Applier;
+use crate::raft::backoff::Backoff;
 use crate::raft::format::{Format, Formats};
 use crate::raft::group_snapshot::{GroupIdentity, Incoming, SnapshotFiles};
 use crate::raft::log_store::{ColdReads, Flushed, LogStore};
 use crate::raft::network::{Cutoff, Network, RAFT_MESSAGE_BYTES_MAX};
 use crate::raft::replay::Replay;
+use crate::raft::runtime::with_backoff;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::timing::Profile;
 use crate::raft::types::Voter;
@@ -322,7 +324,7 @@ impl LogNode {
                     let parts = start_group(group, &identity, &options, &wal, &flushed, &clock, &transport).await?;
                     Ok::<_, StartError>(Group::start(parts, Arc::clone(&sync), &mut tasks))
                 };
-                groups.push(in_runtime(runtime, starting).await?);
+                groups.push(Box::pin(in_runtime(runtime, starting)).await?);
             }
             let groups = Arc::new(groups);
             metrics::register_groups(&options.registry, &groups)?;
@@ -714,6 +716,7 @@ async fn start_group(
         caller: caller(identity),
         group: id,
         silence_max: options.profile.election_max() * SILENT_ELECTIONS,
+        backoff: Backoff::new(),
         cold_reads: options.cold_reads,
         cutoff: Cutoff::default(),
         formats: snapshots.formats.clone(),
@@ -729,8 +732,8 @@ async fn start_group(
         network.clone(),
         store.clone(),
         state_machine,
-    )
-    .await;
+    );
+    let raft = with_backoff(network.backoff.clone(), raft).await;
     Ok(Parts {
         id,
         raft: raft.map_err(|error| refused(error.to_string()))?,

@@ -2,6 +2,7 @@
 //! No other package of the workspace uses openraft. `group` makes proposals and answers callers.
 
 pub(crate) mod applier;
+pub(crate) mod backoff;
 pub(crate) mod format;
 pub(crate) mod group_snapshot;
 pub(crate) mod log_store;
@@ -10,6 +11,7 @@ pub(crate) mod network;
 #[cfg(test)]
 mod openraft_suite;
 pub(crate) mod replay;
+pub(crate) mod runtime;
 pub(crate) mod snapshot_parts;
 pub(crate) mod state_machine;
 pub(crate) mod stored;

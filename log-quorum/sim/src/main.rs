@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -30,6 +30,9 @@ struct Options {
     /// Number of seeds to run.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
+    /// Run seeds for this many real minutes, instead of a number of them.
+    #[arg(long, conflicts_with = "seeds")]
+    minutes: Option<u64>,
     /// First seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
@@ -129,11 +132,17 @@ fn run_all(options: &Options) -> Result<Figures> {
     let processors = || thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let jobs = options.jobs.unwrap_or_else(processors).get();
     let (next, end) = (AtomicU64::new(options.from), options.from.saturating_add(options.seeds));
+    let begun = Instant::now();
+    let is_over = |seed| {
+        options
+            .minutes
+            .map_or(seed >= end, |minutes| begun.elapsed().as_secs() / 60 >= minutes)
+    };
     let all = Mutex::new(Figures::default());
     let job = || -> Result<()> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= end {
+            if is_over(seed) {
                 return Ok(());
             }
             let figures = run_apart(&program, seed, options)?;

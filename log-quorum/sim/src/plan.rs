@@ -52,6 +52,8 @@ pub enum World {
     FailingDisks,
     /// Three voters become five, and then three again, while nodes die and links fail.
     ChangingVoters,
+    /// A round trip between nodes takes longer than an election timeout, up to the end of the run, while nodes die.
+    Overloaded,
 }
 
 impl World {
@@ -82,6 +84,7 @@ impl World {
                 Fault::DieWriting,
             ],
             Self::PowerCuts => vec![Fault::QuorumPowerCut],
+            Self::Overloaded => vec![Fault::Kill],
             Self::FullDisks => vec![
                 Fault::FillDisk,
                 Fault::FillDisk,
@@ -146,10 +149,20 @@ impl World {
     /// Number of nodes that can join the quorum.
     pub(crate) fn newcomers(self) -> u64 {
         match self {
-            Self::Mixed | Self::PowerCuts | Self::FullDisks | Self::DamagedEnd | Self::FailingDisks => 0,
+            Self::Mixed
+            | Self::PowerCuts
+            | Self::FullDisks
+            | Self::DamagedEnd
+            | Self::FailingDisks
+            | Self::Overloaded => 0,
             Self::LostDisk | Self::FlippedBit => 1,
             Self::ChangingVoters => 2,
         }
+    }
+
+    /// Time that a message between two nodes takes, if it is longer than usual.
+    pub(crate) fn node_latency(self) -> Option<Duration> {
+        (self == Self::Overloaded).then_some(Duration::from_millis(120))
     }
 
     /// Number of competing writers.

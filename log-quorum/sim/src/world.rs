@@ -102,6 +102,13 @@ pub fn run(plan: &Plan) -> Result<Report> {
             Host::start(&mut sim, node, &bootstrap, clock, plan)
         })
         .collect();
+    if let Some(latency) = plan.world.node_latency() {
+        for (index, one) in hosts.iter().enumerate() {
+            for other in &hosts[..index] {
+                sim.set_link_latency(one.name.as_str(), other.name.as_str(), latency);
+            }
+        }
+    }
     let (oracles, phase) = (STREAMS.map(Oracle::of), Phase::default());
     let mut callers: Vec<String> = Vec::new();
     for number in 1..=plan.world.writers() {

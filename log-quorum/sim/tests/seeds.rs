@@ -1,4 +1,4 @@
-//! Runs 44 seeds of the simulation, each in a process of its own. `cargo xtask soak` runs thousands.
+//! Runs 46 seeds of the simulation, each in a process of its own. `cargo xtask soak` runs thousands.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Output, Stdio};
@@ -117,6 +117,13 @@ fn disks_that_fail_to_read_and_write_lose_nothing_acknowledged() {
 fn three_voters_become_five_and_three_again_and_nothing_acknowledged_is_lost() {
     let changing_voters = ["--world", "changing-voters", "--seeds", "3", "--seconds", "8"];
     assert_all_rules_hold(Fault::ChangeVoters, &changing_voters);
+}
+
+/// With fixed timeouts no vote would arrive in time, and the run would never end.
+#[test]
+fn a_quorum_whose_votes_arrive_late_elects_a_leader_and_commits() {
+    let output = sim(&["--world", "overloaded", "--seeds", "2", "--seconds", "6"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]

@@ -14,10 +14,9 @@ use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt};
 use openraft::OptionalSend;
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
-    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RPCTypes,
-    RaftNetworkFactory,
+    NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
@@ -29,6 +28,7 @@ use tenure_wire::log_v1 as wire;
 use tokio::sync::oneshot;
 use tonic::transport::Channel;
 
+use super::backoff::Backoff;
 use super::format::Formats;
 use super::log_store::ColdReads;
 use super::snapshot_parts::{SILENCE_MAX, Sending};
@@ -67,6 +67,8 @@ pub(crate) struct Network {
     pub group: GroupId,
     /// Maximum time without a response while requests are in flight.
     pub silence_max: Duration,
+    /// Factor of the group's timeouts.
+    pub backoff: Backoff,
     /// Execution of reads from the group snapshot.
     pub cold_reads: ColdReads,
     /// Entry that a voter must have to be sent entries.
@@ -106,6 +108,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             client: connect(&self.transport, target, node),
             caller: self.caller.to(self.group, target, node.incarnation),
             silence_max: self.silence_max,
+            backoff: self.backoff.clone(),
             cold_reads: self.cold_reads,
             cutoff: self.cutoff.clone(),
             formats: self.formats.clone(),
@@ -194,6 +197,7 @@ pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
     caller: wire::RaftCaller,
     silence_max: Duration,
+    backoff: Backoff,
     cold_reads: ColdReads,
     cutoff: Cutoff,
     formats: Formats,
@@ -209,22 +213,17 @@ impl Peer {
         self.client.clone().ok_or_else(|| RPCError::Unreachable(unreachable()))
     }
 
-    /// Waits for the single response of a call, up to the timeout.
-    async fn ask<T>(
+    /// Waits for the single response of a call. The call goes on after openraft's timeout, so that the backoff learns
+    /// whether the voter is slow or down.
+    async fn ask<T: Send + 'static>(
         &self,
-        what: RPCTypes,
         option: &RPCOption,
-        call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
     ) -> Result<T, RPCError<TypeConfig>> {
-        match tokio::time::timeout(option.hard_ttl(), call).await {
-            Ok(answered) => answered.map(tonic::Response::into_inner).map_err(unreachable),
-            Err(_) => Err(RPCError::Timeout(Timeout {
-                action: what,
-                id: self.caller.node,
-                target: self.caller.target,
-                timeout: option.hard_ttl(),
-            })),
-        }
+        let (backoff, timeout) = (self.backoff.clone(), option.hard_ttl());
+        let answered = tokio::spawn(async move { backoff.measure(timeout, call).await }).await;
+        let answered = answered.ok().flatten().ok_or_else(|| silent(timeout))?;
+        answered.map(tonic::Response::into_inner).map_err(unreachable)
     }
 }
 
@@ -232,7 +231,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
@@ -249,7 +248,9 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 };
                 let heartbeat = append_to_wire(heartbeat, Some(self.caller.clone()), &self.formats);
                 let open = async |requests| Ok(client.append(requests).await?.into_inner());
-                let answer = heartbeats.send(heartbeat, open).await?;
+                let (timeout, sending) = (option.hard_ttl(), heartbeats.send(heartbeat, open));
+                let answer = self.backoff.measure(timeout, sending).await;
+                let answer = answer.ok_or_else(|| silent(timeout))??;
                 return Ok(futures::stream::iter([Ok(answer)]).boxed());
             }
             let unanswered = Arc::new(AtomicUsize::new(0));
@@ -262,7 +263,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             });
             let answers = Answers {
                 unanswered,
-                silence_max: self.silence_max,
+                silence_max: self.backoff.extend(self.silence_max),
                 cutoff: self.cutoff.clone(),
                 any: false,
                 _open: Box::new(open),
@@ -413,7 +414,7 @@ impl NetVote<TypeConfig> for Peer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
         let request = vote_to_wire(&rpc, self.caller.clone());
-        let response = self.ask(RPCTypes::Vote, &option, client.vote(request)).await?;
+        let response = self.ask(&option, async move { client.vote(request).await }).await?;
         vote_response_from_wire(&response)
     }
 
@@ -424,7 +425,7 @@ impl NetVote<TypeConfig> for Peer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
         let request = vote_to_wire(&rpc, self.caller.clone());
-        let response = self.ask(RPCTypes::Vote, &option, client.pre_vote(request)).await?;
+        let response = self.ask(&option, async move { client.pre_vote(request).await }).await?;
         vote_response_from_wire(&response)
     }
 }
@@ -443,7 +444,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
             last_log_id: req.last_log_id().map(log_id_to_wire),
         };
         let response = self
-            .ask(RPCTypes::TransferLeader, &option, client.transfer_leader(request))
+            .ask(&option, async move { client.transfer_leader(request).await })
             .await?;
         if response.accepted {
             Ok(Ok(()))
@@ -508,8 +509,8 @@ impl NetSnapshot<TypeConfig> for Peer {
 }
 
 impl NetBackoff<TypeConfig> for Peer {
-    fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(RETRY_PAUSE)))
+    fn backoff(&self) -> Option<openraft::network::Backoff> {
+        Some(openraft::network::Backoff::new(std::iter::repeat(RETRY_PAUSE)))
     }
 }
 

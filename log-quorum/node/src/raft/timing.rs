@@ -9,10 +9,11 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::backoff::Backoff;
 use crate::group::GroupRaft;
 
 /// Raft timers of the groups. The fast profile needs disks without long stalls; the conservative one survives a stall
-/// of half a second without an election.
+/// of half a second without an election. While votes arrive too late, a node extends its timeouts up to 16 times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Profile {
     /// Heartbeat 50 ms, election timeout 150 to 300 ms. Replacing a lost leader takes about half a second.
@@ -101,9 +102,10 @@ impl LeaderContact {
 
 /// Sends the heartbeats of a leader, and pauses openraft's clock while no election can be due: on a leader, and on a
 /// follower that hears from one. That clock ticks about five times per heartbeat interval, which is most of the work
-/// of an idle node.
-pub(crate) async fn run_clock(raft: GroupRaft, heartbeat: Duration, leader_contact: LeaderContact) {
+/// of an idle node. Heartbeats keep their interval whatever the backoff, because that of a follower may be smaller.
+pub(crate) async fn run_clock(raft: GroupRaft, heartbeat: Duration, leader_contact: LeaderContact, backoff: Backoff) {
     loop {
+        backoff.recover();
         let leads = raft.server_metrics().borrow_watched().state.is_leader();
         let is_paused = if leads {
             // A stopped group reports its error elsewhere.

@@ -167,6 +167,23 @@ async fn a_folder_restores_its_cluster_after_a_clean_stop_and_after_a_crash() {
     }
 }
 
+#[tokio::test]
+#[ignore = "would slow down all other tests; `cargo xtask soak` runs it"]
+async fn dev_starts_and_serves_beside_busy_processes() {
+    let mut spin = tokio::process::Command::new("sh");
+    spin.args(["-c", "while kill -0 $PPID; do :; done"]).kill_on_drop(true);
+    let count = 15 * std::thread::available_parallelism().unwrap().get();
+    let _busy: Vec<_> = (0..count).map(|_| spin.spawn().unwrap()).collect();
+    let dev = Dev::start(&["--no-tls"]).await;
+    for number in 0..200 {
+        let (request, reply) = (format!("SET key {number}\r\n"), "+OK\r\n+OK\r\n");
+        until_true("a write is acknowledged", async || {
+            dev.try_ask(&request, 2).is_ok_and(|got| got == reply)
+        })
+        .await;
+    }
+}
+
 /// An ERROR in a log means that somebody has to act.
 #[tokio::test]
 async fn a_healthy_platform_logs_no_error() {

@@ -396,6 +396,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "scripts::code_that_ends_the_compiler_is_an_error_and_ends_no_node",
     },
     Mutation {
+        name: "timeout-backoff",
+        file: "log-quorum/node/src/raft/runtime.rs",
+        text: "BACKOFF.try_with(Backoff::factor).unwrap_or(1)",
+        without: "1",
+        target: "--package tenure-log-sim --test seeds",
+        test: "a_quorum_whose_votes_arrive_late_elects_a_leader_and_commits",
+    },
+    Mutation {
         name: "scripts-off",
         file: "dataplane/server/src/commands/eval.rs",
         text: "if !cluster.tenant_spec.scripts {",
