@@ -9,7 +9,7 @@ use tenure_log_protocol::{
     Append, AppendVerdict, Create, CreateRefused, Delete, Fence, FenceRefused, Granted, NotHeld, Release, Released,
     Renew, Trim, TrimRefused, Trimmed, Unsettled,
 };
-use tenure_types::{Lsn, StreamId};
+use tenure_types::{Lsn, StreamId, TenantId};
 
 use crate::{CallError, Credit, DiskReport, LogStatus, StreamStatus, Tailing, Unknown};
 
@@ -53,6 +53,12 @@ pub trait Log: Send + Sync {
     /// * Must not refuse an append for lack of credit.
     /// * The verdict for one stream must not wait for that of another.
     fn append(&self, append: Append) -> Reply<Appended, Unsettled>;
+
+    /// Same as [`append`](Self::append), for a handle that several tenants share. If appends wait on their way to the log, a
+    /// tenant must not get a larger part by having more streams.
+    fn append_for(&self, _tenant: TenantId, append: Append) -> Reply<Appended, Unsettled> {
+        self.append(append)
+    }
 
     /// Starts an epoch. This is the only way to change the owner of a stream.
     ///

@@ -61,7 +61,7 @@ use tenure_log_protocol::{
     Append, Call, Create, CreateRefused, Delete, Fence, FenceRefused, Granted, NotHeld, Release, Released, Renew,
     STREAMS_MAX, Trim, TrimRefused, Trimmed, Unsettled,
 };
-use tenure_types::{GroupId, Lsn, NodeId, StreamId};
+use tenure_types::{GroupId, Lsn, NodeId, StreamId, TenantId};
 use tenure_wire::log_v1 as wire;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -186,10 +186,27 @@ impl QuorumLog {
     }
 
     fn submit(&self, stream: StreamId, call: wire::Call, reply_to: ReplySender) {
+        self.submit_for(None, stream, call, reply_to);
+    }
+
+    fn submit_for(&self, tenant: Option<TenantId>, stream: StreamId, call: wire::Call, reply_to: ReplySender) {
         match self.group(stream.group()) {
-            Some(group) => group.queue.submit(call, reply_to),
+            Some(group) => group.queue.submit(tenant, call, reply_to),
             None => reply_to.unknown(Unknown::NoLeader { hint: None }),
         }
+    }
+
+    fn submit_append(&self, tenant: Option<TenantId>, append: &Append) -> Reply<Appended, Unsettled> {
+        // Rejected here, because every node would refuse it, and one that is too large would break the stream for all
+        // other calls.
+        if let Err(malformed) = append.check() {
+            let refused = CallError::Refused(Unsettled::Malformed(malformed));
+            return future::ready(Err(refused)).boxed();
+        }
+        let (sender, receiver) = oneshot::channel();
+        let call = Some(wire::call::Call::Append(convert::append_to_wire(append)));
+        self.submit_for(tenant, append.stream, wire::Call { call }, ReplySender::Append(sender));
+        reply(receiver)
     }
 
     /// Sends requests to all groups concurrently, split to the maximum size of a request.
@@ -251,20 +268,11 @@ impl QuorumLog {
 
 impl Log for QuorumLog {
     fn append(&self, append: Append) -> Reply<Appended, Unsettled> {
-        // Rejected here, because every node would refuse it, and one that is too large would break the stream for all
-        // other calls.
-        if let Err(malformed) = append.check() {
-            let refused = CallError::Refused(Unsettled::Malformed(malformed));
-            return future::ready(Err(refused)).boxed();
-        }
-        let (sender, receiver) = oneshot::channel();
-        let call = wire::call::Call::Append(convert::append_to_wire(&append));
-        self.submit(
-            append.stream,
-            wire::Call { call: Some(call) },
-            ReplySender::Append(sender),
-        );
-        reply(receiver)
+        self.submit_append(None, &append)
+    }
+
+    fn append_for(&self, tenant: TenantId, append: Append) -> Reply<Appended, Unsettled> {
+        self.submit_append(Some(tenant), &append)
     }
 
     fn fence(&self, fence: Fence) -> Reply<Granted, FenceRefused> {

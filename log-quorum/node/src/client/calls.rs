@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_log::Unknown;
-use tenure_types::NodeId;
+use tenure_types::{NodeId, TenantId};
 use tenure_wire::log_v1 as wire;
 use tokio::time::Instant;
 
@@ -37,14 +37,17 @@ const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 /// Id of a call, in the order of submission. 2^48 calls last for centuries.
 type CallId = u64;
 
+/// Appends by tenant, then by stream.
+type Appends = FairScheduler<Option<TenantId>, FairScheduler<u64, Fifo<CallId>>>;
+
 /// Pending calls of a group.
 pub(super) struct Calls {
     call_deadline: Duration,
     lease_claim_max: Duration,
     next_id: CallId,
     open: BTreeMap<CallId, OpenCall>,
-    /// Appends to send, by stream. May contain ids of completed calls.
-    appends: FairScheduler<u64, Fifo<CallId>>,
+    /// Appends to send. May contain ids of completed calls.
+    appends: Appends,
     /// Other calls to send. May contain ids of completed calls.
     others: VecDeque<CallId>,
     /// Limit for appends in flight.
@@ -115,7 +118,7 @@ impl Calls {
             let id = self.next_id;
             self.next_id += 1;
             match &call.call {
-                Some(wire::call::Call::Append(append)) => queue_append(&mut self.appends, append, permit.bytes(), id),
+                Some(wire::call::Call::Append(append)) => queue_append(&mut self.appends, append, &permit, id),
                 _ => self.others.push_back(id),
             }
             let open = OpenCall {
@@ -182,7 +185,7 @@ impl Calls {
             if let Stage::Waiting(message) = &call.stage
                 && let Some(wire::call::Call::Append(append)) = &message.call
             {
-                queue_append(&mut self.appends, append, call.permit.bytes(), *id);
+                queue_append(&mut self.appends, append, &call.permit, *id);
             }
         }
     }
@@ -279,10 +282,12 @@ impl Calls {
     }
 }
 
-fn queue_append(appends: &mut FairScheduler<u64, Fifo<CallId>>, append: &wire::Append, bytes: usize, id: CallId) {
-    appends.add(append.stream, |calls| {
-        calls.push(bytes, true, id);
-        true
+fn queue_append(appends: &mut Appends, append: &wire::Append, permit: &CallPermit, id: CallId) {
+    appends.add(permit.tenant(), |streams| {
+        streams.add(append.stream, |calls| {
+            calls.push(permit.bytes(), true, id);
+            true
+        })
     });
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prost::Message;
 use tenure_log::Unknown;
+use tenure_types::TenantId;
 use tenure_wire::log_v1 as wire;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -67,13 +68,13 @@ impl Queue {
     }
 
     /// Appends a call to the queue.
-    pub(super) fn submit(&self, call: wire::Call, reply_to: ReplySender) {
+    pub(super) fn submit(&self, tenant: Option<TenantId>, call: wire::Call, reply_to: ReplySender) {
         let limit = if reply_to.may_repeat() {
             &self.others
         } else {
             &self.appends
         };
-        let Some(permit) = limit.take(call.encoded_len()) else {
+        let Some(permit) = limit.take_for(tenant, call.encoded_len()) else {
             reply_to.unknown(Unknown::Busy);
             return;
         };
@@ -157,7 +158,7 @@ mod tests {
         let mut replies = Vec::new();
         for number in 1..=3 {
             let (reply_to, reply) = pending_append();
-            queue.submit(append(number), reply_to);
+            queue.submit(None, append(number), reply_to);
             replies.push(reply);
         }
         let (taken, more) = queue.take();
@@ -170,18 +171,18 @@ mod tests {
     fn a_full_queue_answers_busy_and_other_calls_have_a_separate_limit() {
         let queue = queue(1);
         let (first, _reply) = pending_append();
-        queue.submit(append(1), first);
+        queue.submit(None, append(1), first);
         let (second, reply) = pending_append();
-        queue.submit(append(2), second);
+        queue.submit(None, append(2), second);
         assert_eq!(reply.now_or_never().unwrap().unwrap_err(), Unknown::Busy.into());
         let (other, reply) = pending_create();
-        queue.submit(create(), other);
+        queue.submit(None, create(), other);
         assert!(reply.now_or_never().is_none(), "it is queued");
         let (taken, _) = queue.take();
         assert_eq!(taken.len(), 2);
         drop(taken);
         let (third, reply) = pending_append();
-        queue.submit(append(3), third);
+        queue.submit(None, append(3), third);
         assert!(reply.now_or_never().is_none(), "there is capacity again");
     }
 
@@ -189,10 +190,10 @@ mod tests {
     fn calls_of_an_ended_queue_are_answered() {
         let queue = queue(8);
         let (before, reply_before) = pending_append();
-        queue.submit(append(1), before);
+        queue.submit(None, append(1), before);
         queue.end();
         let (after, reply_after) = pending_append();
-        queue.submit(append(2), after);
+        queue.submit(None, append(2), after);
         for reply in [reply_before, reply_after] {
             assert_eq!(reply.now_or_never().unwrap().unwrap_err(), Unknown::Disconnected.into());
         }
@@ -202,7 +203,7 @@ mod tests {
     fn a_closed_queue_returns_its_remaining_calls() {
         let queue = queue(8);
         let (reply_to, reply) = pending_append();
-        queue.submit(append(1), reply_to);
+        queue.submit(None, append(1), reply_to);
         queue.close();
         let (taken, more) = queue.take();
         assert_eq!((taken.len(), more), (1, false));

@@ -132,6 +132,27 @@ fn small_appends_of_one_stream_overtake_the_large_values_of_another() {
 }
 
 #[test]
+fn a_tenant_with_many_streams_sends_no_more_than_one_with_a_single_stream() {
+    let (mut calls, now, limit) = (calls(), Instant::now(), CallLimit::new(1000, usize::MAX));
+    for (tenant, stream) in (1..=20).map(|stream| (1, stream)).chain([(2, 0); 20]) {
+        let mut call = append(1);
+        if let Some(wire::call::Call::Append(append)) = &mut call.call {
+            append.stream = stream;
+        }
+        calls.add(vec![Submitted {
+            call,
+            reply_to: pending_append().0,
+            permit: limit.take_for(Some(TenantId::new(tenant)), 100).unwrap(),
+            at: now,
+        }]);
+    }
+    let sent = sent_calls(&calls.next_message(2000, now));
+    let is_of_second =
+        |call: &&wire::Call| matches!(&call.call, Some(wire::call::Call::Append(one)) if one.stream == 0);
+    assert_eq!((sent.len(), sent.iter().filter(is_of_second).count()), (20, 10));
+}
+
+#[test]
 fn expired_calls_are_removed_while_no_node_accepts_them() {
     let (mut calls, start) = (calls(), Instant::now());
     let mut replies = Vec::new();
