@@ -28,7 +28,7 @@ pub struct CreateTenant {
     pub name: String,
 }
 
-/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is. A present one also clears the crashes of data nodes
+/// Request body of `PATCH /v1/tenants/{tenant}`. An absent setting stays as it is. `scripts` or `plugins` also clears the crashes of data nodes
 /// that were blamed on that kind of code.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -39,4 +39,10 @@ pub struct UpdateTenant {
     /// Whether the tenant's clusters run their plugins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugins: Option<bool>,
+    /// Maximum number of primaries and replicas of all of the tenant's clusters together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas_max: Option<u32>,
+    /// Maximum memory that nodes reserve for these primaries and replicas together, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes_max: Option<u64>,
 }

@@ -74,6 +74,17 @@ impl ClusterSpec {
         self.clients_memory_bytes_max.unwrap_or_else(default)
     }
 
+    /// Multiple of a shard's memory that its archive may have by default.
+    pub const ARCHIVE_FACTOR: u64 = 100;
+
+    /// Returns the memory that a node reserves for a replica, in bytes. Its keys may stay above their limit by a margin of up to 16 MiB,
+    /// and its statistics and buffers take up to 2 MiB. From 256 MiB on that is so little that the node's spare memory covers it.
+    pub fn reserved_bytes(&self) -> u64 {
+        let overhead = self.memory_bytes.min(16 << 20) + (2 << 20);
+        let with_overhead = self.memory_bytes.saturating_add(overhead);
+        with_overhead.min(256 << 20).max(self.memory_bytes)
+    }
+
     /// Returns the maximum size of the archive of each shard, in bytes.
     pub fn archive_bytes(&self) -> u64 {
         self.archive_bytes_max.unwrap_or_else(|| self.archive_bytes_default())
@@ -82,7 +93,7 @@ impl ClusterSpec {
     /// Returns the default of `archive_bytes_max`. Snapshots are about as large as the records between them, so it is enough to write a
     /// full shard 50 times within the restore window.
     pub fn archive_bytes_default(&self) -> u64 {
-        self.memory_bytes.saturating_mul(100).max(256 << 20)
+        self.memory_bytes.saturating_mul(Self::ARCHIVE_FACTOR).max(256 << 20)
     }
 
     /// Checks the limits.
@@ -169,6 +180,17 @@ mod tests {
             };
             assert_eq!(spec.clients_memory_bytes(), clients_mib * MIB, "{request_mib} MiB");
             assert_eq!(spec.check(), Ok(()));
+        }
+    }
+
+    #[test]
+    fn small_shards_reserve_their_margin_and_overhead() {
+        for (memory_mib, reserved_mib) in [(1, 4), (16, 34), (100, 118), (250, 256), (256, 256), (4096, 4096)] {
+            let spec = ClusterSpec {
+                memory_bytes: memory_mib * MIB,
+                ..ClusterSpec::default()
+            };
+            assert_eq!(spec.reserved_bytes(), reserved_mib * MIB);
         }
     }
 

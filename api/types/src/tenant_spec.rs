@@ -14,6 +14,12 @@ pub struct TenantSpec {
     /// Whether the tenant's clusters run their plugins.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub plugins: bool,
+    /// Maximum number of primaries and replicas of all of the tenant's clusters together. Each takes a port, files and memory of a node.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub replicas_max: u32,
+    /// Maximum memory that nodes reserve for these primaries and replicas together, in bytes.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub memory_bytes_max: u64,
 }
 
 /// Kind of a tenant's code that runs in the process of a data node.
@@ -66,6 +72,8 @@ impl Default for TenantSpec {
         Self {
             scripts: true,
             plugins: true,
+            replicas_max: 200,
+            memory_bytes_max: 64 << 30,
         }
     }
 }

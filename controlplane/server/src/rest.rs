@@ -113,6 +113,7 @@ fn rest(shared: Shared) -> Rest {
         names: names::Names::default(),
         waiting: Semaphore::new(WAITING_MAX),
         waiting_callers: concurrency::CallerPermits::default(),
+        running_callers: concurrency::CallerPermits::default(),
         changes: Semaphore::new(CHANGES_MAX),
         deciding: Semaphore::new(1),
         checks: Semaphore::new(CHECKS_MAX),
@@ -185,6 +186,8 @@ struct State {
     waiting: Semaphore,
     /// Number of these permits per caller.
     waiting_callers: concurrency::CallerPermits,
+    /// Running requests of each tenant.
+    running_callers: concurrency::CallerPermits,
     /// Permits for changes.
     changes: Semaphore,
     /// Held while a change is planned. Concurrent plans would conflict, and all but one would have to be repeated.

@@ -5,7 +5,7 @@ use tenure_types::WallTime;
 
 use crate::column::word_columns;
 use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, read_one, values};
-use crate::{Page, StoreError};
+use crate::{FORGET_ROWS_MAX, Page, StoreError};
 
 macro_rules! select {
     ($rest:literal) => {
@@ -117,6 +117,21 @@ WHERE
     AND revoked_at IS NULL
     AND (expires_at IS NULL OR expires_at > $1)
 LIMIT 1";
+
+const FORGET: &str = "
+DELETE FROM api_keys
+WHERE id IN (
+    SELECT id
+    FROM api_keys
+    WHERE tenant IS NOT NULL AND (revoked_at < $1 OR expires_at < $1)
+    LIMIT $2
+)";
+
+/// Deletes the keys of tenants that were revoked or have expired before this time.
+pub(crate) async fn forget(sql: &mut dyn Transaction, before: WallTime) -> Result<(), StoreError> {
+    sql.change(FORGET, values![before, FORGET_ROWS_MAX]).await?;
+    Ok(())
+}
 
 pub(crate) async fn by_id(sql: &mut dyn Transaction, id: ApiKeyId) -> Result<Option<ApiKey>, StoreError> {
     read_one(&sql.rows(BY_ID, values![id]).await?, api_key)

@@ -130,8 +130,8 @@ pub trait Store: Send + Sync {
     /// Returns a page of the audit log, newest first. Optionally only of one tenant.
     async fn audit_log(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<AuditRow>, StoreError>;
 
-    /// Deletes old data: expired responses, and finished operations, events, failover attempts, audit rows and silent snapshotters from
-    /// before `before`. Deletes at most 1000 rows of each table per call.
+    /// Deletes old data: expired responses, and finished operations, events, failover attempts, audit rows, silent snapshotters and
+    /// ended API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.
     async fn forget(&self, now: WallTime, before: WallTime) -> Result<(), StoreError>;
 }
 

@@ -195,6 +195,7 @@ impl<E: Engine> Store for SqlStore<E> {
         failovers::forget(sql, before).await?;
         audit_log::forget(sql, before).await?;
         snapshotters::forget(sql, before).await?;
+        api_keys::forget(sql, before).await?;
         Ok(transaction.commit().await?)
     }
 }

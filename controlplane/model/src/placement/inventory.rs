@@ -82,7 +82,7 @@ impl Inventory {
             let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, clusters.get(&shard.cluster)?))) else {
                 continue;
             };
-            node.promised_bytes += u128::from(cluster.spec.memory_bytes);
+            node.promised_bytes += u128::from(cluster.spec.reserved_bytes());
             if replica.state == ReplicaState::Wanted {
                 node.members.push(Member {
                     cluster: cluster.id,

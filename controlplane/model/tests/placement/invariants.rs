@@ -47,7 +47,7 @@ impl Setting {
                 .find(|shard| shard.id == replica.shard)
                 .unwrap();
             let cluster = self.world.clusters.iter().find(|cluster| cluster.id == shard.cluster);
-            cluster.unwrap().spec.memory_bytes
+            cluster.unwrap().spec.reserved_bytes()
         });
         memory.sum()
     }

@@ -71,13 +71,13 @@ fn the_reason_names_the_deciding_criteria() {
             &[
                 (
                     2,
-                    "of 4 nodes with capacity, 2 have the lowest share of allocated memory (12 %); of these, this \
+                    "of 4 nodes with capacity, 2 have the lowest share of allocated memory (14 %); of these, this \
                      node has the lowest number",
                 ),
                 (
                     4,
                     "zone b has no other replica of the shard; of 2 nodes there, this node has the lowest share of \
-                     allocated memory (12 %)",
+                     allocated memory (14 %)",
                 ),
             ],
         ),

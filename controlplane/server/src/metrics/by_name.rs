@@ -305,12 +305,12 @@ tenure_cluster_memory_limit_bytes{cluster="shop",tenant="demo"} 2097152
 tenure_cluster_snapshot_timestamp_seconds{cluster="shop",tenant="demo"} 1800000000
 tenure_cluster_stored_bytes{cluster="gone",tenant="demo"} 70
 tenure_cluster_stored_bytes{cluster="shop",tenant="demo"} 1070
-tenure_control_largest_new_shard_bytes 1071644672
+tenure_control_largest_new_shard_bytes 1065353216
 tenure_control_node_memory_bytes{node="data-1"} 1073741824
 tenure_control_node_memory_bytes{node="data-2"} 1073741824
 tenure_control_node_memory_bytes{node="data-3"} 1073741824
-tenure_control_node_promised_bytes{node="data-1"} 2097152
-tenure_control_node_promised_bytes{node="data-2"} 2097152
+tenure_control_node_promised_bytes{node="data-1"} 8388608
+tenure_control_node_promised_bytes{node="data-2"} 8388608
 tenure_control_node_promised_bytes{node="data-3"} 0
 tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
 tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0

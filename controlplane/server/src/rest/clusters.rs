@@ -20,6 +20,9 @@ use super::problem::{ApiError, Code};
 use super::{Rest, location};
 use crate::show;
 
+/// Size of a response from which it is stored without its shards for an `Idempotency-Key`. A tenant could otherwise fill the database.
+const REMEMBERED_BYTES_MAX: usize = 16 << 10;
+
 /// Returns the tenant's cluster with this name.
 pub(super) fn find<'a>(world: &'a World, tenant: &Tenant, name: &str) -> Result<&'a Cluster, ApiError> {
     let is_it = |cluster: &&Cluster| cluster.tenant == tenant.id && cluster.name.as_str() == name;
@@ -51,12 +54,16 @@ pub(super) fn changed(
     let cluster = found.ok_or_else(ApiError::internal)?;
     let observed = rest.observed();
     let view = rest.view(world, &observed);
-    let body = ClusterChange {
+    let mut body = ClusterChange {
         cluster: show::cluster(&view, cluster),
         operation: operation.map(|operation| show::operation(&view, operation)),
         shards: show::shards(&view, cluster),
     };
-    let answer = Answer::json(StatusCode::ACCEPTED, &body)?;
+    let mut answer = Answer::json(StatusCode::ACCEPTED, &body)?;
+    if answer.body.len() > REMEMBERED_BYTES_MAX {
+        body.shards.clear();
+        answer.remembered = Some(Answer::json(answer.status, &body)?.body);
+    }
     let location = location::of(&call.path, &answer.body);
     Ok(answer.at(location))
 }

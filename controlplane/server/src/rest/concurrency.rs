@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::problem::{ApiError, Code};
@@ -13,6 +13,9 @@ use super::rate::Caller;
 
 /// Maximum number of requests of one caller that wait for the end of an operation.
 pub(super) const WAITING_PER_CALLER_MAX: usize = 16;
+
+/// Maximum number of requests of one tenant that run at the same time. Fewer than the connections to the database.
+pub(super) const RUNNING_PER_TENANT_MAX: usize = 3;
 
 /// Maximum number of plugin modules of one caller in memory. Lower than the number of concurrent checks, so that a
 /// caller who pushes many modules leaves a permit for others.
@@ -29,7 +32,10 @@ pub(super) async fn acquire(semaphore: &Semaphore, wait_max: Duration) -> Result
 
 /// Number of permits per caller, for example for requests that wait for the end of an operation.
 #[derive(Debug, Default)]
-pub(super) struct CallerPermits(Mutex<HashMap<Caller, usize>>);
+pub(super) struct CallerPermits {
+    counts: Mutex<HashMap<Caller, usize>>,
+    released: Notify,
+}
 
 impl CallerPermits {
     /// Acquires a permit, unless the caller already has the maximum number.
@@ -44,6 +50,17 @@ impl CallerPermits {
         Some(CallerPermit { permits: self, caller })
     }
 
+    /// Waits until the caller has fewer than the maximum number, and acquires a permit.
+    pub(super) async fn wait(&self, caller: Caller, permits_max: usize) -> CallerPermit<'_> {
+        loop {
+            let released = self.released.notified();
+            if let Some(permit) = self.acquire(caller, permits_max) {
+                return permit;
+            }
+            released.await;
+        }
+    }
+
     fn release(&self, caller: Caller) {
         let mut counts = self.counts();
         if let Some(count) = counts.get_mut(&caller) {
@@ -52,11 +69,12 @@ impl CallerPermits {
                 counts.remove(&caller);
             }
         }
+        self.released.notify_waiters();
     }
 
     /// Returns the counts. They are consistent even after a panic, because each change is complete.
     fn counts(&self) -> MutexGuard<'_, HashMap<Caller, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tenure_admin::WASM;
-use tenure_control_model::{ApiKey, Name, Tenant};
+use tenure_control_model::{ApiKey, Name, Tenant, TenantKey};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tokio::sync::SemaphorePermit;
 use tracing::error;
@@ -26,7 +26,7 @@ use tracing::error;
 use super::access::{self, BodyKind, Rule};
 use super::audit::Audit;
 use super::call::Call;
-use super::concurrency::{CallerPermit, MODULES_PER_CALLER_MAX, acquire};
+use super::concurrency::{CallerPermit, MODULES_PER_CALLER_MAX, RUNNING_PER_TENANT_MAX, acquire};
 use super::connection::Connection;
 use super::idempotency::IdempotentRequest;
 use super::problem::{ApiError, Code};
@@ -89,6 +89,9 @@ impl Authenticated {
             connection.count_for(Caller::of(&key));
         }
         rest.limits.request(&key)?;
+        if !parts.method.is_safe() {
+            rest.limits.change(&key)?;
+        }
         let tenant = match params.iter().find(|(name, _)| name == "tenant") {
             Some((_, name)) => visible_tenant(&rest, &key, name).await.map(Some),
             None => Ok(None),
@@ -108,6 +111,9 @@ impl Authenticated {
     async fn read(mut self, next: Next) -> Result<Response, ApiError> {
         let tenant = self.authorize()?;
         let call = self.call(tenant, Bytes::new(), None)?;
+        let rest = self.rest.clone();
+        // Long polls have a limit of their own.
+        let _running = running_permit(&rest, self.key.tenant.filter(|_| call.query.get("wait").is_none())).await?;
         Ok(self.call_handler(call, Body::empty(), next).await)
     }
 
@@ -124,8 +130,13 @@ impl Authenticated {
             Err(error) => return error.into_response(),
         };
         let received = self.receive().await;
-        let _permit = match acquire(&rest.changes, PERMIT_TIMEOUT).await {
-            Ok(permit) => permit,
+        let tenant = self.key.tenant;
+        let permits = async {
+            let running = running_permit(&rest, tenant).await?;
+            Ok::<_, ApiError>((running, acquire(&rest.changes, PERMIT_TIMEOUT).await?))
+        };
+        let _permits = match permits.await {
+            Ok(permits) => permits,
             Err(error) => return error.into_response(),
         };
         let (method, path) = (&self.parts.method, self.parts.uri.path());
@@ -219,6 +230,18 @@ impl Authenticated {
         request.extensions_mut().insert(call);
         next.run(request).await
     }
+}
+
+/// Waits until the tenant may run another request. Requests share one thread and a few database connections, and some cost far more than
+/// others, so their rate alone would not keep a tenant from taking all of that.
+async fn running_permit(rest: &Rest, tenant: Option<TenantKey>) -> Result<Option<CallerPermit<'_>>, ApiError> {
+    let Some(tenant) = tenant else { return Ok(None) };
+    let permit = rest
+        .running_callers
+        .wait(Caller::Tenant(tenant), RUNNING_PER_TENANT_MAX);
+    let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
+    let too_many = |_| too_many(Duration::ZERO, "other requests of this tenant are still running");
+    permit.map(Some).map_err(too_many)
 }
 
 /// Permits to hold a plugin module in memory.

@@ -71,6 +71,7 @@ codes! {
     LastOwner = "last-owner", CONFLICT, "the last permanent owner key cannot be revoked";
     TooManyKeys = "too-many-keys", CONFLICT, "the limit of API keys is reached";
     TooManyPlugins = "too-many-plugins", CONFLICT, "the limit of plugins is reached";
+    QuotaExceeded = "quota-exceeded", CONFLICT, "a quota of the tenant is reached";
     PreconditionFailed = "precondition-failed", PRECONDITION_FAILED, "the etag does not match";
     TooLarge = "too-large", PAYLOAD_TOO_LARGE, "the body is too large";
     UnsupportedMediaType = "unsupported-media-type", UNSUPPORTED_MEDIA_TYPE, "the type of the body is not supported";

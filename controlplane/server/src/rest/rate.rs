@@ -1,4 +1,4 @@
-//! Rate limits for requests and failed logins.
+//! Rate limits for requests, changes and failed logins.
 //! Memory is bounded, whatever the number of keys and addresses. The clock is passed in. Each control plane counts for
 //! itself, so several together allow more.
 
@@ -22,12 +22,19 @@ use super::problem::{ApiError, Code};
 /// Burst of failed logins per network. One more is allowed each second.
 const FAILED_LOGINS: NonZeroU32 = NonZeroU32::new(10).unwrap();
 
+/// Number of requests for which a tenant may make one change. Each change leaves rows in the database for 30 days.
+const REQUESTS_PER_CHANGE: u32 = 50;
+
+/// Burst of changes, in seconds of the request rate.
+const CHANGES_BURST_SECONDS: NonZeroU32 = NonZeroU32::new(10).unwrap();
+
 /// Number of keys or networks from which idle ones are removed from memory.
 const ENTRIES_MAX: usize = 10_000;
 
 /// Limits on requests and on failed logins.
 pub(super) struct Limits {
     callers: KeyedLimiter<Caller>,
+    changes: KeyedLimiter<TenantKey>,
     /// `None`: all networks together that have no entry of their own.
     logins: KeyedLimiter<Option<Network>>,
 }
@@ -37,7 +44,13 @@ impl Limits {
     pub(super) fn new(clock: &Arc<dyn Clock>, requests_per_second: u32) -> Self {
         let per_second = NonZeroU32::new(requests_per_second).unwrap_or(NonZeroU32::MIN);
         let one_a_second = Quota::per_second(NonZeroU32::MIN);
+        let changes =
+            NonZeroU32::new(requests_per_second / REQUESTS_PER_CHANGE).map_or(one_a_second, Quota::per_second);
         Self {
+            changes: KeyedLimiter::new(
+                clock,
+                changes.allow_burst(per_second.saturating_mul(CHANGES_BURST_SECONDS)),
+            ),
             callers: KeyedLimiter::new(clock, Quota::per_second(per_second).allow_burst(per_second)),
             logins: KeyedLimiter::new(clock, one_a_second.allow_burst(FAILED_LOGINS)),
         }
@@ -49,6 +62,12 @@ impl Limits {
         self.callers
             .count(&caller)
             .map_err(|wait| too_many(wait, caller.message()))
+    }
+
+    /// Counts a request of a tenant's key that gets an audit row, even if it is refused. Keys of the platform have no such limit.
+    pub(super) fn change(&self, key: &ApiKey) -> Result<(), ApiError> {
+        let counted = key.tenant.map_or(Ok(()), |tenant| self.changes.count(&tenant));
+        counted.map_err(|wait| too_many(wait, "the API keys of this tenant make too many changes together"))
     }
 
     /// Counts a failed login from this address. Valid keys are still accepted from there.

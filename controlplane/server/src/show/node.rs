@@ -37,7 +37,7 @@ pub(crate) fn node(view: &View<'_>, node: &Node) -> api::Node {
 fn promised_bytes(view: &View<'_>, node: &Node) -> u64 {
     let of_replica = |replica: &Replica| {
         let cluster = view.shard(replica.shard).and_then(|shard| view.cluster(shard.cluster));
-        cluster.map_or(0, |cluster| cluster.spec.memory_bytes)
+        cluster.map_or(0, |cluster| cluster.spec.reserved_bytes())
     };
     view.replicas_on(node.id).map(of_replica).fold(0, u64::saturating_add)
 }

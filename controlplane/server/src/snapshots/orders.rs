@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
     Beginning, Cluster, ClusterId, ClusterState, Operation, OperationKind, Origin, Removal, Shard, SlotRange,
-    Snapshotter, Tenant, TenantKey, World,
+    Snapshotter, Tenant, TenantKey, World, removals_over_quota,
 };
 use tenure_types::{Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
@@ -45,6 +45,8 @@ struct Index<'a> {
     began_with_data: BTreeSet<StreamId>,
     /// Clusters whose creation has failed. Their data is not restored.
     abandoned: BTreeSet<ClusterId>,
+    /// Streams of deleted clusters that their tenant may not keep.
+    over_quota: BTreeSet<StreamId>,
 }
 
 impl<'a> Index<'a> {
@@ -97,6 +99,7 @@ impl<'a> Index<'a> {
             needed,
             began_with_data: began_with_data.map(|shard| shard.stream).collect(),
             abandoned,
+            over_quota: removals_over_quota(world),
         }
     }
 
@@ -143,7 +146,8 @@ impl<'a> Index<'a> {
     }
 
     fn can_remove(&self, removal: &Removal, now: WallTime) -> bool {
-        removal.keep_until <= now && !self.needed.contains_key(&removal.stream)
+        let is_due = removal.keep_until <= now || self.over_quota.contains(&removal.stream);
+        is_due && !self.needed.contains_key(&removal.stream)
     }
 }
 
@@ -306,5 +310,25 @@ mod tests {
         assert_eq!(orders(&world, NOW)[0].origin, None);
         world.removals[0].keep_until = WallTime::from_unix_millis(NOW.as_unix_millis() + 1);
         assert!(!is_removed(&world), "its cluster was deleted recently");
+    }
+
+    #[test]
+    fn the_files_of_a_tenants_older_deleted_shards_go_early_if_it_has_too_many() {
+        let mut world = world();
+        let kept_for = |number: u32| Removal {
+            tenant: world.tenants[0].number,
+            keep_until: WallTime::from_unix_millis(NOW.as_unix_millis() + u64::from(number)),
+            ..removal(number)
+        };
+        world.removals = (101..=104).map(kept_for).collect();
+        let mut removed = |replicas_max, memory_bytes_max| {
+            let spec = &mut world.tenants[0].spec;
+            (spec.replicas_max, spec.memory_bytes_max) = (replicas_max, memory_bytes_max);
+            let orders = orders(&world, NOW).into_iter().filter(|order| order.remove);
+            orders.map(|order| order.stream).collect::<Vec<_>>()
+        };
+        assert_eq!(removed(4, 3), [0; 0]);
+        assert_eq!(removed(3, 3), [stream(101).to_bits()]);
+        assert_eq!(removed(4, 2), [stream(101).to_bits(), stream(102).to_bits()]);
     }
 }

@@ -1,7 +1,7 @@
 //! Rules for `forget`.
 
 use tenure_control_model::{
-    AuditRow, Change, Event, Expect, FailoverAttempt, OperationState, Remembered, Snapshotter, Write,
+    ApiKey, AuditRow, Change, Event, Expect, FailoverAttempt, OperationState, Remembered, Snapshotter, Write,
 };
 
 use super::UnderTest;
@@ -30,8 +30,12 @@ pub async fn forget_deletes_a_limited_number_of_rows(under_test: &mut impl Under
 pub async fn forget_deletes_only_old_and_finished_rows(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     let times = [(1, at(99)), (2, at(100))];
-    let mut change = Change::default();
+    let mut change = Change::default().with(Write::PutTenant(tenant(1), Expect::Absent));
     for (number, time) in times {
+        let expired = ApiKey {
+            expires_at: Some(time),
+            ..api_key(number)
+        };
         let begun = FailoverAttempt {
             begun_at: time,
             ..failover(number)
@@ -49,6 +53,7 @@ pub async fn forget_deletes_only_old_and_finished_rows(under_test: &mut impl Und
             ..snapshotter(number)
         };
         change = change
+            .with(Write::PutApiKey(expired, Expect::Absent))
             .with(Write::PutSnapshotter(snapshotter))
             .with(Write::PutOperation(finished_operation(number, time), Expect::Absent))
             .with(Write::PutFailover(begun))
@@ -76,6 +81,8 @@ pub async fn forget_deletes_only_old_and_finished_rows(under_test: &mut impl Und
     numbers(failovers.iter().map(|attempt| attempt.id.get()).collect());
     let snapshotters = store.world().await.unwrap().snapshotters;
     numbers(snapshotters.iter().map(|row| row.id.get().into()).collect());
+    let keys = store.api_keys(Some(tenant(1).id), &all()).await.unwrap();
+    numbers(keys.iter().map(|key| key.id.get()).collect());
     let audit_log = store.audit_log(None, &all()).await.unwrap();
     numbers(audit_log.iter().map(|row| row.id.get()).collect());
     let operations = store.operations(None, &all()).await.unwrap();

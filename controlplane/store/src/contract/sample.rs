@@ -41,6 +41,7 @@ pub(super) fn tenant(number: u64) -> Tenant {
         spec: tenure_types::TenantSpec {
             scripts: number != 1,
             plugins: number != 2,
+            ..tenure_types::TenantSpec::default()
         },
         crashes: vec![tenure_control_model::Crash {
             node: NodeId::new(number),

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use tenure_admin::Tenant as Body;
 
 use crate::failure::Failure;
-use crate::output::Table;
+use crate::output::{Table, size};
 
 #[derive(Subcommand)]
 pub(crate) enum Tenant {
@@ -39,11 +39,31 @@ impl Tenant {
 }
 
 fn table(tenants: &[Body]) -> String {
-    let mut table = Table::new(&["NAME", "ID", "SCRIPTS", "PLUGINS", "CREATED"]);
+    let mut table = Table::new(&[
+        "NAME",
+        "ID",
+        "SCRIPTS",
+        "PLUGINS",
+        "REPLICAS MAX",
+        "MEMORY MAX",
+        "CREATED",
+    ]);
     for tenant in tenants {
         let [scripts, plugins] =
             [tenant.spec.scripts, tenant.spec.plugins].map(|is_on| if is_on { "on" } else { "off" });
-        table.push(&[tenant.name.as_str(), &tenant.id, scripts, plugins, &tenant.created_at]);
+        let (replicas, memory) = (
+            tenant.spec.replicas_max.to_string(),
+            size::text(tenant.spec.memory_bytes_max),
+        );
+        table.push(&[
+            tenant.name.as_str(),
+            &tenant.id,
+            scripts,
+            plugins,
+            &replicas,
+            &memory,
+            &tenant.created_at,
+        ]);
     }
     table.to_string()
 }
@@ -62,7 +82,7 @@ mod tests {
         };
         assert_eq!(
             table(&[tenant]),
-            "NAME  ID     SCRIPTS  PLUGINS  CREATED\ndemo  ten_1  on       on       2026-11-28T21:00:00.000Z\n"
+            "NAME  ID     SCRIPTS  PLUGINS  REPLICAS MAX  MEMORY MAX  CREATED\ndemo  ten_1  on       on       200           64GiB       2026-11-28T21:00:00.000Z\n"
         );
     }
 }

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use tenure_admin::{ClusterChange, CreateCluster};
 use tenure_control_model::{
     Cluster, ClusterId, ClusterState, Expect, Gateway, Inventory, Name, PlacementRequest, Plugin, Revision, Shard,
-    Tenant, World, Write, free_client_port, place, spread,
+    Tenant, World, Write, check_quotas, free_client_port, place, spread,
 };
 use tenure_control_store::Counter;
 use tenure_types::{ClusterSpec, GroupId, StreamId};
@@ -102,13 +102,14 @@ fn plan(
     mut world: World,
 ) -> Result<Decision, ApiError> {
     let tenant = call.tenant()?;
-    if world.tenants.iter().all(|row| row.id != tenant.id) {
-        return Err(ApiError::not_found("tenant", tenant.name.as_str()));
-    }
+    let current = world.tenants.iter().find(|row| row.id == tenant.id);
+    let current = current.ok_or_else(|| ApiError::not_found("tenant", tenant.name.as_str()))?;
     let same_name = |row: &&Cluster| row.tenant == tenant.id && row.name == cluster.name;
     if let Some(row) = world.clusters.iter().find(same_name) {
         return Err(name_taken(row));
     }
+    let within_quotas = check_quotas(&world, current, &cluster.spec);
+    within_quotas.map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
     let cluster = &Cluster {
         port: client_port(rest, &world, cluster)?,
         ..cluster.clone()

@@ -10,14 +10,29 @@ use tenure_types::TenantCode;
 
 use crate::rest::Rest;
 use crate::rest::answer::Answer;
-use crate::rest::body::Field;
+use crate::rest::body::{Field, is_whole};
 use crate::rest::call::Call;
 use crate::rest::decide::Decision;
 use crate::rest::etag::require_match;
 use crate::rest::problem::ApiError;
 use crate::show;
 
-const FIELDS: &[Field] = &[switch(TenantCode::Scripts), switch(TenantCode::Plugins)];
+const FIELDS: &[Field] = &[
+    switch(TenantCode::Scripts),
+    switch(TenantCode::Plugins),
+    Field {
+        name: "replicas_max",
+        optional: true,
+        rule: "a whole number from 1 to 1000000",
+        is_valid: |value| is_whole(value, 1..=1_000_000),
+    },
+    Field {
+        name: "memory_bytes_max",
+        optional: true,
+        rule: "memory in bytes, a whole number from 1048576 (1 MiB) to 1125899906842624 (1 PiB)",
+        is_valid: |value| is_whole(value, 1 << 20..=1 << 50),
+    },
+];
 
 const fn switch(code: TenantCode) -> Field {
     Field {
@@ -61,8 +76,21 @@ pub(in crate::rest) async fn update_tenant(
             let Some(is_on) = is_on else { continue };
             after.switch(code, is_on);
             if before.spec.allows(code) != is_on || before.is_blocked(code) {
-                change = change.with(Write::AddEvent(event(&rest, &after, code)));
+                let state = if is_on { "on" } else { "off" };
+                let message = format!("{} of tenant {} were turned {state}", code.name(), after.name);
+                change = change.with(event(&rest, &after, message));
             }
+        }
+        let quotas = (
+            requested.replicas_max.unwrap_or(before.spec.replicas_max),
+            requested.memory_bytes_max.unwrap_or(before.spec.memory_bytes_max),
+        );
+        if quotas != (before.spec.replicas_max, before.spec.memory_bytes_max) {
+            (after.spec.replicas_max, after.spec.memory_bytes_max) = quotas;
+            let (name, (replicas, bytes)) = (&after.name, quotas);
+            let message =
+                format!("tenant {name} may have {replicas} primaries and replicas with {bytes} bytes of memory");
+            change = change.with(event(&rest, &after, message));
         }
         if after == *before {
             return answer(before).map(Decision::unchanged);
@@ -81,16 +109,15 @@ fn answer(tenant: &Tenant) -> Result<Answer, ApiError> {
     Ok(answer.with_etag(&show::etag(tenant.revision)))
 }
 
-fn event(rest: &Rest, tenant: &Tenant, code: TenantCode) -> Event {
-    let state = if tenant.spec.allows(code) { "on" } else { "off" };
-    Event {
+fn event(rest: &Rest, tenant: &Tenant, message: String) -> Write {
+    Write::AddEvent(Event {
         id: EventId::new(rest.shared.new_id()),
         at: rest.shared.now(),
         kind: "tenant-updated".to_owned(),
-        message: format!("{} of tenant {} were turned {state}", code.name(), tenant.name),
+        message,
         tenant: Some(tenant.id),
         cluster: None,
         shard: None,
         node: None,
-    }
+    })
 }

@@ -293,7 +293,7 @@ async fn a_cluster_without_a_port_has_its_name_on_the_shared_one() {
 async fn a_cluster_without_capacity_uses_no_stream_numbers() {
     let platform = TestPlatform::new().await;
     platform.tenant("demo").await;
-    let too_many = json!({"name": "shop", "shards": 500, "password": PASSWORD});
+    let too_many = json!({"name": "shop", "shards": 100, "password": PASSWORD});
     for _ in 0..3 {
         assert_eq!(platform.post(CLUSTERS, &too_many).await.is(), (507, "no-capacity"));
     }

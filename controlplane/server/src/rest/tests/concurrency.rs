@@ -8,7 +8,8 @@ use tenure_control_model::Role;
 
 use super::platform::{PASSWORD, TestPlatform};
 use crate::rest::CHANGES_MAX;
-use crate::rest::concurrency::WAITING_PER_CALLER_MAX;
+use crate::rest::concurrency::{RUNNING_PER_TENANT_MAX, WAITING_PER_CALLER_MAX};
+use crate::rest::rate::Caller;
 
 #[tokio::test]
 async fn a_change_without_a_permit_is_refused() {
@@ -63,6 +64,78 @@ async fn a_caller_cannot_hold_all_permits_to_wait() {
         assert_eq!(reply.await.unwrap().status, 200);
     }
     assert_eq!(platform.get(&path).await.status, 200);
+}
+
+#[tokio::test]
+async fn the_requests_of_a_tenant_wait_for_its_own_and_delay_no_others() {
+    let platform = TestPlatform::new().await;
+    let (busy, other) = (platform.tenant("busy").await, platform.tenant("other").await);
+    let (token, of_other) = (
+        platform.key(Some(busy), Role::Owner).await,
+        platform.key(Some(other), Role::Owner).await,
+    );
+    let permit = || {
+        platform
+            .rest
+            .running_callers
+            .acquire(Caller::Tenant(busy), RUNNING_PER_TENANT_MAX)
+    };
+    let running: Vec<_> = std::iter::from_fn(permit).collect();
+    let send = |method, path, token| platform.send(method, path, token, &[], None);
+    let (read, change) = tokio::join!(
+        send("GET", "/v1/whoami", &token),
+        send("DELETE", "/v1/tenants/busy/clusters/a", &token)
+    );
+    assert_eq!([read.is(), change.is()], [(429, "too-many-requests"); 2]);
+    let meanwhile = async {
+        assert_eq!(send("GET", "/v1/whoami", &of_other).await.status, 200);
+        drop(running);
+    };
+    assert_eq!(tokio::join!(send("GET", "/v1/whoami", &token), meanwhile).0.status, 200);
+}
+
+#[tokio::test]
+async fn a_tenant_adds_audit_rows_far_more_slowly_than_it_may_read() {
+    let options = crate::Options {
+        requests_per_second: 5,
+        ..crate::Options::default()
+    };
+    let platform = TestPlatform::with(options).await;
+    let token = platform.key(Some(platform.tenant("demo").await), Role::Metrics).await;
+    let mut audited = 0;
+    for _ in 0..100 {
+        platform.clock.advance(Duration::from_millis(200));
+        let refused = platform.send("DELETE", "/v1/tenants/demo", &token, &[], None).await;
+        audited += usize::from(refused.status == 403);
+    }
+    // A burst of 50, and one each second.
+    assert_eq!(audited, 69);
+    let rows = platform.get("/v1/audit-log?page_size=100").await.body;
+    assert_eq!(rows["items"].as_array().unwrap().len(), audited + 1);
+}
+
+#[tokio::test]
+async fn a_large_response_is_stored_without_its_shards() {
+    let platform = TestPlatform::new().await;
+    platform.tenant("demo").await;
+    let body = json!({"name": "shop", "shards": 50, "memory_bytes": 1 << 20, "password": PASSWORD});
+    let (path, key) = ("/v1/tenants/demo/clusters", [("idempotency-key", "a")]);
+    let first = platform
+        .send("POST", path, &platform.owner, &key, Some(&body))
+        .await
+        .body;
+    let again = platform
+        .send("POST", path, &platform.owner, &key, Some(&body))
+        .await
+        .body;
+    assert_eq!(
+        (first["shards"].as_array().unwrap().len(), &again["shards"]),
+        (50, &json!([]))
+    );
+    assert_eq!(
+        (&again["cluster"], &again["operation"]),
+        (&first["cluster"], &first["operation"])
+    );
 }
 
 async fn until_waiting(platform: &TestPlatform, count: usize) {

@@ -39,7 +39,10 @@ async fn only_the_operator_turns_scripts_off_and_nodes_are_told_once() {
         let changed = patch(owner, &[], body).await;
         assert_eq!(
             (&changed.body["spec"], changed.header("etag")),
-            (&json!({"scripts": false, "plugins": true}), "\"2\"")
+            (
+                &json!({"scripts": false, "plugins": true, "replicas_max": 200, "memory_bytes_max": 64_u64 << 30}),
+                "\"2\""
+            )
         );
         assert_eq!(platform.get("/v1/tenants/demo").await.body, changed.body);
         assert_eq!(platform.world().await.generation, generation + 1);
@@ -47,6 +50,36 @@ async fn only_the_operator_turns_scripts_off_and_nodes_are_told_once() {
     let events = platform.send("GET", "/v1/events", &of_tenant, &[], None).await.body;
     assert_eq!(events["items"][0]["message"], "scripts of tenant demo were turned off");
     assert!(events["items"][1].is_null());
+}
+
+#[tokio::test]
+async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
+    let platform = TestPlatform::new().await;
+    let own = platform.key(Some(platform.tenant("demo").await), Role::Owner).await;
+    platform.tenant("other").await;
+    let set = async |token: &str, quotas| {
+        platform
+            .send("PATCH", "/v1/tenants/demo", token, &[], Some(&quotas))
+            .await
+    };
+    let create = async |tenant: &str, name: &str, shards: u16| {
+        let body = json!({"name": name, "shards": shards, "memory_bytes": 1 << 20, "password": PASSWORD});
+        platform.post(&format!("/v1/tenants/{tenant}/clusters"), &body).await
+    };
+    assert_eq!(create("demo", "huge", 101).await.is(), (409, "quota-exceeded"));
+    assert_eq!(set(&own, json!({"replicas_max": 1000})).await.status, 403);
+    assert_eq!(set(&platform.owner, json!({"replicas_max": 6})).await.status, 200);
+    assert_eq!(create("demo", "one", 2).await.status, 202);
+    let refused = create("demo", "two", 2).await;
+    let detail =
+        "the tenant has 4 primaries and replicas, and the cluster needs 4 more, but its quota replicas_max is 6";
+    assert!(refused.text.contains(detail), "{}", refused.text);
+    assert_eq!(create("other", "two", 2).await.status, 202);
+    // Each of these shards reserves 4 MiB.
+    for (memory_mib, status) in [(23, 409), (24, 202)] {
+        set(&platform.owner, json!({"memory_bytes_max": memory_mib << 20})).await;
+        assert_eq!(create("demo", "two", 1).await.status, status);
+    }
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use tenure_admin::calls;
-use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard};
+use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant};
 use tenure_engine::SLOTS;
 use tenure_server::{ClusterLayout, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
 use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec};
@@ -20,6 +20,9 @@ use crate::failure::{DEFECT, Failure, OrHint};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LONG_POLL: Duration = Duration::from_secs(10);
+/// Number of attempts to place the cluster. On a busy machine, a node that has just connected may look lost again, and the log may
+/// have no leader yet.
+const PLACEMENT_ATTEMPTS_MAX: u32 = 5;
 /// Limit for lists: more elements than any dev platform has.
 const ALL: usize = 10_000;
 
@@ -28,7 +31,6 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
     if exists(api)? {
         return Ok(());
     }
-    wait_for_nodes(api, saved.shape.data_nodes)?;
     let tenant = CreateTenant { name: DEMO.to_owned() };
     match api.try_send(calls::create_tenant(&tenant), Duration::ZERO) {
         Ok(_) => {}
@@ -36,6 +38,13 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
         Err(error) if code_of(&error) == Some("already-exists") => {}
         Err(error) => return Err(api.failure(error)),
     }
+    // The developer is the operator: only the machine limits this tenant.
+    let unlimited = UpdateTenant {
+        replicas_max: Some(1_000_000),
+        memory_bytes_max: Some(1 << 50),
+        ..UpdateTenant::default()
+    };
+    api.send(calls::update_tenant(DEMO, &unlimited))?;
     let shape = saved.shape;
     let cluster = CreateCluster {
         name: DEMO.to_owned(),
@@ -50,7 +59,15 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
         restore: None,
         password: saved.password.clone(),
     };
-    let change = api.send(calls::create_cluster(DEMO, &cluster, false))?;
+    let mut attempts = 1..PLACEMENT_ATTEMPTS_MAX;
+    let change = loop {
+        wait_for_nodes(api, shape.data_nodes)?;
+        match api.try_send(calls::create_cluster(DEMO, &cluster, false), Duration::ZERO) {
+            Err(error)
+                if matches!(code_of(&error), Some("no-capacity" | "log-unavailable")) && attempts.next().is_some() => {}
+            created => break created.map_err(|error| api.failure(error))?,
+        }
+    };
     match change.operation {
         Some(operation) => wait_until_ended(api, operation),
         None => Err(Failure::new(

@@ -5,6 +5,7 @@ use tenure_admin::{UpdateTenant, calls};
 
 use crate::api_client::ApiArguments;
 use crate::failure::Failure;
+use crate::output::size;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("settings").required(true).multiple(true))]
@@ -19,6 +20,12 @@ pub(crate) struct Arguments {
     /// Whether the tenant's clusters run their plugins. They stay attached. Either value clears the crashes that were blamed on them.
     #[arg(long, group = "settings")]
     plugins: Option<Switch>,
+    /// Maximum number of primaries and replicas of all of the tenant's clusters together. Existing clusters stay.
+    #[arg(long, group = "settings", value_name = "NUMBER")]
+    replicas_max: Option<u32>,
+    /// Maximum memory that nodes reserve for these primaries and replicas together, such as 128GiB.
+    #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
+    memory_max: Option<u64>,
     #[command(flatten)]
     api: ApiArguments,
 }
@@ -34,6 +41,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = UpdateTenant {
         scripts: arguments.scripts.map(|switch| switch == Switch::On),
         plugins: arguments.plugins.map(|switch| switch == Switch::On),
+        replicas_max: arguments.replicas_max,
+        memory_bytes_max: arguments.memory_max,
     };
     let tenant = client.send(calls::update_tenant(&arguments.name, &body))?;
     client
