@@ -282,8 +282,13 @@ impl Pipeline {
             lease_left: self.lease.left(now),
             credit_bytes: self.credit_left(open_bytes),
             unacknowledged_records: self.in_flight.len(),
-            unacknowledged_bytes: self.in_flight_bytes + self.unsealed_bytes(),
+            unacknowledged_bytes: self.unacknowledged_bytes(),
         }
+    }
+
+    /// Returns the size of the closed turns that have no verdict yet.
+    pub fn unacknowledged_bytes(&self) -> usize {
+        self.in_flight_bytes + self.unsealed_bytes()
     }
 
     /// Returns the time of the first attempt for each record that was released since the last call.

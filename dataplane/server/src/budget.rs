@@ -1,4 +1,4 @@
-//! Resources that all tenants of a node share: connections, and the memory that these use.
+//! Resources that all tenants of a node share: connections, the memory that these use, and that of writes on their way to the log.
 //! Guarantees that no tenant takes all of them. A tenant may have at most four times as much as is free, so there is always some left for
 //! others (A. K. Choudhury and E. L. Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches", IEEE/ACM Transactions on
 //! Networking, 1998). Connections that have not logged in belong to no tenant: they share a lobby.
@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tenure_lobby::Lobby;
 use tenure_types::TenantId;
+use tokio::sync::Semaphore;
 
 /// Maximum share of a tenant, as a multiple of the free amount.
 const FREE_MULTIPLE_MAX: usize = 4;
@@ -108,6 +109,14 @@ impl Share {
         of_free.saturating_sub(self.account.taken.load(Ordering::Relaxed)) / (FREE_MULTIPLE_MAX + 1)
     }
 
+    /// Changes the whole amount.
+    pub(crate) fn set(&self, now: usize) {
+        let before = self.own.get();
+        if before != now {
+            self.replace(before, now);
+        }
+    }
+
     /// Changes the amount used by one of the tenant's connections.
     pub(crate) fn replace(&self, before: usize, now: usize) {
         self.own.set(self.own.get().saturating_sub(before).saturating_add(now));
@@ -129,6 +138,8 @@ impl Drop for Share {
 pub(crate) struct Pools {
     pub(crate) connections: Arc<Pool>,
     pub(crate) memory_bytes: Arc<Pool>,
+    /// Effects that were applied to an image and have no verdict of the log yet.
+    uncommitted_bytes: Arc<Pool>,
     /// Connections that have not logged in, on all ports, by source address.
     pub(crate) lobby: Lobby,
 }
@@ -138,7 +149,16 @@ pub(crate) struct Pools {
 pub(crate) struct Budget {
     pub(crate) connections: Share,
     pub(crate) memory_bytes: Share,
+    pub(crate) uncommitted_bytes: Share,
+    /// Permits to load a snapshot.
+    pub(crate) loads: Semaphore,
 }
+
+/// Uncommitted effects that each tenant can always have, in bytes: as much as one busy shard keeps in flight.
+const UNCOMMITTED_BYTES_GUARANTEED: usize = 8 << 20;
+
+/// Maximum number of snapshots that one worker loads at the same time. Each load takes a thread, and a twelfth of the node's transfers.
+const LOADS_MAX: usize = 4;
 
 /// Number of connections that each tenant can always have.
 const CONNECTIONS_GUARANTEED: usize = 16;
@@ -155,12 +175,14 @@ const SEATS_MAX: usize = 8192;
 
 impl Pools {
     /// Creates the pools. The lobby gets a sixteenth of the connections, as long as they need no more than half as much memory again.
+    /// Uncommitted effects get half as much, too.
     pub(crate) fn new(connections_max: usize, memory_bytes_max: usize) -> Self {
         let seats = (connections_max / 16).min(memory_bytes_max / 2 / SEAT_BYTES);
         let seats = seats.clamp(SEATS_MIN, SEATS_MAX);
         Self {
             connections: Pool::new(connections_max.saturating_sub(seats), CONNECTIONS_GUARANTEED),
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
+            uncommitted_bytes: Pool::new(memory_bytes_max / 2, UNCOMMITTED_BYTES_GUARANTEED),
             lobby: Lobby::new(seats),
         }
     }
@@ -172,6 +194,8 @@ impl Budget {
         Rc::new(Self {
             connections: share(&pools.connections),
             memory_bytes: share(&pools.memory_bytes),
+            uncommitted_bytes: share(&pools.uncommitted_bytes),
+            loads: Semaphore::new(LOADS_MAX),
         })
     }
 
@@ -214,6 +238,7 @@ mod tests {
             Self {
                 connections: Pool::new(connections, 0),
                 memory_bytes: Pool::new(memory_bytes, 0),
+                uncommitted_bytes: Pool::new(memory_bytes / 2, 0),
                 lobby: Lobby::new(Self::TEST_SEATS),
             }
         }

@@ -48,6 +48,9 @@ const READ_BYTES_PER_POLL: usize = 64 << 10;
 /// Timeout of a request that waits for memory for its reply. Afterwards it fails.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Replies that rustls buffers for a client that doesn't read, in bytes.
+const UNFLUSHED_BYTES_MAX: usize = 64 << 10;
+
 /// Maximum number of bytes that are read after a request that waits.
 const PARKED_BYTES_AHEAD: usize = 64 << 10;
 
@@ -257,7 +260,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Requests that the latest turn left over run first. The input would grow without limit otherwise.
         let has_leftovers = matches!(
             self.stop,
-            Stop::Backlogged { .. } | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
+            Stop::Backlogged { .. } | Stop::TenantBacklogged | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
         );
         // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
         let parked_bytes = if let Stop::AwaitsUnpause { request_bytes } = self.stop {
@@ -327,7 +330,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match done.stop {
             Stop::Backlogged { behind } => self.request_backlog_wake_up(behind),
             Stop::AwaitsShard => self.replica.wake_when_ready(&self.client),
-            Stop::AwaitsMemory { .. } => self.replica.clients.wake_when_memory_is_freed(&self.client),
+            Stop::AwaitsMemory { .. } | Stop::TenantBacklogged => {
+                self.replica.clients.wake_when_memory_is_freed(&self.client)
+            }
             Stop::Closing => self.close(),
             Stop::Drained
             | Stop::LimitReached
@@ -388,7 +393,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.output.release(upto, |timed| tallies.replied(timed, now));
             }
         }
-        let is_backlogged = matches!(self.stop, Stop::Backlogged { .. });
+        let is_backlogged = matches!(self.stop, Stop::Backlogged { .. } | Stop::TenantBacklogged);
         let backlogged_since = self.waits_since.filter(|_| is_backlogged);
         let since = [self.output.held_since(), backlogged_since].into_iter().flatten().min();
         if self.client.held_since.get() != since {
@@ -419,7 +424,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Ended> {
         while !self.output.sendable().is_empty() {
             match Pin::new(&mut self.socket).poll_write(cx, self.output.sendable()) {
-                Poll::Pending => return Ok(()),
+                Poll::Pending => break,
                 Poll::Ready(Ok(0)) => return Err(Ended::ByClient),
                 Poll::Ready(Ok(bytes)) => {
                     self.output.advance(bytes);
@@ -493,6 +498,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.parser.memory_bytes(),
             self.session.memory_bytes(),
             self.client.inbox_bytes(),
+            if self.unflushed { UNFLUSHED_BYTES_MAX } else { 0 },
             if self.session.is_exporting() {
                 self.replica.export_reserved_bytes()
             } else {
@@ -517,7 +523,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp
             | Stop::AwaitsMemory { .. } => read == Read::MayHaveMore && self.may_read(),
-            Stop::Backlogged { .. } | Stop::Closing => false,
+            Stop::Backlogged { .. } | Stop::TenantBacklogged | Stop::Closing => false,
         }
     }
 }

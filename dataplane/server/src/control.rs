@@ -29,6 +29,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures::FutureExt;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_types::NodeId;
@@ -245,9 +246,10 @@ impl Control {
             source.mark_unchanged();
             let PendingModules { uncompiled, missing } = pending;
             if !uncompiled.is_empty() {
-                // Don't delay a newer state.
+                // Don't delay a newer state, nor the modules of other tenants that are not here yet.
                 tokio::select! {
                     () = self.compile(&uncompiled) => {}
+                    never = Box::pin(self.fetch(&missing).then(|_| std::future::pending())) => return never,
                     _ = wanted.changed() => {}
                 }
                 continue;

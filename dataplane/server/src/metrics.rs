@@ -429,7 +429,10 @@ impl Measurer {
         let mut workers = self.workers.borrow().clone();
         workers.retain(|worker| worker.orders.strong_count() > 0);
         let answers = join_all(workers.iter().map(ask)).await;
-        let silent = answers.iter().filter(|answer| answer.is_none()).count();
+        // A worker may have ended meanwhile, with its last replica.
+        let is_silent =
+            |(worker, answer): &(&WorkerHandle, &Option<_>)| answer.is_none() && worker.orders.strong_count() > 0;
+        let silent = workers.iter().zip(&answers).filter(is_silent).count();
         self.count.set(i64::try_from(workers.len()).unwrap_or(i64::MAX));
         self.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         self.stuck.reset();

@@ -59,7 +59,7 @@ use self::owner_change::OwnerChange;
 use self::pause::Pause;
 use self::role::Role;
 use self::watch::Watches;
-use crate::budget::Budget;
+use crate::budget::{Budget, Share};
 use crate::client::{Client, Clients, Push};
 use crate::clocks::{Clocks, Reading};
 use crate::cluster_name::ClusterName;
@@ -187,6 +187,9 @@ pub(crate) struct Replica {
     started_at: BootTime,
     durable_copies: usize,
     zone: Arc<str>,
+    budget: Rc<Budget>,
+    /// Effects without a verdict, as part of the tenant's budget.
+    uncommitted_bytes: Share,
     pub(crate) clients: Clients,
     pub(crate) counters: Counters,
     pub(crate) tallies: Tallies,
@@ -359,7 +362,9 @@ impl Replica {
             durable_copies: parts.durable_copies,
             zone: parts.zone,
             scripts: Scripts::new(Arc::clone(&parts.compiler), Rc::clone(&parts.budget)),
-            clients: Clients::new(parts.budget),
+            clients: Clients::new(Rc::clone(&parts.budget)),
+            uncommitted_bytes: parts.budget.uncommitted_bytes.take_anyway(0),
+            budget: parts.budget,
             counters: Counters::default(),
             tallies: Tallies::default(),
             statistics: Statistics::default(),

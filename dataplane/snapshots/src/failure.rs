@@ -30,6 +30,7 @@ impl From<OriginError> for Failure {
             OriginError::Source(error) => is_final(error),
             // The file may still be uploaded, and the snapshotter may be upgraded.
             OriginError::Store(_)
+            | OriginError::Behind { .. }
             | OriginError::Growing { .. }
             | OriginError::Unknown
             | OriginError::Put(_)

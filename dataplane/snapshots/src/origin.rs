@@ -23,7 +23,7 @@ use crate::objects::ObjectError;
 use crate::orders::{Moment, Order, Origin};
 use crate::pipe::{self, PieceReader};
 use crate::position::Position;
-use crate::replay::{Data, ReplayError, Replaying};
+use crate::replay::{Data, End, ReplayError, Replaying};
 use crate::round::{RoundError, Rounds};
 use crate::store::{Draft, PutError, Snapshot, StreamContents};
 
@@ -33,6 +33,12 @@ const GROWTH_CHECK_PAUSE: Duration = Duration::from_secs(5);
 /// Factor by which a compressed file may grow, in addition to the memory of the snapshotter. Other shards wait while the file is read.
 /// No uncompressed file reaches it: its strings unpack to at most 88 times their size.
 const COMPRESSION_RATIO_MAX: u64 = 100;
+
+/// Factor by which a restore may replay for longer than a snapshot does. Data nodes make a snapshot due long before.
+const RESTORE_REPLAY_FACTOR: u32 = 6;
+
+/// Memory that the parser of an import may use beyond the reservation of its shard, in bytes.
+const PARSER_BYTES: u64 = 16 << 20;
 
 /// Reason why the initial data cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +61,12 @@ pub(crate) enum OriginError {
         moment: Moment,
         /// Latest moment that can be restored.
         to: WallTime,
+    },
+    /// Replaying the records after the newest snapshot would hold up other tenants.
+    #[error("{stream} has too many slow writes since its newest snapshot: waiting for the next one")]
+    Behind {
+        /// Requested stream.
+        stream: StreamId,
     },
     /// The log has fewer records than at the time of the request. This happens only if it has lost a majority.
     #[error(
@@ -237,7 +249,12 @@ impl Rounds {
         if description.is_none() && contents.snapshots.is_empty() {
             return Err(too_early());
         }
+        let began = self.clock.boot();
         let before = self.before(&contents, moment, description).await?;
+        // Earlier replays were cut when their snapshots were made, and a deleted stream gets no further ones.
+        let is_after = |newest: &Snapshot| moment.includes(newest.manifest.lsn, newest.manifest.written_at);
+        let can_wait = description.is_some() && contents.snapshots.last().is_none_or(is_after);
+        let deadline = self.deadline(self.clock.boot().elapsed_since(began), RESTORE_REPLAY_FACTOR);
         let (data, position) = before.ok_or_else(too_early)?;
         let end = match description {
             Some(description) => description.tail,
@@ -247,7 +264,7 @@ impl Rounds {
         // All records of a deleted stream are in the archive.
         let trim = trim.or(end.filter(|_| description.is_none()));
         let mut history = History::from(position, stream, &self.store, log, &contents.parts, trim);
-        let mut replaying = Replaying::begin(data, self.memory_bytes_max, None);
+        let mut replaying = Replaying::begin(data, self.memory_bytes_max, can_wait.then_some(deadline));
         let mut is_past = false;
         while !is_past {
             let batch = match history.next(end).await {
@@ -267,7 +284,9 @@ impl Rounds {
             }
         }
         // If the moment lies within a turn, the data is that before the turn.
-        let (mut data, _) = replaying.finish().await?;
+        let (mut data, End::Complete | End::WithinTurn) = replaying.finish().await? else {
+            return Err(OriginError::Behind { stream });
+        };
         if description.is_none() && !is_past {
             let known = contents.snapshots.last().map(|newest| newest.manifest.begun_at);
             let to = known.map_or(data.written_at, |known| known.max(data.written_at));
@@ -365,35 +384,44 @@ impl Importing {
         };
         let unpacked_bytes = self.file_bytes.saturating_mul(COMPRESSION_RATIO_MAX);
         let limits = Limits {
-            memory_bytes_max: usize::try_from(self.memory_bytes_max).unwrap_or(usize::MAX),
+            memory_bytes_max: usize::try_from(self.reserved_bytes()).unwrap_or(usize::MAX),
             bytes_max: unpacked_bytes.saturating_add(self.memory_bytes_max),
         };
         decompressed(from)
             .map_err(|source| RdbError::Io { at: 0, source })
             .and_then(|from| rdb::read_within(limits, from, &mut image, wanted))
             .map_err(|error| self.refused(error))?;
-        self.check_memory(&image)?;
+        if order
+            .memory_bytes_max
+            .is_some_and(|max| image.memory_bytes() as u64 > max)
+        {
+            return Err(self.shard_full());
+        }
         // An import has data only. Older engines must be able to read its snapshot.
         image.load_event_classes(EventClasses::default());
         Ok(image)
     }
 
-    /// Fails if the data exceeds the memory that data nodes have reserved for the shard.
-    fn check_memory(&self, image: &Image) -> Result<(), OriginError> {
-        let memory_bytes = image.memory_bytes() as u64;
-        match self.order.memory_bytes_max {
-            Some(memory_bytes_max) if memory_bytes > memory_bytes_max => Err(OriginError::ShardFull {
-                file: self.file.clone(),
-                shard: self.order.shard.clone(),
-                memory_bytes_max,
-            }),
-            Some(_) | None => Ok(()),
+    /// Returns the memory that the import may use: what the scheduler has reserved for it.
+    fn reserved_bytes(&self) -> u64 {
+        let of_shard = self.order.data_bytes_max().saturating_add(PARSER_BYTES);
+        of_shard.min(self.memory_bytes_max)
+    }
+
+    fn shard_full(&self) -> OriginError {
+        OriginError::ShardFull {
+            file: self.file.clone(),
+            shard: self.order.shard.clone(),
+            memory_bytes_max: self.order.memory_bytes_max.unwrap_or(u64::MAX),
         }
     }
 
     fn refused(&self, source: RdbError) -> OriginError {
         let file = self.file.clone();
         if matches!(source, RdbError::TooLarge { .. }) {
+            if self.reserved_bytes() < self.memory_bytes_max {
+                return self.shard_full();
+            }
             return OriginError::SnapshotterFull {
                 file,
                 shard: self.order.shard.clone(),

@@ -362,7 +362,7 @@ impl Rounds {
             .unwrap_or(base.position);
         let log = self.log.as_ref();
         let mut history = History::from(from, stream, &self.store, log, &contents.parts, description.trim);
-        let deadline = self.deadline(base.load_time);
+        let deadline = self.deadline(base.load_time, 1);
         let mut replaying = Replaying::begin(base.data, self.memory_bytes_max, Some(deadline));
         let manifest = base.snapshot.as_ref().map(|snapshot| &snapshot.manifest);
         while let Some(mut batch) = history.next(end.tail).await? {
@@ -413,12 +413,12 @@ impl Rounds {
         })
     }
 
-    /// Returns the deadline of a replay that begins now.
-    fn deadline(&self, load_time: Duration) -> Deadline {
+    /// Returns the deadline of a replay that begins now, and may take `factor` times as long as that for a snapshot.
+    pub(crate) fn deadline(&self, load_time: Duration, factor: u32) -> Deadline {
         let time = self.replay_time_min.max(load_time.saturating_mul(REPLAY_PER_LOAD));
         Deadline {
             clock: Arc::clone(&self.clock),
-            at: self.clock.boot().saturating_add(time),
+            at: self.clock.boot().saturating_add(time.saturating_mul(factor)),
         }
     }
 

@@ -1,19 +1,31 @@
 //! Logging to stderr, as text for people or JSON for machines.
 //! stdout is reserved for the output of commands. The variable TENURE_LOG selects what is logged, such as `info` or
 //! `info,tenure_log_node=debug`. The default is `info`, but only warnings from openraft.
+//! A thread logs each kind of line only so often, so that clients can't fill the disk, or hide the lines of other tenants.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::env;
 use std::io;
+use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use serde::Deserialize;
-use tracing_subscriber::EnvFilter;
+use tracing::callsite::Identifier;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::failure::{DEFECT, Failure, OrHint};
 
 const FILTER_VARIABLE: &str = "TENURE_LOG";
 /// Default filter. openraft logs its whole state at info level, with every vote.
 const FILTER_DEFAULT: &str = "info,openraft=warn";
+
+/// Number of lines that one statement may log on one thread within an interval: 50 each second, and all at once if it likes.
+const LINES_MAX: u32 = 3000;
+const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -33,12 +45,34 @@ pub(crate) fn start(format: LogFormat) -> Result<(), Failure> {
         .with_env_filter(filter)
         .with_writer(io::stderr);
     let started = match format {
-        LogFormat::Text => builder.with_ansi(false).try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+        LogFormat::Text => builder.with_ansi(false).finish().with(RateLimit).try_init(),
+        LogFormat::Json => builder.json().flatten_event(true).finish().with(RateLimit).try_init(),
     };
     started
         .map_err(|error| anyhow!("could not start logging: {error}"))
         .or_hint(DEFECT)
+}
+
+/// Drops the lines of a statement beyond [`LINES_MAX`]. Lines for debugging have no limit.
+struct RateLimit;
+
+impl<S: Subscriber> Layer<S> for RateLimit {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        thread_local! {
+            /// Start of the interval and number of lines in it, for each statement.
+            static LINES: RefCell<HashMap<Identifier, (Instant, u32)>> = RefCell::default();
+        }
+        let count = |lines: &RefCell<HashMap<_, _>>| {
+            let (mut lines, now) = (lines.borrow_mut(), Instant::now());
+            let (since, count) = lines.entry(event.metadata().callsite()).or_insert((now, 0_u32));
+            if now.duration_since(*since) >= INTERVAL {
+                (*since, *count) = (now, 0);
+            }
+            *count = count.saturating_add(1);
+            *count <= LINES_MAX
+        };
+        *event.metadata().level() > Level::INFO || LINES.try_with(count).unwrap_or(true)
+    }
 }
 
 fn filter(text: Option<&str>) -> Result<EnvFilter, Failure> {
@@ -59,6 +93,19 @@ mod tests {
         for text in [None, Some(""), Some(" ")] {
             assert_eq!(filter(text).unwrap().to_string(), "openraft=warn,info");
         }
+    }
+
+    #[test]
+    fn a_flood_of_one_line_is_cut_and_other_lines_are_still_logged() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap()).finish();
+        tracing::subscriber::with_default(subscriber.with(RateLimit), || {
+            (0..2 * LINES_MAX).for_each(|_| tracing::info!("flood"));
+            tracing::info!("other");
+        });
+        let logged = std::fs::read_to_string(file.path()).unwrap();
+        let count = |text| u32::try_from(logged.matches(text).count()).unwrap();
+        assert_eq!((count(": flood"), count(": other")), (LINES_MAX, 1));
     }
 
     #[test]

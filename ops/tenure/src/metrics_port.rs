@@ -251,9 +251,14 @@ async fn metrics(State(state): State<Arc<HandlerState>>, headers: HeaderMap) -> 
     if let Some(measure) = state.measure.get() {
         measure().await;
     }
-    let mut text = String::new();
-    match TextEncoder::new().encode_utf8(&state.registry.gather(), &mut text) {
-        Ok(()) => ([(header::CONTENT_TYPE, TEXT)], text).into_response(),
+    // Many shards have many series, and this thread also reports to the control plane.
+    let registry = state.registry.clone();
+    let encoding = tokio::task::spawn_blocking(move || TextEncoder::new().encode_to_string(&registry.gather()));
+    match encoding
+        .await
+        .unwrap_or_else(|ended| Err(prometheus::Error::Msg(ended.to_string())))
+    {
+        Ok(text) => ([(header::CONTENT_TYPE, TEXT)], text).into_response(),
         Err(error) => {
             warn!(%error, "could not encode the metrics");
             (StatusCode::INTERNAL_SERVER_ERROR, "see the log of this process\n").into_response()

@@ -54,6 +54,8 @@ pub(super) enum Stop {
     OutputFull,
     /// The next request waits until this ticket is released, because the log is behind.
     Backlogged { behind: Ticket },
+    /// The next request waits until the log has caught up with the tenant's shards on this node.
+    TenantBacklogged,
     /// The next request waits for an owner of the shard.
     AwaitsShard,
     /// The next request waits for something that will wake the client: the end of another client's script, or links to other replicas.
@@ -142,6 +144,9 @@ impl<'c> Run<'c> {
                     let args = Args::new(parser.source(rest), parser.parts());
                     if let Some(behind) = self.waits_for_log(args, &turn) {
                         break Stop::Backlogged { behind };
+                    }
+                    if self.replica.is_tenant_backlogged() && self.may_write(args) {
+                        break Stop::TenantBacklogged;
                     }
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tenure_types::TenantId;
 use tracing::{info, warn};
 
 use super::Control;
@@ -15,8 +16,8 @@ use crate::replica::Refused;
 /// Modules that plugins of the layout need and that can't run yet.
 #[derive(Debug, Default)]
 pub(super) struct PendingModules {
-    /// Modules that have not been looked up on disk and compiled yet.
-    pub(super) uncompiled: BTreeSet<ModuleId>,
+    /// For each tenant, the first of its modules that has not been looked up on disk and compiled yet. So tenants take turns.
+    pub(super) uncompiled: BTreeMap<TenantId, ModuleId>,
     /// Modules that must be fetched from the control plane, because they are not on disk or unreadable.
     pub(super) missing: BTreeSet<ModuleId>,
 }
@@ -46,7 +47,7 @@ impl Control {
                         }
                         // The module will be compiled soon, so nothing is refused.
                         Err(ModuleError::NotCompiled) => {
-                            pending.uncompiled.insert(plugin.sha256);
+                            pending.uncompiled.entry(of.tenant).or_insert(plugin.sha256);
                             continue;
                         }
                         Err(error) => self.reason_for(plugin.sha256, &error, &mut pending),
@@ -83,9 +84,9 @@ impl Control {
     }
 
     /// Compiles these modules from disk, one after the other.
-    pub(super) async fn compile(&self, uncompiled: &BTreeSet<ModuleId>) {
+    pub(super) async fn compile(&self, uncompiled: &BTreeMap<TenantId, ModuleId>) {
         if let Some(modules) = &self.modules {
-            for id in uncompiled {
+            for id in uncompiled.values() {
                 modules.compile(*id).await;
             }
         }

@@ -266,13 +266,6 @@ fn check_clusters(
             .and_then(|()| HostedCluster::of(cluster, before))
         {
             Ok(cluster) => {
-                for (plugin, fault) in &cluster.failed_plugins {
-                    warn!(cluster = %name.name, plugin, %fault, "could not start a plugin");
-                    refused.push(Refused {
-                        plugin: Some(plugin.clone()),
-                        ..Refused::new(name.clone(), None, fault)
-                    });
-                }
                 clusters.insert(name, cluster);
             }
             Err(error) => {

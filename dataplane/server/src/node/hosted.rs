@@ -8,7 +8,6 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Weak};
 
 use rustls::ServerConfig;
-use tenure_plugin_abi::Fault;
 use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -41,8 +40,6 @@ pub(super) struct HostedCluster {
     pub(super) tls: Option<Arc<ServerConfig>>,
     /// Separate from the layout, because connections keep the layout for longer than a plugin is attached.
     pub(super) plugins: Vec<Arc<Attached>>,
-    /// Plugins that could not start, with their errors.
-    pub(super) failed_plugins: Vec<(String, Fault)>,
 }
 
 /// Replica and its worker.
@@ -196,7 +193,7 @@ impl HostedCluster {
     /// resumed.
     pub(super) fn of(mut layout: ClusterLayout, before: Option<&Self>) -> Result<Self, StartError> {
         let attached = before.map(|before| before.plugins.as_slice()).unwrap_or_default();
-        let (plugins, failed_plugins) = Attached::all(&layout, attached);
+        let plugins = Attached::all(&layout, attached);
         layout.plugins = Vec::new();
         let reusable = before.filter(|before| before.layout.tls == layout.tls);
         let tls = match (reusable, &layout.tls) {
@@ -213,7 +210,6 @@ impl HostedCluster {
             layout: Arc::new(layout),
             tls,
             plugins,
-            failed_plugins,
         })
     }
 }

@@ -58,10 +58,10 @@ impl Attached {
         }
     }
 
-    /// Returns the plugins of a cluster, and the faults of those that don't start. Unchanged plugins are taken from
-    /// `before`. While a plugin isn't ready or doesn't start, its previous version stays.
-    pub(crate) fn all(cluster: &ClusterLayout, before: &[Arc<Self>]) -> (Vec<Arc<Self>>, Vec<(String, Fault)>) {
-        let (mut all, mut refused) = (Vec::new(), Vec::new());
+    /// Returns the plugins of a cluster. Unchanged plugins are taken from `before`. While a plugin isn't ready, its previous
+    /// version stays. Starts none: a tenant's code runs only on its workers, and the control plane has checked that it starts.
+    pub(crate) fn all(cluster: &ClusterLayout, before: &[Arc<Self>]) -> Vec<Arc<Self>> {
+        let mut all = Vec::new();
         for layout in &cluster.plugins {
             if let Some(same) = before
                 .iter()
@@ -70,11 +70,7 @@ impl Attached {
                 all.push(Arc::clone(same));
                 continue;
             }
-            let mut new = Self::new(cluster, layout.clone());
-            if let Err(fault) = new.check_start() {
-                refused.push((layout.name.clone(), fault));
-                new.layout.module = None;
-            }
+            let new = Self::new(cluster, layout.clone());
             let has_name = |attached: &&Arc<Self>| attached.layout.name == layout.name;
             match before.iter().find(has_name) {
                 Some(before) if new.module().is_none() => all.push(Arc::clone(before)),
@@ -89,7 +85,7 @@ impl Attached {
         for attached in &all {
             attached.is_on.store(cluster.tenant_spec.plugins, Ordering::Relaxed);
         }
-        (all, refused)
+        all
     }
 
     fn evicts(&self) -> bool {
@@ -113,15 +109,6 @@ impl Attached {
         let module = self.module().filter(|_| self.is_on()).ok_or(Fault::NoRoom)?;
         let instance = existing.map_or_else(|| module.instantiate(self.cluster.tenant), Ok)?;
         Ok((instance, inside))
-    }
-
-    /// Checks that the plugin starts, before it replaces another version. Succeeds if there is no capacity for the
-    /// check: a tenant that has reached its limit of instances could not update its plugins otherwise.
-    fn check_start(&self) -> Result<(), Fault> {
-        match self.enter(None) {
-            Err(fault) if !fault.is_want_of_room() => Err(fault),
-            Ok(_) | Err(_) => Ok(()),
-        }
     }
 
     /// Returns why the plugin's commands don't run, for an operator. `None` if they run.

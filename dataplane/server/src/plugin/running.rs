@@ -17,6 +17,7 @@ use tracing::{debug, error, warn};
 
 use super::guest_log::GuestLog;
 use super::{Attached, CallHost, Natives, PluginCommand, PluginError};
+use crate::budget::{Budget, Share};
 
 /// Maximum length of a command's name, in bytes.
 const NAME_BYTES_MAX: usize = tenure_plugin_abi::COMMAND_NAME_BYTES_MAX;
@@ -25,6 +26,7 @@ const NAME_BYTES_MAX: usize = tenure_plugin_abi::COMMAND_NAME_BYTES_MAX;
 #[derive(Debug)]
 pub(crate) struct Plugins {
     natives: Rc<Natives>,
+    budget: Rc<Budget>,
     current: RefCell<Current>,
 }
 
@@ -44,9 +46,10 @@ pub(crate) enum FoundPlugin {
 }
 
 impl Plugins {
-    pub(crate) fn new(natives: Rc<Natives>, attached: &[Arc<Attached>]) -> Rc<Self> {
+    pub(crate) fn new(natives: Rc<Natives>, budget: Rc<Budget>, attached: &[Arc<Attached>]) -> Rc<Self> {
         let plugins = Self {
             natives,
+            budget,
             current: RefCell::default(),
         };
         plugins.replace(attached);
@@ -55,8 +58,8 @@ impl Plugins {
 
     /// Attaches the plugins of a cluster without a node.
     #[cfg(test)]
-    pub(crate) fn of(cluster: &crate::layout::ClusterLayout) -> Rc<Self> {
-        Self::new(Rc::new(Natives::new()), &Attached::all(cluster, &[]).0)
+    pub(crate) fn of(cluster: &crate::layout::ClusterLayout, budget: Rc<Budget>) -> Rc<Self> {
+        Self::new(Rc::new(Natives::new()), budget, &Attached::all(cluster, &[]))
     }
 
     /// Replaces the attached plugins.
@@ -72,7 +75,7 @@ impl Plugins {
                 .running
                 .iter()
                 .find(|running| Arc::ptr_eq(&running.attached, attached));
-            let running = same.cloned().unwrap_or_else(|| Running::new(attached, &self.natives));
+            let running = same.cloned().unwrap_or_else(|| Running::new(attached, self));
             next.running.push(running);
         }
         for running in &next.running {
@@ -141,6 +144,8 @@ pub(crate) struct Running {
     instance: Cell<Option<Box<dyn Instance>>>,
     /// Memory of the instance when it was last recorded, in bytes.
     memory_bytes: Cell<usize>,
+    /// The same memory, as part of the tenant's budget.
+    memory: Share,
     /// Host for the next call. `None` before the first call and during a call.
     host: Cell<Option<Box<CallHost>>>,
 }
@@ -154,11 +159,12 @@ impl std::fmt::Debug for Running {
 }
 
 impl Running {
-    fn new(attached: &Arc<Attached>, natives: &Rc<Natives>) -> Rc<Self> {
+    fn new(attached: &Arc<Attached>, plugins: &Plugins) -> Rc<Self> {
         Rc::new(Self {
             attached: Arc::clone(attached),
             log: GuestLog::default(),
-            natives: Rc::clone(natives),
+            natives: Rc::clone(&plugins.natives),
+            memory: plugins.budget.memory_bytes.take_anyway(0),
             instance: Cell::new(None),
             memory_bytes: Cell::new(0),
             host: Cell::new(None),
@@ -263,13 +269,18 @@ impl Running {
         self.attached.layout.name.clone()
     }
 
+    /// Keeps the instance for the next call, if the tenant has memory for it. Otherwise that call starts a new one.
     fn keep(&self, instance: Box<dyn Instance>) {
         self.note_memory(instance.memory_bytes());
+        if self.memory.is_over() {
+            return self.note_memory(0);
+        }
         self.instance.set(Some(instance));
     }
 
     fn note_memory(&self, bytes: usize) {
         self.attached.tally.note_memory(self.memory_bytes.replace(bytes), bytes);
+        self.memory.set(bytes);
     }
 
     fn note_fault(&self, now: BootTime, fault: Fault) -> PluginError {

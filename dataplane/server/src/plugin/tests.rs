@@ -245,7 +245,7 @@ async fn plugins_that_are_turned_off_neither_start_nor_run() {
     let refused = "-NOPERM Plugins are turned off for this tenant. Ask the operator of the platform\r\n";
     for (is_on, instances) in [(false, 0), (true, 1), (false, 1)] {
         cluster.tenant_spec.plugins = is_on;
-        attached = Attached::all(&cluster, &attached).0;
+        attached = Attached::all(&cluster, &attached);
         served.replica.plugins().replace(&attached);
         peer.ask("T2.NOOP", if is_on { "+1.0.0\r\n" } else { refused }).await;
         let running = served.replica.plugins().eviction_policy().unwrap();
@@ -262,10 +262,7 @@ async fn plugins_that_are_turned_off_neither_start_nor_run() {
 async fn a_transaction_with_a_detached_plugin_does_not_run() {
     let plugin = FakePlugin::new("t2", "1.0.0");
     let served = serve(cluster()).await;
-    served
-        .replica
-        .plugins()
-        .replace(&Attached::all(&with(&[&plugin]), &[]).0);
+    served.replica.plugins().replace(&Attached::all(&with(&[&plugin]), &[]));
     let mut peer = served.connect().await;
     peer.ask("T2.NOOP", "+1.0.0\r\n").await;
     assert_eq!(plugin.instances(), 1);
@@ -296,10 +293,7 @@ async fn a_transaction_runs_the_version_that_is_attached_at_exec() {
     peer.ask("MULTI", "+OK\r\n").await;
     peer.ask("T2.NOOP", "+QUEUED\r\n").await;
     let newer = FakePlugin::new("t2", "2.0.0");
-    served
-        .replica
-        .plugins()
-        .replace(&Attached::all(&with(&[&newer]), &[]).0);
+    served.replica.plugins().replace(&Attached::all(&with(&[&newer]), &[]));
     assert_eq!((plugin.instances(), newer.instances()), (0, 0));
     peer.ask("EXEC", "*1\r\n+2.0.0\r\n").await;
 }
@@ -316,17 +310,18 @@ async fn a_plugin_without_calls_has_no_instance() {
     }
 }
 
-/// A tenant that has reached its limit of instances can still update a plugin.
 #[tokio::test(flavor = "local")]
-async fn a_plugin_is_attached_even_without_capacity_to_check_it() {
-    let (served, _) = served().await;
-    let newer = FakePlugin::new("t2", "2.0.0");
-    newer.set_full(true);
-    let (attached, refused) = Attached::all(&with(&[&newer]), &[]);
-    assert_eq!(refused, []);
-    served.replica.plugins().replace(&attached);
-    newer.set_full(false);
-    served.connect().await.ask("T2.NOOP", "+2.0.0\r\n").await;
+async fn an_instance_is_kept_between_calls_only_within_the_memory_of_its_tenant() {
+    let (served, plugin) = served().await;
+    let mut peer = served.connect().await;
+    peer.ask("T2.NOOP", "+1.0.0\r\n").await;
+    assert_eq!(plugin.instances(), 1);
+    let rest = served.replica.budget().memory_bytes.take_anyway(usize::MAX / 8);
+    peer.ask("T2.NOOP", "+1.0.0\r\n").await;
+    assert_eq!(plugin.instances(), 0);
+    drop(rest);
+    peer.ask("T2.NOOP", "+1.0.0\r\n").await;
+    assert_eq!(plugin.instances(), 1);
 }
 
 #[tokio::test(flavor = "local")]
@@ -419,10 +414,7 @@ async fn a_plugin_with_too_many_faults_is_quarantined() {
     }
     peer.request("T2.NOOP").await;
     peer.skip_until("for another 120 s: trapped: unreachable\r\n").await;
-    served
-        .replica
-        .plugins()
-        .replace(&Attached::all(&with(&[&plugin]), &[]).0);
+    served.replica.plugins().replace(&Attached::all(&with(&[&plugin]), &[]));
     peer.ask("T2.NOOP", "+1.0.0\r\n").await;
 }
 
@@ -527,7 +519,7 @@ async fn expired_keys_remain_deleted_when_the_call_fails() {
 async fn calls_are_counted() {
     let plugin = FakePlugin::new("t2", "1.0.0");
     let served = serve(with(&[])).await;
-    let (attached, _) = Attached::all(&with(&[&plugin]), &[]);
+    let attached = Attached::all(&with(&[&plugin]), &[]);
     served.replica.plugins().replace(&attached);
     for words in ["T2.NOOP", "T2.TRAP a x", "T2.REFUSE a x", "T2.NOOP", "T2.ROLL"] {
         run_alone(&served, words);

@@ -11,12 +11,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tenure_log::{Appended, CallError, Fenced, Unknown, Unsettled};
-use tenure_ownership::{Attempt, Step, TURN_BYTES_MAX};
+use tenure_ownership::{Attempt, Pipeline, Step, TURN_BYTES_MAX};
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::role::{Broken, Halted};
-use super::{Replica, wake_longest_waiting_first};
+use super::{Replica, State, wake_longest_waiting_first};
 
 /// Maximum number of appends in flight per shard. Turns that are executed meanwhile share the next record. With fewer appends the
 /// log would be idle, with more the records would be smaller.
@@ -25,6 +25,18 @@ const APPENDS_MAX: usize = 4;
 /// Pause before all records without a verdict are resent. Doubles after each attempt without success.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(5);
 const RESEND_AFTER_MAX: Duration = Duration::from_millis(200);
+
+/// Unit in which uncommitted effects are counted, in bytes, so that small writes never touch the counters that all threads share.
+const CHARGED_BYTES: usize = 256 << 10;
+
+/// Returns the uncommitted effects of a replica to the tenant's budget when it is dropped.
+struct Charged<'r>(&'r Replica);
+
+impl Drop for Charged<'_> {
+    fn drop(&mut self) {
+        self.0.uncommitted_bytes.set(0);
+    }
+}
 
 type Answers = FuturesUnordered<BoxFuture<'static, (Attempt, Result<Appended, CallError<Unsettled>>)>>;
 
@@ -54,7 +66,9 @@ pub(super) async fn commit(replica: &Replica) -> EpochEnd {
     // increase its load. Every append gets an answer, because the client of the log has a deadline.
     let mut answers_first = false;
     let mut end = pin!(replica.epoch_ended());
+    let _charged = Charged(replica);
     loop {
+        replica.charge_uncommitted(&replica.state.borrow());
         let awaits_more = answers.len() < APPENDS_MAX && replica.awaits_more_turns();
         if resend_at.is_none()
             && let Err(broken) = send(replica, &mut answers, awaits_more)
@@ -117,13 +131,25 @@ fn send(replica: &Replica, answers: &mut Answers, awaits_more: bool) -> Result<(
             return Ok(());
         };
         let attempt = sending.attempt;
-        let answer = replica.log.append(sending.append);
+        let answer = replica.log.append_for(replica.cluster().tenant, sending.append);
         answers.push(answer.map(move |answer| (attempt, answer)).boxed());
     }
     Ok(())
 }
 
 impl Replica {
+    /// Counts the effects without a verdict for the tenant. Those of a paused script count as memory of its connection.
+    pub(super) fn charge_uncommitted(&self, state: &State) {
+        let bytes = |pipeline: &Pipeline| pipeline.unacknowledged_bytes() + state.image.settled_bytes();
+        let bytes = state.role.pipeline().map_or(0, bytes);
+        self.uncommitted_bytes.set(bytes - bytes % CHARGED_BYTES);
+    }
+
+    /// Whether writes have to wait, because the tenant's shards on this node together have too many effects without a verdict.
+    pub(crate) fn is_tenant_backlogged(&self) -> bool {
+        self.uncommitted_bytes.is_over()
+    }
+
     /// Marks all records without a verdict as unsent.
     fn begin_attempt(&self) {
         if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {

@@ -150,12 +150,15 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
 /// Loads the newest snapshot, if the log continues it. `log` is a description from before the call.
 async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnapshot> {
     let snapshots = replica.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
+    // The semaphore is never closed.
+    let permit = replica.budget.loads.acquire().await;
     info!(?replica, "reading the newest snapshot");
     let asked_at = replica.clock.boot();
     let options = image_options(&replica.cluster());
     let reading = replica.start_loading(log.appended_bytes);
     let newest = snapshots.newest(replica.stream(), options, reading);
     let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
+    drop(permit);
     let position = LogPosition {
         tail: snapshot.lsn,
         chain: snapshot.chain,

@@ -1,9 +1,10 @@
-//! Maintenance by the owner: deletes expired keys and fields, and writes once that a newer engine version owns the shard.
+//! Maintenance by the owner: deletes expired keys and fields, evicts what the last write left above the memory limit, and writes once that a newer engine version owns the shard.
 //! Guarantees that a shard without keys that expire soon causes no work, and that each pass is bounded. If more keys have expired than
 //! one pass deletes, the next pass follows as soon as the log accepts it, so expired keys don't accumulate.
 
 use std::time::Duration;
 
+use tenure_engine::command::Flags;
 use tenure_ownership::Standing;
 
 use super::{Replica, Turn};
@@ -47,7 +48,7 @@ pub(super) async fn maintain<T>(replica: &Replica) -> T {
                 () = changed => {}
             }
         }
-        work = replica.delete_expired();
+        work = replica.delete_expired().max(replica.evict_excess());
     }
 }
 
@@ -69,6 +70,16 @@ impl Replica {
         // Consumers may be blocked on a stream that has expired.
         self.blocked.wake_if_changed();
         work
+    }
+
+    /// Evicts keys if the memory limit is exceeded, because a shard must not keep its margin while nobody writes. Returns the work.
+    fn evict_excess(&self) -> usize {
+        if !self.state.borrow().image.is_over_limit() {
+            return 0;
+        }
+        let mut turn = self.begin_turn();
+        let may_evict = may_write(&turn) && turn.can_run(Flags::WRITE).is_ok() && turn.backlog(true).is_none();
+        if may_evict && turn.evict_excess() { WORK_MAX } else { 0 }
     }
 
     /// Writes a tick if no record shows yet that this engine version owns the shard. Without the control plane, replicas learn engine

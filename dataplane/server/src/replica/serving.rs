@@ -24,11 +24,12 @@ use crate::topology::Topology;
 impl ReplicaParts {
     /// Returns the parts of a replica for the first shard of a cluster.
     pub(crate) fn for_tests(node: NodeId, cluster: ClusterLayout, clock: Arc<dyn Clock>, log: Arc<dyn Log>) -> Self {
+        let budget = Budget::of(&Pools::for_tests(), cluster.tenant);
         Self {
             node,
             shard: cluster.shards[0].clone(),
-            plugins: Plugins::of(&cluster),
-            budget: Budget::of(&Pools::for_tests(), cluster.tenant),
+            plugins: Plugins::of(&cluster, Rc::clone(&budget)),
+            budget,
             compiler: crate::testing::compiler(),
             topology: Topology::new(cluster),
             clock: Clocks::new(clock),
@@ -83,6 +84,11 @@ impl Replica {
     pub(crate) fn load_for_tests(&self, snapshot: Reading) {
         self.start_loading(0).send_replace(Some(snapshot));
         self.state.borrow_mut().role = Role::Loading;
+    }
+
+    /// Returns the budget of the tenant.
+    pub(crate) fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// Renews the lease, like the worker.

@@ -498,6 +498,17 @@ impl<'r> Turn<'r> {
         Ok(())
     }
 
+    /// Evicts some of the keys above the memory limit, without a command. Returns whether more can be evicted.
+    pub(super) fn evict_excess(&mut self) -> bool {
+        self.begin_change(Flags::WRITE);
+        let has_keys = self.evict().is_ok();
+        self.note();
+        self.deliver_messages(|| None);
+        // No client gets a reply for this.
+        self.has_written = false;
+        has_keys && self.state.image.is_over_limit()
+    }
+
     /// Whether there is credit to delete expired keys.
     pub(super) fn can_expire(&self) -> bool {
         self.mode == Mode::Primary && self.state.script.is_none()
@@ -660,6 +671,7 @@ impl Drop for Turn<'_> {
             pipeline.note_turn();
         }
         if self.state.image.effects_bytes() > 0 {
+            self.replica.charge_uncommitted(&self.state);
             self.replica.new_effects.notify_one();
         }
         self.replica.news.note_activity();

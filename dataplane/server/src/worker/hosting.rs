@@ -178,7 +178,7 @@ impl Hosting {
         let new = || Cluster {
             topology: Topology::new(ClusterLayout::clone(&layout)),
             tls: Rc::new(TlsSettings::new(tls.clone())),
-            plugins: Plugins::new(Rc::clone(&self.natives), &plugins),
+            plugins: Plugins::new(Rc::clone(&self.natives), Rc::clone(&self.budget), &plugins),
             config: ClusterConfig { layout, tls, plugins },
         };
         let cluster = self.clusters.entry(key.clone()).or_insert_with(new);

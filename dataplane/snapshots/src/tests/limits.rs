@@ -77,6 +77,24 @@ async fn a_slow_replay_is_cut_between_turns_and_the_next_round_continues_there()
 }
 
 #[tokio::test]
+async fn a_restore_that_would_replay_for_long_waits_for_the_next_snapshot() {
+    let (world, mut writer) = with_slow_replays(with_window()).await;
+    writer.write_some(3).await;
+    let (stream, restore) = beginning(2, moment(world.clock.wall()));
+    world.order(&[with_window(), restore.clone()]);
+    world.settle().await;
+    let reported = world.reported(stream);
+    assert!(reported.failure.unwrap().contains("waiting for the next one") && !reported.failure_is_final);
+    world.clock.advance(Duration::from_secs(60));
+    world.order(&[requested_now(&world, with_window()), restore]);
+    world.settle().await;
+    world.clock.advance(Duration::from_secs(60));
+    world.settle().await;
+    let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
+    assert_eq!(begun.image.digest(), writer.digest());
+}
+
+#[tokio::test]
 async fn the_rest_of_a_replay_that_was_cut_is_due_however_short_it_is() {
     let (world, mut writer) = with_slow_replays(order_of(STREAM)).await;
     writer.write_some(40).await;

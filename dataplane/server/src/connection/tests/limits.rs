@@ -351,3 +351,49 @@ async fn idle_connections_have_no_buffers() {
     drop(peers);
     until(|| served.replica.clients.len() == 0).await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn writes_wait_while_the_shards_of_their_tenant_together_are_too_far_ahead_of_the_log() {
+    let (served, mut writer) = serve_peer(cluster()).await;
+    let uncommitted = &served.replica.budget().uncommitted_bytes;
+    // As if other shards had taken all but half a MiB.
+    let _others = uncommitted.take_anyway(uncommitted.available() - (512 << 10));
+    served.hold();
+    writer.request(&format!("SET a {}", "x".repeat(900 << 10))).await;
+    until(|| served.replica.is_tenant_backlogged()).await;
+    let mut waiting = served.connect().await;
+    waiting.request("SET b 1").await;
+    until(|| {
+        served
+            .replica
+            .clients
+            .list()
+            .iter()
+            .filter(|client| client.held_since.get().is_some())
+            .count()
+            == 2
+    })
+    .await;
+    served.connect().await.ask("GET b", "$-1\r\n").await;
+    served.release();
+    writer.expect("+OK\r\n").await;
+    until(|| !served.replica.is_tenant_backlogged()).await;
+    sweep_replica(&served.replica, Duration::MAX);
+    waiting.expect("+OK\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_shard_that_evicts_returns_to_its_limit_without_another_write() {
+    let (served, mut peer) = serve_peer(limited(ClusterSpec {
+        memory_bytes: 1 << 20,
+        eviction_policy: tenure_types::EvictionPolicy::AllKeysLru,
+        ..ClusterSpec::default()
+    }))
+    .await;
+    for key in ["a", "b"] {
+        peer.ask(&format!("SET {key} {}", "x".repeat(700 << 10)), "+OK\r\n")
+            .await;
+    }
+    until(|| !served.replica.begin_turn().image().is_over_limit()).await;
+    peer.ask("DBSIZE", ":1\r\n").await;
+}
