@@ -91,6 +91,10 @@ struct Arguments {
     /// Python interpreter with redis-py 5 or newer. Without redis-py, this client is left out and the report says so.
     #[arg(long, value_name = "FILE", default_value = "python3")]
     python: PathBuf,
+    /// Keeps results and report in a folder of this name next to the binary. Other results don't count, and the documentation
+    /// stays as it is.
+    #[arg(long, value_name = "NAME")]
+    apart: Option<String>,
 }
 
 /// Settings of all scenarios.
@@ -114,7 +118,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode> {
     let binary = find_binary()?;
     let origin = Origin::of(&binary)?;
     let command: Vec<_> = std::env::args().skip(1).collect();
-    let results = Results::kept_beside(&binary, &origin, command.join(" "))?;
+    let results = Results::kept_beside(&binary, &origin, arguments.apart.as_deref(), command.join(" "))?;
     let machine = Machine::look(results.folder())?;
     let python = Python::find(&arguments.python);
     if python.is_none() {
@@ -139,7 +143,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode> {
     let measured = arguments.what.scenarios().iter().try_for_each(|scenario| {
         let measured = runtime.block_on(LocalSet::new().run_until(measure(&settings, *scenario, arguments)));
         // After an error, the report contains what was measured before.
-        Report::gather(&settings.results, &head)?.write()?;
+        Report::gather(&settings.results, &head)?.write(settings.results.report_folder())?;
         measured
     });
     conclude(&settings.results, &head, measured)
@@ -170,7 +174,7 @@ async fn measure(settings: &Settings, scenario: Scenario, arguments: &Arguments)
 /// Returns the exit code. Misbehaviour of the platform takes precedence over failed measurements.
 fn conclude(results: &Results, head: &Head, measured: Result<()>) -> Result<ExitCode> {
     let report = Report::gather(results, head)?;
-    let path = report.write()?;
+    let path = report.write(results.report_folder())?;
     let path = path.display();
     print_progress(&format!("the report is in {path}"));
     if !report.nothing_wrong() {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -20,9 +20,6 @@ use crate::platform::TIMEOUT;
 use crate::results::{Recovery, Results, Round, Run, Seeds};
 use crate::scenario::{Figure, Profile, Scenario, View};
 use crate::spread::Spread;
-
-/// Folder of the reports.
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/evidence");
 
 /// Maximum ratio of a commit's cost next to a neighbour to that next to a burner.
 const RATIO_MAX: f64 = 1.1;
@@ -194,10 +191,10 @@ impl Report {
         !runs.into_iter().any(Run::is_wrong) && !rounds.into_iter().any(Round::is_wrong) && no_seed_failed
     }
 
-    /// Writes the report to its folder. Replaces an earlier report of the same day.
-    pub(crate) fn write(&self) -> Result<PathBuf> {
-        fs::create_dir_all(FOLDER)?;
-        let path = PathBuf::from(FOLDER).canonicalize()?.join(format!("{}.md", self.day));
+    /// Writes the report to a folder. Replaces an earlier report of the same day.
+    pub(crate) fn write(&self, folder: &Path) -> Result<PathBuf> {
+        fs::create_dir_all(folder)?;
+        let path = folder.canonicalize()?.join(format!("{}.md", self.day));
         fs::write(&path, self.to_string()).with_context(|| format!("could not write {}", path.display()))?;
         Ok(path)
     }

@@ -21,12 +21,17 @@ use crate::ledger::Counts;
 use crate::origin::Origin;
 use crate::scenario::{Profile, Scenario, View};
 
+/// Folder of the published reports.
+const REPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/evidence");
+
 /// Folder with the results of one binary.
 #[derive(Debug)]
 pub(crate) struct Results {
     folder: PathBuf,
     /// Command line arguments of this program.
     command: String,
+    /// Whether the folder belongs to this run alone.
+    is_apart: bool,
 }
 
 /// Line of a results file.
@@ -124,10 +129,25 @@ pub(crate) struct Seeds {
 
 impl Results {
     /// Opens the results of this binary. `command` contains the command line arguments of this program.
-    pub(crate) fn kept_beside(binary: &Path, origin: &Origin, command: String) -> Result<Self> {
-        let folder = binary.with_file_name("evidence").join(origin.built_at.to_string());
+    /// With a name in `apart`, they are separate from all other results.
+    pub(crate) fn kept_beside(binary: &Path, origin: &Origin, apart: Option<&str>, command: String) -> Result<Self> {
+        let name = apart.map_or_else(|| origin.built_at.to_string(), str::to_owned);
+        let folder = binary.with_file_name("evidence").join(name);
         fs::create_dir_all(&folder).with_context(|| format!("could not create {}", folder.display()))?;
-        Ok(Self { folder, command })
+        Ok(Self {
+            folder,
+            command,
+            is_apart: apart.is_some(),
+        })
+    }
+
+    /// Returns the folder for the report: that of the documentation, unless the results are kept apart.
+    pub(crate) fn report_folder(&self) -> &Path {
+        if self.is_apart {
+            &self.folder
+        } else {
+            Path::new(REPORTS)
+        }
     }
 
     /// Returns the folder of the results, which also contains temporary files.

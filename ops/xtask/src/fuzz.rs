@@ -49,7 +49,6 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
 }
 
 /// Builds and runs all targets, which share the time equally. Fails after the last one if any has a finding.
-#[expect(dead_code, reason = "for soak")]
 pub(crate) fn run_all(repo: &Repo, total: Duration) -> Result<()> {
     let targets = targets(repo)?;
     run_each(repo, &targets, total / u32::try_from(targets.len())?)
@@ -59,7 +58,7 @@ pub(crate) fn run_all(repo: &Repo, total: Duration) -> Result<()> {
 pub(crate) fn build(repo: &Repo) -> Result<Option<PathBuf>> {
     for (tool, hint) in [
         ("cargo-fuzz", "cargo install cargo-fuzz --locked"),
-        ("clang++", "apt-get install clang"),
+        ("clang++", "apt-get install clang libclang-rt-dev"),
     ] {
         if !is_on_path(tool) {
             println!("fuzzing is skipped: {tool} is not on the PATH ({hint})");

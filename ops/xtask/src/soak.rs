@@ -1,81 +1,124 @@
-//! `cargo xtask soak`: long test runs, for example at night. `verify` runs short versions of the same tests.
+//! `cargo xtask soak`: long test runs within a budget of time, for example at night. `verify` runs short versions of the same tests.
 //! Each run uses new seeds. A failure does not stop the following tests, and is printed with the command that repeats
 //! it. The programs define the tests and write the reports.
 
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use clap::Args;
 
 use crate::command::{self, cargo};
+use crate::fuzz;
 use crate::repo::Repo;
 
-/// Amount of work. The defaults take about four hours on two cores.
+/// Amount of work.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Number of seeds of the log simulation.
-    #[arg(long, value_name = "NUMBER", default_value_t = 5000)]
-    seeds: u64,
-    /// Duration in minutes for which histories of clients are recorded while faults are injected into real processes.
-    #[arg(long, value_name = "NUMBER", default_value_t = 60)]
-    minutes: u32,
-    /// Duration in minutes for which random commands are compared with redis-server.
-    #[arg(long, value_name = "NUMBER", default_value_t = 60)]
-    fuzz_minutes: u32,
-    /// Number of random sequences that are replayed on a replica and from a snapshot.
-    #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
-    replays: u64,
+    /// Time for all tests together, after they are built. The model takes five minutes of it on two cores.
+    #[arg(long, value_name = "NUMBER", default_value_t = 240, value_parser = clap::value_parser!(u64).range(15..=10_000))]
+    minutes: u64,
 }
 
-/// Runs the programs one after another. The exit code is 1 if one of them fails.
+/// Programs that the parts run.
+const PACKAGES: &str = "--release --locked -p tenure -p tenure-log-model -p tenure-log-sim -p tenure-evidence";
+
+/// Part of a soak.
+#[derive(Clone, Copy)]
+enum Part {
+    /// Exhaustive search of the protocol.
+    Model,
+    /// Simulation of the log.
+    Simulation,
+    /// Histories of clients, while faults are injected into real processes.
+    Histories,
+    /// Coverage-guided fuzzers.
+    Fuzzers,
+    /// Tests of a package that match a filter, ignored ones included.
+    Test(&'static str),
+}
+
+/// All parts, with their shares of the time. A part without a share takes as long as it needs.
+const PARTS: [(Part, u32); 9] = [
+    (Part::Model, 0),
+    (Part::Test("-p tenure --test all beside_busy_processes"), 0),
+    (Part::Histories, 5),
+    (Part::Simulation, 4),
+    (Part::Fuzzers, 4),
+    (Part::Test("-p tenure --test all random_commands"), 4),
+    (Part::Test("-p tenure --test all random_code"), 1),
+    (Part::Test("-p tenure-server --lib replay::"), 2),
+    (Part::Test("-p tenure-server --lib ceiling::"), 1),
+];
+
+/// Runs the parts one after another. The exit code is 1 if one of them fails.
 pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
-    let Options {
-        seeds,
-        minutes,
-        fuzz_minutes,
-        replays,
-    } = options;
     // Use the time in seconds as the first seed. Runs on different nights then use different seeds.
     let from = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    command::run(cargo(
-        repo,
-        "build --release --locked -p tenure -p tenure-log-model -p tenure-log-sim -p tenure-evidence",
-    ))?;
-    let runs = [
-        "-p tenure-log-model".to_owned(),
-        format!("-p tenure-log-sim -- --from {from} --seeds {seeds}"),
-        format!("-p tenure-evidence -- histories --minutes {minutes}"),
-    ];
-    let run = |arguments: &String| command::run(cargo(repo, &format!("run --release --locked {arguments}")));
-    let tests = [
-        (
-            "-p tenure --test all random_commands",
-            "TENURE_MINUTES",
-            fuzz_minutes.to_string(),
-        ),
-        ("-p tenure --test all random_code", "TENURE_SEEDS", "2000".to_owned()),
-        ("-p tenure-server --lib replay::", "TENURE_SEEDS", replays.to_string()),
-        ("-p tenure-server --lib ceiling::", "TENURE_SEEDS", replays.to_string()),
-    ];
-    let test = |(arguments, variable, length): &(&str, &str, String)| {
-        let mut test = cargo(repo, &format!("test --release --locked {arguments} -- --nocapture"));
-        test.env("TENURE_SEED", from.to_string()).env(variable, length);
-        command::run(test)
-    };
-    let outcomes: Vec<_> = runs.iter().map(run).chain(tests.iter().map(test)).collect();
-    let failed: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).collect();
+    command::run(cargo(repo, &format!("build {PACKAGES}")))?;
+    for (part, _) in PARTS {
+        if let Part::Test(arguments) = part {
+            command::run(cargo(repo, &format!("test --release --locked --no-run {arguments}")))?;
+        }
+    }
+    fuzz::build(repo)?;
+    let end = Instant::now() + Duration::from_mins(options.minutes);
+    let mut failed = Vec::new();
+    for (index, (part, _)) in PARTS.into_iter().enumerate() {
+        let minutes = minutes_of(index, end.saturating_duration_since(Instant::now()));
+        failed.extend(part.run(repo, from, minutes).err());
+    }
     for error in &failed {
         println!("failed: {error:#}");
     }
-    println!(
-        "soak: {} passed, {} failed",
-        outcomes.len() - failed.len(),
-        failed.len()
-    );
+    println!("soak: {} passed, {} failed", PARTS.len() - failed.len(), failed.len());
     Ok(if failed.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
+}
+
+/// Returns the share of a part in the time that is left, so that later parts make up for one that was late.
+/// Each part gets at least a minute.
+fn minutes_of(index: usize, left: Duration) -> u64 {
+    let shares = || PARTS.iter().skip(index).map(|(_, share)| *share);
+    let time = left * shares().next().unwrap_or(0) / shares().sum::<u32>().max(1);
+    let later_parts = shares().skip(1).map(|_| 1).sum();
+    let spare = (left.as_secs() / 60).saturating_sub(later_parts);
+    (time.as_secs() / 60).min(spare).max(1)
+}
+
+impl Part {
+    fn run(self, repo: &Repo, from: u64, minutes: u64) -> Result<()> {
+        let run = |arguments: &str| command::run(cargo(repo, &format!("run --release --locked {arguments}")));
+        match self {
+            Self::Model => run("-p tenure-log-model"),
+            Self::Simulation => run(&format!("-p tenure-log-sim -- --from {from} --minutes {minutes}")),
+            Self::Histories => run(&format!(
+                "-p tenure-evidence -- histories --minutes {minutes} --apart soak-{from}"
+            )),
+            Self::Fuzzers => fuzz::run_all(repo, Duration::from_mins(minutes)),
+            Self::Test(arguments) => {
+                let arguments = format!("test --release --locked {arguments} -- --include-ignored --nocapture");
+                let mut test = cargo(repo, &arguments);
+                test.env("TENURE_SEED", from.to_string());
+                test.env("TENURE_MINUTES", minutes.to_string());
+                command::run(test)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_together_take_the_whole_budget() {
+        for budget in [10, 25, 235] {
+            let take = |left: u64, index| left - minutes_of(index, Duration::from_mins(left));
+            assert_eq!((2..PARTS.len()).fold(budget, take), 0, "{budget} minutes");
+        }
+    }
 }
