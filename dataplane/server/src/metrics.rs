@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use prometheus::{IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
+use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
 use tenure_ownership::{MeasuredOwner, Standing};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -382,6 +382,8 @@ pub struct Measurer {
     count: IntGauge,
     silent: IntGauge,
     stuck: IntGaugeVec,
+    memory_bytes: IntGaugeVec,
+    reloads: IntCounterVec,
 }
 
 /// Latest measurements.
@@ -403,6 +405,12 @@ impl Measurer {
         )?;
         let help = "Threads of a tenant that have been busy with one request for more than 10 s.";
         let stuck = IntGaugeVec::new(Opts::new("tenure_workers_stuck", help), &["tenant"])?;
+        let help = "Memory that the threads of a tenant hold, including the gaps between its keys.";
+        let memory_bytes = IntGaugeVec::new(Opts::new("tenure_workers_memory_bytes", help), &["tenant"])?;
+        let help = "Times that a thread of a tenant had to load its shards again, because the node lacked memory.";
+        let reloads = IntCounterVec::new(Opts::new("tenure_workers_reloads_total", help), &["tenant"])?;
+        registry.register(Box::new(memory_bytes.clone()))?;
+        registry.register(Box::new(reloads.clone()))?;
         registry.register(Box::new(stuck.clone()))?;
         registry.register(Box::new(count.clone()))?;
         registry.register(Box::new(silent.clone()))?;
@@ -421,6 +429,8 @@ impl Measurer {
             count,
             silent,
             stuck,
+            memory_bytes,
+            reloads,
         })
     }
 
@@ -436,9 +446,14 @@ impl Measurer {
         self.count.set(i64::try_from(workers.len()).unwrap_or(i64::MAX));
         self.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         self.stuck.reset();
+        self.memory_bytes.reset();
+        self.reloads.reset();
         for WorkerHandle { watched, .. } in &workers {
-            let of_tenant = self.stuck.with_label_values(&[&watched.tenant_name]);
-            of_tenant.add(watched.is_stuck().into());
+            let tenant = [&watched.tenant_name];
+            let bytes = i64::try_from(watched.heap.held_bytes()).unwrap_or(i64::MAX);
+            self.stuck.with_label_values(&tenant).add(watched.is_stuck().into());
+            self.memory_bytes.with_label_values(&tenant).add(bytes);
+            self.reloads.with_label_values(&tenant).inc_by(watched.heap.reloads());
         }
         let measured = answers.into_iter().flatten().flatten().collect();
         // A panic can't leave a part of the measurements behind, because they are replaced as a whole.

@@ -46,7 +46,8 @@ use crate::replica::ReplicaReport;
 use crate::snapshots::Snapshots;
 use crate::tls::TlsError;
 use crate::worker::{
-    self, DEMOTE_AFTER, NewReplica, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, watch_all,
+    self, DEMOTE_AFTER, NewReplica, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps,
+    watch_all,
 };
 
 /// Creates the node's client of the log. The first runtime is for data, the second for lease renewals and queries, so
@@ -85,6 +86,9 @@ pub struct DataNodeOptions {
     /// Maximum memory for the connections of all tenants: incomplete requests, queued transactions and unread replies. Default 1 GiB.
     /// Since 0.1.
     pub clients_memory_bytes_max: usize,
+    /// Maximum memory of all tenants together, as jemalloc counts it. Above it, the tenant that is furthest beyond its reservation loads
+    /// its shards again. Default: no limit. Since 0.1.
+    pub tenants_memory_bytes_max: usize,
     /// Maximum time that a reply waits for the log before its connection is closed. Default 10 s. Since 0.1.
     pub reply_deadline: Duration,
     /// Processor time that a stuck thread may use before it gets the lowest priority. Default 60 s. Since 0.1.
@@ -111,6 +115,7 @@ impl DataNodeOptions {
             zone: Arc::default(),
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
+            tenants_memory_bytes_max: usize::MAX,
             reply_deadline: Duration::from_secs(10),
             demote_after: DEMOTE_AFTER,
             engine_version: ENGINE_VERSION,
@@ -238,7 +243,8 @@ impl DataNode {
         let (log, watchers) = (Arc::clone(&shared.log), Arc::clone(&shared.watchers));
         for_leases.run(move || observe_all(Arc::clone(&log), Arc::clone(&watchers), every));
         let (workers, watched) = watch::channel(Vec::new());
-        let watching = Arc::clone(&shared);
+        let (watching, measured) = (Arc::clone(&shared), watched.clone());
+        for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));
         for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
         let runtime = for_clients.runtime().clone();
         let gateway = Arc::new(Gateway::new(runtime, options.host, &shared.watchers, &shared.pools));

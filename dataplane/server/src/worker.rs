@@ -1,8 +1,10 @@
 //! Worker: a thread of one tenant, which runs its replicas with all their connections.
 //! Guarantees that a replica uses no other thread. So a tenant with slow commands doesn't block others, because the operating system
 //! shares the processor between threads. Replicas can be added and removed without disturbing the others. When the node stops or the last
-//! replica was removed, the worker releases its epochs and ends within a limited time. Leaves to [`watchdog`] a worker that doesn't answer.
+//! replica was removed, the worker releases its epochs and ends within a limited time. Leaves to [`watchdog`] a worker that doesn't answer,
+//! and to [`heap`] one that holds too much memory.
 
+mod heap;
 mod hosting;
 mod report;
 mod watchdog;
@@ -28,6 +30,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::LocalSet;
 use tracing::{error, warn};
 
+pub(crate) use self::heap::limit_heaps;
 use self::hosting::Hosting;
 pub(crate) use self::report::Reports;
 pub(crate) use self::watchdog::{DEMOTE_AFTER, Stuck, Watched, watch_all};
@@ -142,8 +145,11 @@ struct Worker {
 /// Starts a worker with these replicas.
 pub(crate) fn start(parts: WorkerParts, hosted: Vec<NewReplica>) -> io::Result<()> {
     let (parks, wakes) = (Arc::clone(&parts.watched.pulse), Arc::clone(&parts.watched.pulse));
+    let watched = Arc::clone(&parts.watched);
     let runtime = Builder::new_current_thread()
         .enable_all()
+        // The threads for blocking work load snapshots.
+        .on_thread_start(move || watched.heap.enter())
         .on_thread_park(move || parks.set_awake(false))
         .on_thread_unpark(move || wakes.set_awake(true))
         .build()?;
@@ -232,6 +238,7 @@ async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<NewRepl
                 Some(order) => hosting.execute(order),
                 None => break None,
             },
+            () = parts.watched.heap.must_reload() => hosting.reload(),
             // A replica whose task has panicked would never commit again.
             ended = hosting.next_ended() => if let Err(panicked) = ended {
                 break Some(panicked);

@@ -637,6 +637,23 @@ tests:
               description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
               runbook: ops/docs/alerts.md#tenuretenantthreadstuck
 
+  - name: TenureTenantReloaded
+    interval: 1m
+    input_series:
+      - {series: 'tenure_workers_reloads_total{instance="data-1", tenant="red"}', values: '0 0 1x20'}
+      - {series: 'tenure_workers_reloads_total{instance="data-1", tenant="blue"}', values: '0x22'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TenureTenantReloaded}
+      - eval_time: 3m
+        alertname: TenureTenantReloaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: data-1, tenant: red}
+            exp_annotations:
+              summary: "Data node data-1 lacked memory, and has loaded the shards of tenant red again."
+              description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
+              runbook: ops/docs/alerts.md#tenuretenantreloaded
+      - {eval_time: 20m, alertname: TenureTenantReloaded}
+
   - name: TenureTenantCodeBlocked
     interval: 15s
     input_series:

@@ -337,6 +337,15 @@ groups:
           description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
           runbook: ops/docs/alerts.md#tenuretenantthreadstuck
 
+      - alert: TenureTenantReloaded
+        expr: sum by (instance, zone, tenant) (increase(tenure_workers_reloads_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Data node {{ $labels.instance }} lacked memory, and has loaded the shards of tenant {{ $labels.tenant }} again."
+          description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
+          runbook: ops/docs/alerts.md#tenuretenantreloaded
+
       - alert: TenureTenantCodeBlocked
         expr: max by (tenant, code) (tenure_tenant_code_blocked) > 0
         labels:

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod gateway;
+mod heap;
 mod isolation;
 mod relay;
 mod stuck;

@@ -25,7 +25,7 @@ use crate::budget::Budget;
 use crate::cluster_name::ClusterName;
 use crate::commands;
 use crate::connection::Buffers;
-use crate::layout::ClusterLayout;
+use crate::layout::{ClusterLayout, limit};
 use crate::listener::{Listener, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
@@ -51,7 +51,7 @@ pub(super) struct Hosting {
     clusters: BTreeMap<ClusterName, Cluster>,
     running: BTreeMap<StreamId, RunningReplica>,
     tasks: JoinSet<StreamId>,
-    /// Replicas that could not start because file descriptors ran out.
+    /// Replicas that could not start because file descriptors ran out, or that start again once they have ended.
     waiting: Vec<NewReplica>,
     news: Rc<News>,
     reporter: Rc<Reporter>,
@@ -89,13 +89,19 @@ impl ClusterConfig {
 struct RunningReplica {
     replica: Rc<Replica>,
     cluster: ClusterName,
-    /// Second handle of its socket, for a restart of the worker after a panic. `None` if the replica is being removed.
+    /// Second handle of its socket, to start it again. `None` if the replica is being removed.
     listener: Option<Arc<std::net::TcpListener>>,
     stop: watch::Sender<bool>,
     removing: Vec<Removing>,
 }
 
 impl RunningReplica {
+    /// Returns what is needed to start the replica again, or `None` if it is being removed.
+    fn again(&self, clusters: &BTreeMap<ClusterName, Cluster>) -> Option<NewReplica> {
+        let config = &clusters.get(&self.cluster)?.config;
+        config.hosted(self.replica.stream(), self.listener.clone()?)
+    }
+
     /// Stops the replica, and closes its port at once.
     fn stop(&mut self) {
         self.listener = None;
@@ -234,7 +240,22 @@ impl Hosting {
             removing: Vec::new(),
         };
         self.running.insert(stream, running);
+        self.note_reservation();
         self.reporter.publish();
+    }
+
+    /// Stops all replicas, and starts them again from their snapshots. Their ports stay open.
+    pub(super) fn reload(&mut self) {
+        for running in self.running.values_mut() {
+            self.waiting.extend(running.again(&self.clusters));
+            running.stop();
+        }
+    }
+
+    fn note_reservation(&self) {
+        let of_replica = |running: &RunningReplica| running.replica.cluster().spec.reserved_bytes();
+        let bytes = self.running.values().map(of_replica).fold(0, u64::saturating_add);
+        self.watched.heap.set_reserved_bytes(limit(bytes));
     }
 
     fn remove(&mut self, stream: StreamId, removing: Removing) {
@@ -267,6 +288,7 @@ impl Hosting {
         for running in self.running.values().filter(|running| running.cluster == name) {
             running.replica.apply_limits();
         }
+        self.note_reservation();
         self.replicas.notify_change();
     }
 
@@ -277,7 +299,8 @@ impl Hosting {
         tokio::select! {
             Some(ended) = self.tasks.join_next() => ended.map(|stream| self.drop_replica(stream)),
             () = tokio::time::sleep(RETRY_INTERVAL), if waits => {
-                let waiting = std::mem::take(&mut self.waiting);
+                let has_ended = |hosted: &mut NewReplica| !self.running.contains_key(&hosted.shard.stream);
+                let waiting: Vec<_> = self.waiting.extract_if(.., has_ended).collect();
                 waiting.into_iter().for_each(|hosted| self.host(hosted));
                 Ok(())
             }
@@ -287,10 +310,8 @@ impl Hosting {
 
     /// Returns the replicas to start again after a panic, without those that are being removed.
     pub(super) fn into_replicas(self) -> Vec<NewReplica> {
-        let hosted = self.running.into_values().filter_map(|running| {
-            let config = &self.clusters.get(&running.cluster)?.config;
-            config.hosted(running.replica.stream(), running.listener?)
-        });
+        let running = self.running.values();
+        let hosted = running.filter_map(|running| running.again(&self.clusters));
         hosted.chain(self.waiting).collect()
     }
 
@@ -303,6 +324,7 @@ impl Hosting {
             self.clusters.remove(&left.cluster);
         }
         drop_in_background(left.replica.take_image());
+        self.note_reservation();
         self.reporter.publish();
         drop(left.removing);
     }

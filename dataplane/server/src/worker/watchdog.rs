@@ -17,6 +17,7 @@ use tenure_types::BootTime;
 use tokio::sync::{Notify, watch};
 use tracing::{error, info, warn};
 
+use super::heap::Heap;
 use super::{Shared, WorkerHandle};
 use crate::leases::Pulse;
 
@@ -35,6 +36,7 @@ const TICK: Duration = Duration::from_millis(10);
 pub(crate) struct Watched {
     pub(crate) tenant_name: String,
     pub(crate) pulse: Arc<Pulse>,
+    pub(crate) heap: Heap,
     is_stuck: AtomicBool,
     thread: Mutex<Thread>,
     demoted: Notify,
@@ -86,6 +88,7 @@ impl Watched {
         // The numbers are those of another namespace if the process has none of its own in `/proc`.
         let id = path.strip_prefix(format!("{}/task", std::process::id())).ok();
         lock(&self.thread).id = id.and_then(|id| Pid::from_raw(id.to_str()?.parse().ok()?));
+        self.heap.enter();
         self.pulse.set_awake(true);
     }
 

@@ -94,6 +94,10 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         Source::Layout(_) => (Arc::default(), None),
         Source::Control(plane) => (Arc::from(plane.zone.as_str()), Some(plane.host)),
     };
+    let offered_bytes = match &source {
+        Source::Layout(_) => usize::MAX,
+        Source::Control(plane) => usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX),
+    };
     let (layout, control, _fault_handler) = match source {
         Source::Layout(layout) => {
             let hosted = layout.clusters.iter().flat_map(|cluster| &cluster.shards);
@@ -118,6 +122,8 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
         clients_memory_bytes_max: memory_bytes() / 8,
+        // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
+        tenants_memory_bytes_max: offered_bytes.min(memory_bytes() / 16 * 13) + memory_bytes() / 8,
         host: host.unwrap_or(defaults.host),
         zone,
         reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),

@@ -96,7 +96,7 @@ pub(super) struct ControlPlane {
     pub(super) zone: String,
     pub(super) host: IpAddr,
     ports: Vec<RangeInclusive<u16>>,
-    memory_bytes: u64,
+    pub(super) memory_bytes: u64,
     pub(super) data_dir: PathBuf,
 }
 
