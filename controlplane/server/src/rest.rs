@@ -52,6 +52,7 @@ mod whoami;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::http::header;
 use axum::{Router, middleware, routing};
 use tenure_control_model::{TenantKey, World};
@@ -90,9 +91,9 @@ pub fn router(shared: Shared) -> Router {
 fn router_of(rest: Rest) -> Router {
     let (router, document) = endpoints(&rest);
     // A document that cannot be serialized is caught by the test that compares it with the committed one.
-    let document: Arc<str> = document.to_json().unwrap_or_default().into();
+    let document = Bytes::from(document.to_json().unwrap_or_default());
     let json = [(header::CONTENT_TYPE, "application/json")];
-    let openapi = routing::get(move || async move { (json, document.to_string()) });
+    let openapi = routing::get(move || async move { (json, document) });
     router
         .route("/openapi.json", openapi)
         .method_not_allowed_fallback(|| async {
@@ -114,6 +115,7 @@ fn rest(shared: Shared) -> Rest {
         waiting: Semaphore::new(WAITING_MAX),
         waiting_callers: concurrency::CallerPermits::default(),
         running_callers: concurrency::CallerPermits::default(),
+        strangers: Semaphore::new(1),
         changes: Semaphore::new(CHANGES_MAX),
         deciding: Semaphore::new(1),
         checks: Semaphore::new(CHECKS_MAX),
@@ -188,6 +190,8 @@ struct State {
     waiting_callers: concurrency::CallerPermits,
     /// Running requests of each tenant.
     running_callers: concurrency::CallerPermits,
+    /// Turn to send a response that no rate limit has admitted.
+    strangers: Semaphore,
     /// Permits for changes.
     changes: Semaphore,
     /// Held while a change is planned. Concurrent plans would conflict, and all but one would have to be repeated.

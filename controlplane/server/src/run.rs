@@ -1,6 +1,7 @@
 //! Starts and stops the servers and background tasks of a control plane.
 //! Guarantees that a failed part ends the whole process, so that no part is missing unnoticed, and that a stop
-//! completes the requests in flight in bounded time. The caller provides ports, files, clocks and signals.
+//! completes the requests in flight in bounded time. The REST API has its own thread, so that no flood of requests
+//! makes nodes look lost. The caller provides ports, files, clocks and signals.
 
 use std::future::Future;
 use std::net::TcpListener;
@@ -16,8 +17,9 @@ use tenure_control_store::Store;
 use tenure_lobby::{Lobby, Seated};
 use tenure_log::Log;
 use tenure_types::Clock;
+use tokio::runtime::Builder;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 
@@ -83,6 +85,9 @@ pub enum RunError {
     /// Failure of the REST server.
     #[error("the server of the REST API failed")]
     Rest(#[source] RestError),
+    /// The process can't get a thread or file descriptors.
+    #[error("the thread of the REST API cannot be started")]
+    Thread(#[source] std::io::Error),
     /// Metrics that are already in the registry, such as those of a second control plane.
     #[error("the metrics of the control plane cannot be registered")]
     Metrics(#[from] prometheus::Error),
@@ -198,11 +203,13 @@ fn serve_api(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<impl Future<Output = Result<(), RunError>>, RunError> {
     let tls = api_tls(certificate).map_err(RunError::Certificate)?;
-    Ok(async move {
-        serve_rest(listener, tls, router(shared), Bounds::default(), stop)
-            .await
-            .map_err(RunError::Rest)
-    })
+    let serving = spawn_blocking(move || {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let served = serve_rest(listener, tls, router(shared), Bounds::default(), stop);
+        let served = runtime.map_err(RunError::Thread)?.block_on(served);
+        served.map_err(RunError::Rest)
+    });
+    Ok(async { serving.await.map_err(RunError::Defect)? })
 }
 
 fn api_tls(certificate: &Certificate) -> Result<Arc<rustls::ServerConfig>, Box<dyn std::error::Error + Send + Sync>> {

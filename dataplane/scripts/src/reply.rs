@@ -1,6 +1,10 @@
 //! Replies of commands as values of Lua.
+//! Guarantees that no more text is read than fits into the interpreter. Its limit alone would not do that: Lua stores equal strings once,
+//! and a command can return the same large value thousands of times.
 
-use mlua::{Lua, Table, Value};
+use std::cell::Cell;
+
+use mlua::{Error, Lua, Table, Value};
 use tenure_engine::{CommandError, Protocol, Reply, significant};
 
 /// Receives the reply of a command and builds a value of Lua from it.
@@ -9,6 +13,8 @@ pub(crate) struct LuaReply<'l> {
     protocol: Protocol,
     /// Containers whose elements are still missing, the outermost first.
     open: Vec<Open>,
+    /// Bytes that further strings may have.
+    text_bytes_left: Cell<usize>,
     done: Option<mlua::Result<Value>>,
 }
 
@@ -28,11 +34,12 @@ enum Shape {
 }
 
 impl<'l> LuaReply<'l> {
-    pub(crate) fn new(lua: &'l Lua, protocol: Protocol) -> Self {
+    pub(crate) fn new(lua: &'l Lua, protocol: Protocol, text_bytes_max: usize) -> Self {
         Self {
             lua,
             protocol,
             open: Vec::new(),
+            text_bytes_left: Cell::new(text_bytes_max),
             done: None,
         }
     }
@@ -114,6 +121,9 @@ impl<'l> LuaReply<'l> {
     }
 
     fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
+        let left = self.text_bytes_left.get().checked_sub(bytes.len());
+        self.text_bytes_left.set(left.unwrap_or(0));
+        left.ok_or_else(|| Error::MemoryError(String::new()))?;
         self.lua.create_string(bytes).map(Value::String)
     }
 
@@ -224,7 +234,7 @@ impl LuaReply<'_> {
     fn verbatim_string(&self, format: &str, text: &str) -> mlua::Result<Value> {
         let parts = self.lua.create_table_with_capacity(0, 2)?;
         parts.raw_set("format", format)?;
-        parts.raw_set("string", text)?;
+        parts.raw_set("string", self.string(text.as_bytes())?)?;
         self.field("verbatim_string", Value::Table(parts))
     }
 }

@@ -26,6 +26,10 @@ impl Host for Echo {
         self.calls += 1;
         match args.get(0) {
             Some(b"fail") => return Err("OOPS it failed".to_owned()),
+            Some(b"repeat") => {
+                reply.array(100);
+                (0..100).for_each(|_| reply.bulk(args.get(1).unwrap()));
+            }
             Some(b"map") => {
                 reply.map(1);
                 reply.bulk(b"key");
@@ -639,4 +643,18 @@ fn a_library_registers_its_functions() {
             .to_string();
         assert!(error.contains(expected), "{code}: {error}");
     }
+}
+
+#[test]
+fn equal_strings_in_the_reply_of_a_command_count_each_time() {
+    let interpreter = interpreter();
+    let repeat = |bytes: usize| {
+        run(
+            &interpreter,
+            &format!("return #redis.call('repeat', string.rep('x', {bytes}))"),
+        )
+        .0
+    };
+    assert!(repeat(300_000).is_ok());
+    assert_eq!(repeat(400_000), Err(Stopped::Memory { bytes_max: 32 << 20 }.into()));
 }

@@ -368,6 +368,7 @@ pub(crate) mod samples {
         Results {
             folder: folder.path().to_owned(),
             command: "planned --runs 50".to_owned(),
+            is_apart: false,
         }
     }
 }

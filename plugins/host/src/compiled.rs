@@ -8,9 +8,16 @@ use tenure_types::TenantId;
 use wasmtime::{ExternType, FuncType, InstancePre, Linker, ValType};
 
 use crate::guest::Guest;
+use crate::inspect::at_most;
 use crate::instance_quota::InstanceQuota;
 use crate::running::Running;
 use crate::ticker::Ticker;
+
+/// Maximum size of a compiled module, as a multiple of the size of its WebAssembly. So a tenant's limit on that also bounds the memory of nodes.
+const GROWTH_MAX: usize = 16;
+
+/// Further bytes that each compiled module may have.
+const SPARE_BYTES: usize = 1 << 20;
 
 pub(crate) struct Compiled {
     manifest: Manifest,
@@ -29,6 +36,7 @@ impl Compiled {
         manifest: Manifest,
     ) -> Result<Self, Unfit> {
         let module = wasmtime::Module::from_binary(linker.engine(), wasm).map_err(|error| invalid(&error))?;
+        check_size(&module, wasm.len())?;
         check_exports(&module, manifest.kind)?;
         let instance = linker.instantiate_pre(&module).map_err(|error| invalid(&error))?;
         Ok(Self {
@@ -59,6 +67,15 @@ impl fmt::Debug for Compiled {
         let mut debug = f.debug_struct("Compiled");
         debug.field("manifest", &self.manifest).finish_non_exhaustive()
     }
+}
+
+fn check_size(module: &wasmtime::Module, wasm_bytes: usize) -> Result<(), Unfit> {
+    let image = module.image_range();
+    let (bytes, bytes_max) = (
+        image.end.addr() - image.start.addr(),
+        GROWTH_MAX * wasm_bytes + SPARE_BYTES,
+    );
+    at_most("bytes when it is compiled", bytes as u64, bytes_max as u64)
 }
 
 fn check_exports(module: &wasmtime::Module, kind: Kind) -> Result<(), Unfit> {

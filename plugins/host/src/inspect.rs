@@ -140,7 +140,7 @@ fn check_body(body: &FunctionBody<'_>) -> Result<(), Unfit> {
     at_most("locals in one function", locals, LOCALS_MAX)
 }
 
-fn at_most(what: &str, wants: u64, max: u64) -> Result<(), Unfit> {
+pub(crate) fn at_most(what: &str, wants: u64, max: u64) -> Result<(), Unfit> {
     if wants <= max {
         return Ok(());
     }

@@ -117,6 +117,8 @@ fn config(options: Options) -> Config {
         .memory_reservation(MEMORY_BYTES_MAX)
         .memory_guard_size(GUARD_BYTES)
         .memory_may_move(false)
+        // An image of the initial memory would take up to 32 MiB for two bytes of data. A copy counts as memory of the instance.
+        .memory_init_cow(false)
         .wasm_multi_memory(false)
         .wasm_memory64(false)
         .wasm_relaxed_simd(false)

@@ -32,7 +32,7 @@ use super::idempotency::IdempotentRequest;
 use super::problem::{ApiError, Code};
 use super::query::Query;
 use super::rate::{Caller, too_many};
-use super::trace::code_of;
+use super::trace::{Admitted, code_of};
 use super::{Rest, auth, etag};
 
 /// Maximum size of a JSON body.
@@ -50,7 +50,7 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn gate(State(rest): State<Rest>, params: RawPathParams, request: Request, next: Next) -> Response {
     let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let params = params.iter().map(owned).collect();
-    match Authenticated::begin(rest, params, request).await {
+    let mut response = match Authenticated::begin(rest, params, request).await {
         Ok(authenticated) if authenticated.parts.method.is_safe() => {
             authenticated.read(next).await.unwrap_or_else(ApiError::into_response)
         }
@@ -61,8 +61,10 @@ pub(super) async fn gate(State(rest): State<Rest>, params: RawPathParams, reques
                 ApiError::internal().into_response()
             })
         }
-        Err(error) => error.into_response(),
-    }
+        Err(error) => return error.into_response(),
+    };
+    response.extensions_mut().insert(Admitted);
+    response
 }
 
 /// Authenticated request.

@@ -1,7 +1,9 @@
 //! Outermost middleware: request ids, access log, and bodies of errors.
 //! Every response has `X-Request-Id`. Every error is `application/problem+json` and contains the same id, also if the handler panics.
+//! Requests that no rate limit has admitted take turns, so that any number of them cost the others as much as one.
 
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
@@ -10,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 use tenure_admin::PROBLEM_JSON;
+use tokio::time::timeout;
 use tracing::{error, info};
 
 use super::Rest;
@@ -20,6 +23,13 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Maximum length of a path in the logs, in bytes. All paths of the API are shorter.
 const PATH_BYTES_MAX: usize = 256;
+
+/// Time after which a response is sent without a turn. Bounds the queue, because a connection that has lost its seat may still be in it.
+const TURN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Mark on the response to a request that had a valid key, and was within its rate limits.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Admitted;
 
 /// Middleware around all endpoints.
 pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next) -> Response {
@@ -33,6 +43,10 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
         error!(request = %id, "a handler panicked");
         ApiError::internal().into_response()
     });
+    if response.extensions().get::<Admitted>().is_none() {
+        let _turn = timeout(TURN_TIMEOUT, rest.strangers.acquire()).await;
+        tokio::task::yield_now().await;
+    }
     let (response, code) = finish(response, &id, &method);
     let duration = rest.shared.clock.boot().elapsed_since(started);
     let route = route.as_ref().map(MatchedPath::as_str);

@@ -10,7 +10,7 @@ use anyhow::Context;
 use clap::Args;
 use rustix::process::{Resource, Signal, set_parent_process_death_signal};
 use serde::{Deserialize, Serialize};
-use tenure_plugin_abi::{MEMORY_BYTES_MAX, MODULE_BYTES_MAX};
+use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_plugin_host::{Options, PluginHost};
 
 use crate::confine::confine;
@@ -70,8 +70,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn limit_resources(arguments: &Arguments) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     confine(&[
-        // The runtime stores the initial content of a memory in an anonymous file.
-        (Resource::Fsize, MEMORY_BYTES_MAX),
+        (Resource::Fsize, 0),
         (Resource::Nofile, FILES_MAX),
         (Resource::As, arguments.memory_bytes),
         (Resource::Cpu, arguments.cpu_seconds),

@@ -170,7 +170,7 @@ fn not_opened(error: OpenError) -> Failure {
 fn ended(error: RunError) -> Failure {
     let hint = match &error {
         RunError::Certificate(_) => "check the files under [authority]",
-        RunError::Port(_) | RunError::Sessions(_) | RunError::Rest(_) => {
+        RunError::Port(_) | RunError::Sessions(_) | RunError::Rest(_) | RunError::Thread(_) => {
             "check the limit for open files of this machine, and start the control plane again"
         }
         RunError::Defect(_) | RunError::Metrics(_) => DEFECT,

@@ -199,6 +199,20 @@ fn the_initial_memory_is_limited() {
 }
 
 #[test]
+fn the_compiled_size_is_limited_and_does_not_grow_with_the_gaps_between_data() {
+    let manifest = MANIFEST.replace("131072", "16777216");
+    let data = r#"(memory (export "memory") 256) (data (i32.const 0) "a") (data (i32.const 16000000) "b")"#;
+    compile(&wasm_with(&manifest, &format!("{data} {COMMAND}"))).unwrap();
+
+    // Each of these functions gets code that moves all of its values.
+    let wide = format!("(type $wide (func (param {0}) (result {0})))", "v128 ".repeat(1000));
+    let function = |number| format!(r#"(func (export "{number}") (type $wide) unreachable)"#);
+    let functions: String = (0..40).map(function).collect();
+    let (what, ..) = over_limit(&wasm(&format!("{wide} {MEMORY} {COMMAND} {functions}")));
+    assert_eq!(what, "bytes when it is compiled");
+}
+
+#[test]
 fn the_size_of_a_table_is_limited() {
     let wants = TABLE_ELEMENTS_MAX + 1;
     let table = format!("(table {wants} funcref)");

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
 use serde_json::json;
 use tenure_control_model::Role;
 
@@ -145,4 +147,23 @@ async fn until_waiting(platform: &TestPlatform, count: usize) {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), reached).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_requests_without_a_valid_key_wait_for_their_turn() {
+    let platform = TestPlatform::new().await;
+    let turn = platform.rest.strangers.acquire().await.unwrap();
+    assert_eq!(platform.get("/v1/tenants").await.status, 200);
+    let paths = ["/openapi.json", "/healthz", "/no-such-path", "/v1/tenants"];
+    let stranger = |path| Box::pin(platform.raw(Request::get(path).body(Body::empty()).unwrap()));
+    let mut waiting = paths.map(stranger);
+    for _ in 0..10 {
+        for request in &mut waiting {
+            assert!(futures::poll!(request).is_pending());
+        }
+    }
+    drop(turn);
+    let replies = futures::future::join_all(waiting).await;
+    let statuses: Vec<_> = replies.iter().map(|reply| reply.status).collect();
+    assert_eq!(statuses, [200, 200, 404, 401]);
 }
