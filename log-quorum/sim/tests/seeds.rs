@@ -126,6 +126,13 @@ fn a_quorum_whose_votes_arrive_late_elects_a_leader_and_commits() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// Found by a soak. A leader that doesn't learn from late heartbeats never confirms that it leads.
+#[test]
+fn a_leader_whose_heartbeats_are_answered_late_commits() {
+    let output = sim(&["--seed", "1798403669"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let run = || {

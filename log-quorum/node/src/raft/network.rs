@@ -213,18 +213,26 @@ impl Peer {
         self.client.clone().ok_or_else(|| RPCError::Unreachable(unreachable()))
     }
 
-    /// Waits for the single response of a call. The call goes on after openraft's timeout, so that the backoff learns
-    /// whether the voter is slow or down.
+    /// Waits for the single response of a call.
     async fn ask<T: Send + 'static>(
         &self,
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
     ) -> Result<T, RPCError<TypeConfig>> {
-        let (backoff, timeout) = (self.backoff.clone(), option.hard_ttl());
-        let answered = tokio::spawn(async move { backoff.measure(timeout, call).await }).await;
-        let answered = answered.ok().flatten().ok_or_else(|| silent(timeout))?;
-        answered.map(tonic::Response::into_inner).map_err(unreachable)
+        let call = async { call.await.map(tonic::Response::into_inner).map_err(unreachable) };
+        measured(&self.backoff, option, call).await
     }
+}
+
+/// Runs a call to a voter. It goes on after openraft's timeout, so that the backoff learns whether the voter is slow or down.
+async fn measured<T: Send + 'static>(
+    backoff: &Backoff,
+    option: &RPCOption,
+    call: impl Future<Output = Result<T, RPCError<TypeConfig>>> + Send + 'static,
+) -> Result<T, RPCError<TypeConfig>> {
+    let (backoff, timeout) = (backoff.clone(), option.hard_ttl());
+    let answered = tokio::spawn(async move { backoff.measure(timeout, call).await }).await;
+    answered.ok().flatten().ok_or_else(|| silent(timeout))?
 }
 
 impl NetStreamAppend<TypeConfig> for Peer {
@@ -247,10 +255,13 @@ impl NetStreamAppend<TypeConfig> for Peer {
                     return Ok(futures::stream::empty().boxed());
                 };
                 let heartbeat = append_to_wire(heartbeat, Some(self.caller.clone()), &self.formats);
-                let open = async |requests| Ok(client.append(requests).await?.into_inner());
-                let (timeout, sending) = (option.hard_ttl(), heartbeats.send(heartbeat, open));
-                let answer = self.backoff.measure(timeout, sending).await;
-                let answer = answer.ok_or_else(|| silent(timeout))??;
+                let mut stream = Heartbeats(heartbeats.0.take());
+                let sending = async move {
+                    let open = async move |requests| Ok(client.append(requests).await?.into_inner());
+                    Ok((stream.send(heartbeat, open).await?, stream))
+                };
+                let (answer, stream) = measured(&self.backoff, &option, sending).await?;
+                *heartbeats = stream;
                 return Ok(futures::stream::iter([Ok(answer)]).boxed());
             }
             let unanswered = Arc::new(AtomicUsize::new(0));
