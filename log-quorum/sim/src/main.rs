@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -132,12 +132,10 @@ fn run_all(options: &Options) -> Result<Figures> {
     let processors = || thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let jobs = options.jobs.unwrap_or_else(processors).get();
     let (next, end) = (AtomicU64::new(options.from), options.from.saturating_add(options.seeds));
-    let begun = Instant::now();
-    let is_over = |seed| {
-        options
-            .minutes
-            .map_or(seed >= end, |minutes| begun.elapsed().as_secs() / 60 >= minutes)
-    };
+    // A thread that sleeps, because clocks stand still in this program unless a simulation runs.
+    let timer = |minutes| thread::spawn(move || thread::sleep(Duration::from_mins(minutes)));
+    let timer = options.minutes.map(timer);
+    let is_over = |seed| timer.as_ref().map_or(seed >= end, JoinHandle::is_finished);
     let all = Mutex::new(Figures::default());
     let job = || -> Result<()> {
         loop {

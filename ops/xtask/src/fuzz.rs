@@ -6,7 +6,6 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cargo_metadata::MetadataCommand;
 use clap::Args;
 
 use crate::command::{self, cargo, is_on_path};
@@ -118,7 +117,5 @@ fn targets(repo: &Repo) -> Result<Vec<String>> {
 }
 
 fn folder(repo: &Repo) -> Result<PathBuf> {
-    let metadata = MetadataCommand::new().current_dir(repo.root()).no_deps().exec();
-    let metadata = metadata.context("could not find the target folder with cargo metadata")?;
-    Ok(metadata.target_directory.join("fuzz").into())
+    Ok(repo.target_folder()?.join("fuzz"))
 }

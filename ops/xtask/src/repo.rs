@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use cargo_metadata::MetadataCommand;
 
 use crate::command;
 
@@ -45,6 +46,13 @@ impl Repo {
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// Returns the folder into which cargo builds.
+    pub(crate) fn target_folder(&self) -> Result<PathBuf> {
+        let metadata = MetadataCommand::new().current_dir(self.root()).no_deps().exec();
+        let metadata = metadata.context("could not find the target folder with cargo metadata")?;
+        Ok(metadata.target_directory.into())
     }
 
     /// Reads a file, given by its path relative to the root.

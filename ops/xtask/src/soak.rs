@@ -2,7 +2,7 @@
 //! Each run uses new seeds. A failure does not stop the following tests, and is printed with the command that repeats
 //! it. The programs define the tests and write the reports.
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -15,7 +15,7 @@ use crate::repo::Repo;
 /// Amount of work.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Time for all tests together, after they are built. The model takes five minutes of it on two cores.
+    /// Time for all tests together, after they are built. The model takes about a minute of it on two cores.
     #[arg(long, value_name = "NUMBER", default_value_t = 240, value_parser = clap::value_parser!(u64).range(15..=10_000))]
     minutes: u64,
 }
@@ -91,12 +91,18 @@ fn minutes_of(index: usize, left: Duration) -> u64 {
 
 impl Part {
     fn run(self, repo: &Repo, from: u64, minutes: u64) -> Result<()> {
-        let run = |arguments: &str| command::run(cargo(repo, &format!("run --release --locked {arguments}")));
+        // Not `cargo run`: with a single package it would choose other features, and compile for minutes.
+        let run = |line: &str| {
+            let (program, arguments) = line.split_once(' ').unwrap_or((line, ""));
+            let mut program = Command::new(repo.target_folder()?.join("release").join(program));
+            program.current_dir(repo.root()).args(arguments.split_whitespace());
+            command::run(program)
+        };
         match self {
-            Self::Model => run("-p tenure-log-model"),
-            Self::Simulation => run(&format!("-p tenure-log-sim -- --from {from} --minutes {minutes}")),
+            Self::Model => run("tenure-log-model"),
+            Self::Simulation => run(&format!("tenure-log-sim --from {from} --minutes {minutes}")),
             Self::Histories => run(&format!(
-                "-p tenure-evidence -- histories --minutes {minutes} --apart soak-{from}"
+                "tenure-evidence histories --minutes {minutes} --apart soak-{from}"
             )),
             Self::Fuzzers => fuzz::run_all(repo, Duration::from_mins(minutes)),
             Self::Test(arguments) => {
