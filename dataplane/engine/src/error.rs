@@ -118,13 +118,8 @@ pub enum CommandError {
     #[error("ERR If you want both the length and indexes, please just use IDX.")]
     LcsLengthAndIndexes,
     /// LCS of strings that are too long to compare.
-    #[error("ERR the strings are too long for LCS: {pairs} pairs of bytes to compare, the limit is {max}")]
-    LcsTooLong {
-        /// Product of the two lengths.
-        pairs: u64,
-        /// Maximum product.
-        max: u64,
-    },
+    #[error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")]
+    LcsTooLong,
     /// Options of EXPIRE and similar commands that exclude each other.
     #[error("ERR NX and XX, GT or LT options at the same time are not compatible")]
     ExpireNxWithOthers,

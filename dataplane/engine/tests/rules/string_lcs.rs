@@ -117,11 +117,9 @@ fn options_of_lcs_are_judged_after_the_types_of_its_keys() {
     ]);
 }
 
-/// Redis compares such strings. Here other clients of the node would wait meanwhile.
 #[test]
-fn strings_that_take_too_long_are_refused() {
-    let refused = "(error) ERR the strings are too long for LCS: 134234112 pairs of bytes to compare, the limit is \
-                   134217728";
+fn strings_that_take_too_long_are_refused_as_in_valkey() {
+    let refused = "(error) ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
     Shard::new().check(&[
         ("SETRANGE a 16383 x", "(integer) 16384"),
         ("SETRANGE b 8192 x", "(integer) 8193"),

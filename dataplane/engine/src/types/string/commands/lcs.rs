@@ -21,10 +21,7 @@ fn lcs(call: &mut Call<'_>) -> Result<(), CommandError> {
     let pairs = length(call.image, a)?.saturating_mul(length(call.image, b)?);
     let options = Options::read(call.args.from(3))?;
     if pairs > LCS_PAIRS_MAX {
-        return Err(CommandError::LcsTooLong {
-            pairs,
-            max: LCS_PAIRS_MAX,
-        });
+        return Err(CommandError::LcsTooLong);
     }
     // An empty string has nothing in common with the other one, which may be too long to copy.
     let common = if pairs == 0 {
