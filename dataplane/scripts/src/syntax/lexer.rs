@@ -251,10 +251,14 @@ fn hexadecimal(text: &str) -> Option<f64> {
     let (digits, exponent) = text.split_once('p').unwrap_or((text, "0"));
     let is_decimal = !exponent.is_empty() && exponent.bytes().all(|digit| digit.is_ascii_digit());
     let exponent = is_decimal.then(|| exponent.parse().unwrap_or(i32::MAX))?;
-    let add = |sum: f64, digit: char| Some(16.0 * sum + f64::from(digit.to_digit(16)?));
-    let nearly = digits.chars().try_fold(0.0, add).filter(|_| !digits.is_empty())?;
-    // The sum was rounded after each digit.
-    let value = u128::from_str_radix(digits, 16).map_or(nearly, |exact| exact as f64);
+    if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+    // Round only once. Of the digits that don't fit into 128 bits it only matters whether all are zero.
+    let digits = digits.trim_start_matches('0');
+    let (high, low) = digits.split_at(digits.len().min(32));
+    let high = u128::from_str_radix(high, 16).unwrap_or(0) | u128::from(low.bytes().any(|digit| digit != b'0'));
+    let value = high as f64 * 16f64.powi(low.len().try_into().unwrap_or(i32::MAX));
     // Zero times infinity is not a number.
     Some((value * 2f64.powi(exponent)).max(0.0))
 }

@@ -39,6 +39,10 @@ fn luau_gets_no_comment_and_only_plain_numbers_and_strings() {
     for (code, expected) in [
         (&b"--!native\n--[=[ ]] ]=] f()"[..], "\nf ( ) "),
         (b"return - -1, .5, 0xA, 1e400", "return - - 1.0 , 0.5 , 10.0 , 1e999 "),
+        (
+            b"return 0x0, 0xf123456789123456789ffffffffffffffff123456789",
+            "return 0.0 , 9.022035380335449e52 ",
+        ),
         (br#"f'@\x41\z\65\"'"#, r#"f "@x41zA\034" "#),
         (b"f'\0\xff\\\\'", r#"f "\000\255\092" "#),
         (b"f[=[\r\n]]\n\r]=]", "f \n\n\"]]\\010\" "),
