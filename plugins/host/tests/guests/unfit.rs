@@ -207,7 +207,7 @@ fn the_compiled_size_is_limited_and_does_not_grow_with_the_gaps_between_data() {
     // Each of these functions gets code that moves all of its values.
     let wide = format!("(type $wide (func (param {0}) (result {0})))", "v128 ".repeat(1000));
     let function = |number| format!(r#"(func (export "{number}") (type $wide) unreachable)"#);
-    let functions: String = (0..40).map(function).collect();
+    let functions: String = (0..20).map(function).collect();
     let (what, ..) = over_limit(&wasm(&format!("{wide} {MEMORY} {COMMAND} {functions}")));
     assert_eq!(what, "bytes when it is compiled");
 }
