@@ -497,11 +497,12 @@ fn a_new_plugin_in_c_builds_and_passes_its_own_test() {
     for kind in ["evict", "command"] {
         let name = format!("new_{kind}");
         let run = |program: &str, arguments: &[&str]| {
+            let (base_port, _block) = free_base_port();
             let output = Command::new(program)
                 .args(arguments)
                 .current_dir(folder.path())
                 .env("TENURE", env!("CARGO_BIN_EXE_tenure"))
-                .env("PORT", free_base_port().to_string())
+                .env("PORT", base_port.to_string())
                 .output()
                 .unwrap();
             assert!(output.status.success(), "{program}: {output:?}");

@@ -5,10 +5,8 @@ pub(crate) mod take_over;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -17,24 +15,26 @@ use tenure_devcluster::{Port, Process};
 
 use super::wait::{TIMEOUT, until, until_true};
 
-/// Offsets of all ports of a `tenure dev` with three nodes of each kind and a few shards: control plane and Prometheus,
-/// log nodes, metrics of log nodes and of data nodes, data nodes.
-const OFFSETS: [RangeInclusive<u16>; 5] = [0..=5, 11..=13, 21..=23, 31..=33, 101..=160];
+/// Number of ports from its base port on that a `tenure dev` with a few shards may use, and one more.
+const BLOCK: u16 = 200;
 
 /// Folder, ports and process of a `tenure dev`.
 pub(crate) struct Dev {
     temporary: TempDir,
     pub(crate) base_port: u16,
     process: Option<Process>,
+    _block: Port,
 }
 
 impl Dev {
     /// Chooses a folder and ports, but starts nothing yet.
     pub(crate) fn new() -> Self {
+        let (base_port, block) = free_base_port();
         Self {
             temporary: tempfile::tempdir().unwrap(),
-            base_port: free_base_port(),
+            base_port,
             process: None,
+            _block: block,
         }
     }
 
@@ -185,19 +185,17 @@ fn signal(pid: u32, signal: Signal) {
     kill_process(pid, signal).unwrap();
 }
 
-/// Returns a base port whose ports are all free. Each process starts its search at another one, and continues after the
-/// last one that it tried, so that concurrent tests get different ports.
-pub(crate) fn free_base_port() -> u16 {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let begin = std::process::id() % 100;
-    let bases = (0..100).map(|_| 10_000 + 200 * ((begin + TRIED.fetch_add(1, Ordering::Relaxed)) % 100));
-    let free = |base: &u16| {
-        let claims: Vec<Option<Port>> = OFFSETS
-            .into_iter()
-            .flatten()
-            .map(|offset| Port::try_claim(base + offset).unwrap())
-            .collect();
-        claims.iter().all(Option::is_some)
+/// Returns the first port of a free block, and a claim on its last one, which keeps other tests away from the block.
+/// All blocks are below the ports that [`Port::claim`] chooses.
+pub(crate) fn free_base_port() -> (u16, Port) {
+    let mut bases: Vec<u16> = (2_000..10_000).step_by(BLOCK.into()).collect();
+    // Each process starts at another block, so that the clients of a test that has just ended reach nobody.
+    let first = usize::try_from(std::process::id()).unwrap() % bases.len();
+    bases.rotate_left(first);
+    let claim = |base| {
+        let last = Port::try_claim(base + BLOCK - 1).unwrap()?;
+        let is_free = (base..base + BLOCK - 1).all(|port| Port::try_claim(port).unwrap().is_some());
+        is_free.then_some((base, last))
     };
-    bases.map(|base| u16::try_from(base).unwrap()).find(free).unwrap()
+    bases.into_iter().find_map(claim).unwrap()
 }
