@@ -257,6 +257,8 @@ impl Flags {
     pub const ALLOW_SUBSCRIBED: Self = Self(1 << 26);
     /// Runs while all clients are paused.
     pub const ALLOW_PAUSED: Self = Self(1 << 27);
+    /// Writes to the log on a primary, but runs on a replica, too.
+    pub const MAY_REPLICATE: Self = Self(1 << 28);
 
     /// Combines two sets of flags.
     #[must_use]
@@ -271,7 +273,7 @@ impl Flags {
 
     /// Whether the command may change data. A command that needs memory may, because eviction deletes keys.
     pub const fn may_write(self) -> bool {
-        self.has(Self::WRITE) || self.has(Self::DENYOOM) || self.has(Self::RUNS_SCRIPT)
+        self.has(Self::WRITE) || self.has(Self::DENYOOM) || self.has(Self::RUNS_SCRIPT) || self.has(Self::MAY_REPLICATE)
     }
 
     /// Returns the names that COMMAND shows, in its order.

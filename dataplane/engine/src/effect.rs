@@ -204,6 +204,17 @@ encoded! {
             /// Whether their order is reversed.
             is_reversed: bool,
         } = 89,
+        /// Stores a script as the newest, and removes the oldest others while all are too large.
+        StoreScript {
+            /// SHA-1 of the code, in hexadecimal digits.
+            name: &'a [u8],
+            /// The code.
+            code: &'a [u8],
+            /// Maximum size of all stored scripts, in bytes.
+            bytes_max: u64,
+        } = 90,
+        /// Removes all stored scripts.
+        ClearScripts = 91,
     }
 }
 

@@ -28,7 +28,8 @@ use crate::keyspace::{Entry, Keyspace, Position, Usage};
 use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
-    CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random, ValueRef,
+    CommandError, DatabaseNumber, Effect, EffectError, Effects, EventClasses, Libraries, Messages, Random,
+    StoredScripts, ValueRef,
 };
 
 /// Maximum bytes before the key in an encoded [`Effect::Remove`], with an [`Effect::Select`] before it.
@@ -46,7 +47,7 @@ const EXPIRIES_SAMPLED: usize = 64;
 pub struct ImageOptions {
     /// Seed of the cluster for hashes of keys. The same on all of its nodes, and secret.
     pub seed: u64,
-    /// Bytes of memory that keys and libraries may take before the policy evicts some keys. `None`: no limit.
+    /// Bytes of memory that keys, libraries and scripts may take before the policy evicts some keys. `None`: no limit.
     pub memory_bytes_max: Option<usize>,
     /// Eviction policy.
     pub policy: EvictionPolicy,
@@ -98,6 +99,7 @@ pub struct Stats {
 pub struct Image {
     keyspace: Keyspace,
     libraries: Libraries,
+    scripts: StoredScripts,
     /// Setting `notify-keyspace-events`. Part of the data, so that it survives a failover.
     event_classes: EventClasses,
     messages: Messages,
@@ -162,6 +164,7 @@ impl Image {
         Self {
             keyspace,
             libraries: Libraries::default(),
+            scripts: StoredScripts::default(),
             event_classes: EventClasses::default(),
             messages: Messages::default(),
             options,
@@ -256,10 +259,18 @@ impl Image {
         &self.libraries
     }
 
-    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries and settings.
+    /// Scripts of SCRIPT LOAD. A command whose reply says that one is stored must call [`Image::look_at_metadata`] too.
+    pub fn scripts(&self) -> &StoredScripts {
+        &self.scripts
+    }
+
+    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries, scripts and settings.
     pub fn digest(&self) -> u64 {
         let metadata = self.libraries.revision().wrapping_add(self.event_classes.digest());
-        self.keyspace.digest().wrapping_add(metadata)
+        self.keyspace
+            .digest()
+            .wrapping_add(metadata)
+            .wrapping_add(self.scripts.digest())
     }
 
     /// Options of the image.
@@ -395,7 +406,7 @@ impl Image {
         self.lookups.all = true;
     }
 
-    /// Records that the reply depends on the libraries or on settings.
+    /// Records that the reply depends on libraries, scripts or settings.
     pub fn look_at_metadata(&mut self) {
         self.lookups.keys.push(Position::METADATA);
     }

@@ -32,6 +32,7 @@ pub mod rdb;
 mod reply;
 pub mod slices;
 mod slot;
+mod stored_scripts;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod types;
@@ -50,4 +51,5 @@ pub use number::{integer, significant};
 pub use random::Random;
 pub use reply::{Protocol, Reply};
 pub use slot::{SLOTS, Slot, key_slot, prefix_slot};
+pub use stored_scripts::StoredScripts;
 pub use types::*;

@@ -19,7 +19,7 @@ use crate::EffectError;
 
 /// Version of payloads and effects. An engine reads those of its own version and of older ones. Versions 1 to 3 were never released, and
 /// cannot be read.
-pub const PAYLOAD_VERSION: u16 = 10;
+pub const PAYLOAD_VERSION: u16 = 11;
 
 /// Maximum bytes of effects in one record. Other writers of the log wait while a record is written to disk: with 1 MiB, a small write next
 /// to large ones took twice as long.

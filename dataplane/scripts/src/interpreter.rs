@@ -142,7 +142,7 @@ impl Interpreter {
             compiler: Arc::clone(options.compiler),
             limits,
             idle: Cell::new(None),
-            collect_above: Cell::new(IDLE_BYTES_MAX),
+            collect_above: Cell::new(0),
         })
     }
 
@@ -159,14 +159,15 @@ impl Interpreter {
     /// Frees unreachable values if they may take much memory. Luau does that only while scripts run, and never because its memory is full.
     /// Must not be called while a script is paused.
     pub fn collect_garbage(&self) {
-        if self.memory_bytes() > self.collect_above.get() {
+        let idle_bytes_max = IDLE_BYTES_MAX.min(self.limits.memory_bytes_max() / 2);
+        if self.memory_bytes() > self.collect_above.get().max(idle_bytes_max) {
             self.idle.take();
             // Fails only if a finalizer does, and scripts can't have any.
             let _ = self.set_arguments(None).and_then(|()| self.lua.gc_collect());
             // Garbage may take as much as what is left, but no more than a quarter of the free memory.
             let left = self.memory_bytes();
             let free = self.limits.memory_bytes_max().saturating_sub(left);
-            self.collect_above.set(IDLE_BYTES_MAX.max(left + left.min(free / 4)));
+            self.collect_above.set(left + left.min(free / 4));
         }
     }
 

@@ -1,27 +1,27 @@
 //! Scripts and functions of a shard: its interpreter, the scripts that clients have sent, and the compiled libraries.
 //!
-//! Scripts are compiled once. As in Redis they aren't part of the data: another node doesn't have them after a failover,
-//! EVALSHA fails there, and clients send the script again. The same happens to the least recently used ones when the cache is full.
+//! The scripts of SCRIPT LOAD are part of the data, and each node compiles them when it first runs them. Those of EVAL are local, as in
+//! Redis: EVALSHA fails after a failover or when the cache is full, and clients send the script again.
 //! The memory of all is limited by the interpreter, and counts as memory of the tenant's connections.
 
 mod cache;
 mod functions;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tenure_engine::Libraries;
+use tenure_engine::{Libraries, StoredScripts};
 use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError};
 
 use self::cache::Cache;
-pub(crate) use self::cache::Retention;
+pub(crate) use self::cache::Kind;
 pub(crate) use self::functions::Functions;
 use crate::budget::{Budget, Share};
 use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
-/// Scripts of SCRIPT LOAD may take the memory of the interpreter divided by this.
+/// Stored scripts that are compiled may take the memory of the interpreter divided by this.
 const CACHE_SHARE: usize = 4;
 
 /// Change of the interpreter's memory from which on the tenant's budget is updated, in bytes.
@@ -96,31 +96,63 @@ impl Scripts {
         self.budget.memory_bytes.take(bytes)
     }
 
-    /// Returns a cached script by its SHA-1 in hexadecimal digits, in either case.
-    pub(crate) fn find(&self, sha: &[u8]) -> Option<Script> {
-        let mut sha = <[u8; 40]>::try_from(sha).ok()?;
-        sha.make_ascii_lowercase();
-        self.cache.borrow_mut().find(std::str::from_utf8(&sha).ok()?)
+    /// Returns the text of a stored or local script, by its SHA-1 in hexadecimal digits, in either case.
+    pub(crate) fn text(&self, stored: &StoredScripts, sha: &[u8]) -> Option<Vec<u8>> {
+        let name = name(sha)?;
+        let local = || self.cache(stored).find(&name, Kind::Local)?.text();
+        stored.get(name.as_bytes()).map(<[u8]>::to_vec).or_else(local)
     }
 
-    /// Compiles a script unless it is cached, and caches it.
-    pub(crate) fn load(
+    /// Whether [`Scripts::text`] finds a script.
+    pub(crate) fn has(&self, stored: &StoredScripts, sha: &[u8]) -> bool {
+        let is_local = |name: &str| self.cache(stored).find(name, Kind::Local).is_some();
+        name(sha).is_some_and(|name| stored.get(name.as_bytes()).is_some() || is_local(&name))
+    }
+
+    /// Returns a stored or local script, by its SHA-1. Compiles it if needed.
+    pub(crate) fn find(
         &self,
         interpreter: &Interpreter,
-        text: &[u8],
-        retention: Retention,
+        stored: &StoredScripts,
+        sha: &[u8],
+    ) -> Result<Script, SessionError> {
+        let name = name(sha).ok_or(SessionError::NoScript)?;
+        match stored.get(name.as_bytes()) {
+            Some(text) => Ok(self.compile(interpreter, stored, (&name, text), Kind::Stored)?),
+            None => self
+                .cache(stored)
+                .find(&name, Kind::Local)
+                .ok_or(SessionError::NoScript),
+        }
+    }
+
+    /// Compiles a script with this SHA-1 and text unless it is cached, and caches it.
+    pub(crate) fn compile(
+        &self,
+        interpreter: &Interpreter,
+        stored: &StoredScripts,
+        (name, text): (&str, &[u8]),
+        kind: Kind,
     ) -> Result<Script, ScriptError> {
-        let (sha, mut cache) = (Interpreter::name(text), self.cache.borrow_mut());
-        let script = match (cache.find(&sha), retention) {
-            (Some(script), Retention::Short) => return Ok(script),
-            (Some(script), Retention::Long) => script,
-            (None, _) => interpreter.compile(&sha, text)?,
-        };
-        cache.add(&script, retention);
+        let mut cache = self.cache(stored);
+        if let Some(script) = cache.find(name, kind) {
+            return Ok(script);
+        }
+        let script = interpreter.compile(name, text)?;
+        cache.add(&script, kind);
         Ok(script)
     }
 
-    /// Forgets all scripts.
+    /// Returns the cache, without the scripts from before a SCRIPT FLUSH on another node.
+    fn cache(&self, stored: &StoredScripts) -> RefMut<'_, Cache> {
+        let mut cache = self.cache.borrow_mut();
+        if std::mem::replace(&mut cache.clears, stored.clears()) != stored.clears() {
+            cache.clear();
+        }
+        cache
+    }
+
+    /// Forgets all compiled scripts.
     pub(crate) fn flush(&self) {
         self.cache.borrow_mut().clear();
         if self.function_count() == 0 {
@@ -129,9 +161,15 @@ impl Scripts {
         }
     }
 
-    /// Returns the number of cached scripts.
-    pub(crate) fn len(&self) -> usize {
-        self.cache.borrow().len()
+    /// Returns the number of stored and local scripts.
+    pub(crate) fn len(&self, stored: &StoredScripts) -> usize {
+        let is_only_local = |name: &&str| stored.get(name.as_bytes()).is_none();
+        stored.len() + self.cache(stored).local_names().filter(is_only_local).count()
+    }
+
+    /// Counts stored scripts that have made room for another.
+    pub(crate) fn note_evicted(&self, scripts: usize) {
+        self.cache.borrow_mut().evicted += scripts as u64;
     }
 
     /// Returns the number of scripts that have made room for others.
@@ -182,4 +220,10 @@ impl Drop for Scripts {
     fn drop(&mut self) {
         self.budget.memory_bytes.replace(self.charged_bytes.get(), 0);
     }
+}
+
+/// Returns the name of the script with this SHA-1, or `None` if it is no SHA-1.
+fn name(sha: &[u8]) -> Option<String> {
+    let sha = std::str::from_utf8(sha).ok().filter(|sha| sha.len() == 40)?;
+    Some(sha.to_ascii_lowercase())
 }

@@ -8,6 +8,7 @@ use super::Image;
 use super::undo::Note;
 use crate::effect::in_memory;
 use crate::keyspace::{Entry, Keyspace, Position, Usage};
+use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::string::StringChange;
 use crate::types::{ApplyChange, Head};
 use crate::{
@@ -63,6 +64,11 @@ impl Image {
             Effect::SwapDatabases { one, other } => self.swap_databases(*one, *other),
             Effect::SetLibrary { name, code } => self.set_library(name, Some(code)),
             Effect::RemoveLibrary { name } => self.set_library(name, None),
+            Effect::StoreScript { name, code, bytes_max } => {
+                let bytes_max = usize::try_from(*bytes_max).unwrap_or(usize::MAX);
+                self.change_scripts(|scripts| scripts.store(name, code, bytes_max))
+            }
+            Effect::ClearScripts => self.change_scripts(StoredScripts::clear),
             Effect::Notify { classes } => {
                 self.written.keys.push(Position::METADATA);
                 self.event_classes = *classes;
@@ -321,6 +327,14 @@ impl Image {
         };
         self.note_library(name, replaced);
         applied
+    }
+
+    fn change_scripts(&mut self, change: impl FnOnce(&mut StoredScripts) -> ScriptsChange) -> Applied {
+        self.written.keys.push(Position::METADATA);
+        let change = change(&mut self.scripts);
+        let removed = change.removed();
+        self.note_scripts(change);
+        Applied { added: 0, removed }
     }
 
     /// Key, expiry and access data of an entry that is created now.

@@ -45,17 +45,17 @@ impl Image {
         self.options.request_bytes_max = request_bytes_max;
     }
 
-    /// Bytes of memory that keys and libraries take.
+    /// Bytes of memory that keys, libraries and scripts take.
     pub fn memory_bytes(&self) -> usize {
-        self.keyspace.memory_bytes() + self.libraries.memory_bytes()
+        self.keyspace.memory_bytes() + self.libraries.memory_bytes() + self.scripts.memory_bytes()
     }
 
-    /// Whether keys and libraries take more memory than allowed.
+    /// Whether keys, libraries and scripts take more memory than allowed.
     pub fn is_over_limit(&self) -> bool {
         self.excess_bytes() > 0
     }
 
-    /// Bytes of memory that keys and libraries take above the limit.
+    /// Bytes of memory that keys, libraries and scripts take above the limit.
     pub fn excess_bytes(&self) -> usize {
         let max = self.options.memory_bytes_max;
         max.map_or(0, |max| self.memory_bytes().saturating_sub(max))

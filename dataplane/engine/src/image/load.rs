@@ -1,4 +1,4 @@
-//! Keys, libraries and settings from RDB files and DUMP payloads.
+//! Keys, libraries, scripts and settings from RDB files and DUMP payloads.
 
 use tenure_types::WallTime;
 
@@ -59,5 +59,10 @@ impl Image {
     /// Adds a library of a snapshot, without an effect.
     pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<(), LibraryError> {
         self.libraries.load(code)
+    }
+
+    /// Adds a script of a snapshot as the newest, without an effect.
+    pub(crate) fn load_script(&mut self, name: &[u8], code: &[u8]) {
+        self.scripts.store(name, code, usize::MAX);
     }
 }

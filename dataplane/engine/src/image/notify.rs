@@ -160,6 +160,8 @@ fn events_of<'e>(effect: &Effect<'e>, selected: DatabaseNumber) -> Vec<(Event, D
         | Effect::Select { .. }
         | Effect::SetLibrary { .. }
         | Effect::RemoveLibrary { .. }
+        | Effect::StoreScript { .. }
+        | Effect::ClearScripts
         | Effect::Notify { .. }
         | Effect::Tick => Vec::new(),
     }

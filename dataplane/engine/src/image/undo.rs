@@ -1,5 +1,5 @@
 //! Undo: takes back the changes of a plugin's command that fails half-way, or of a transaction that must not go on.
-//! After [`Image::roll_back`] the keys, values, expiries, libraries, settings, effects, messages and notes of written keys are as they were
+//! After [`Image::roll_back`] the keys, values, expiries, libraries, scripts, settings, effects, messages and notes of written keys are as they were
 //! at [`Image::begin_undoable`].
 //! Lookups stay noted, since the error depends on them. Access data for eviction stays as well.
 //!
@@ -18,6 +18,7 @@ use tenure_types::WallTime;
 use super::{Discarded, Image, LARGE_BYTES, Removed};
 use crate::collections::memory::class_bytes;
 use crate::keyspace::{Entry, Keyspace, Position};
+use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
 use crate::{CommandError, DatabaseNumber, EventClasses, Libraries, ValueRef};
@@ -78,6 +79,8 @@ pub(super) enum Note {
     Swapped(DatabaseNumber),
     /// The code of a library. `None`: it didn't exist.
     Library { name: Box<[u8]>, code: Option<Box<[u8]>> },
+    /// The stored scripts have changed.
+    Scripts(ScriptsChange),
 }
 
 /// Part of a value before a change.
@@ -137,7 +140,7 @@ impl Image {
         let selected = self.selected();
         for (database, note) in undo.notes.into_iter().rev() {
             self.keyspace.select(database);
-            note.restore(&mut self.keyspace, &mut self.libraries);
+            note.restore(&mut self.keyspace, &mut self.libraries, &mut self.scripts);
         }
         self.keyspace.select(selected);
         let (effects_bytes, effects_database) = undo.effects;
@@ -314,6 +317,15 @@ impl Image {
             undo.notes.push((database, Note::Library { name, code }));
         }
     }
+
+    /// Notes a change of the stored scripts.
+    pub(super) fn note_scripts(&mut self, change: ScriptsChange) {
+        let database = self.selected();
+        if let Some(undo) = &mut self.undo {
+            undo.moved_bytes += size_of::<Note>() + change.memory_bytes();
+            undo.notes.push((database, Note::Scripts(change)));
+        }
+    }
 }
 
 impl Undo {
@@ -362,12 +374,13 @@ impl Note {
             | Self::Expiry { .. }
             | Self::Part { .. }
             | Self::Swapped(_)
-            | Self::Library { .. } => false,
+            | Self::Library { .. }
+            | Self::Scripts(_) => false,
         }
     }
 
     /// Restores the state in the selected database.
-    fn restore(self, keyspace: &mut Keyspace, libraries: &mut Libraries) {
+    fn restore(self, keyspace: &mut Keyspace, libraries: &mut Libraries, scripts: &mut StoredScripts) {
         match self {
             Self::Entry(entry) => keyspace.put(entry),
             Self::Missing(key) => {
@@ -390,6 +403,7 @@ impl Note {
             Self::Database(mut keys) => keyspace.exchange(&mut keys),
             Self::Swapped(other) => drop(keyspace.swap(keyspace.selected().number(), other)),
             Self::Library { name, code } => drop(libraries.set(&name, code)),
+            Self::Scripts(change) => scripts.undo(change),
         }
     }
 }

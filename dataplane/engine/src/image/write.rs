@@ -223,7 +223,7 @@ impl Image {
         let capacity = |key| entry(key).map_or(0, Entry::string_capacity);
         let string_len = |key| self.stored::<&[u8]>(key).map_or(0, <[u8]>::len);
         Some(match effect {
-            Effect::Set { .. } | Effect::SetLibrary { .. } => Growth::of(ELEMENT_BYTES),
+            Effect::Set { .. } | Effect::SetLibrary { .. } | Effect::StoreScript { .. } => Growth::of(ELEMENT_BYTES),
             Effect::Change {
                 key,
                 change: Change::String(change),
@@ -259,6 +259,7 @@ impl Image {
             | Effect::Persist { .. }
             | Effect::Remove { .. }
             | Effect::RemoveLibrary { .. }
+            | Effect::ClearScripts
             | Effect::Clear
             | Effect::ClearDatabase
             | Effect::SwapDatabases { .. }

@@ -11,7 +11,7 @@ use self::arriving::Arriving;
 use super::source::Source;
 use super::{RdbError, section};
 use crate::dump::{Dialect, Input, skip_key_metadata, skip_module_data};
-use crate::{DatabaseNumber, EventClasses, Image, types};
+use crate::{DatabaseNumber, EventClasses, Image, StoredScripts, types};
 
 /// Last version without a checksum.
 const VERSION_WITHOUT_CHECKSUM: u16 = 4;
@@ -246,6 +246,11 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
         let name = self.source.string()?.into_owned();
         self.source.grow(name.capacity())?;
         let value = self.source.string()?;
+        if let Some(script) = name.strip_prefix(StoredScripts::FACT) {
+            self.image.load_script(script, &value);
+            self.source.grow(0)?;
+            return self.source.set_image_bytes(self.image.memory_bytes());
+        }
         if name == EventClasses::NAME.as_bytes()
             && let Some(classes) = EventClasses::parse(&value)
         {

@@ -5,7 +5,7 @@ use std::io::{Result, Write};
 use super::section;
 use super::sink::Sink;
 use crate::dump::{Dialect, Output, Target, put_length, put_libraries, put_string, version_of};
-use crate::{Cursor, Database, DatabaseNumber, Entry, EventClasses, Image, Libraries};
+use crate::{Cursor, Database, DatabaseNumber, Entry, EventClasses, Image, Libraries, StoredScripts};
 
 /// Lowest version that has scores as bits. Redis 4 wrote it, and every server since reads it.
 const SCORES_VERSION: u16 = 8;
@@ -41,6 +41,9 @@ pub fn write_for<W: Write>(target: Target, image: &Image, facts: &[(&str, &str)]
     let mut sink = Sink::new(out);
     sink.put(header(version).as_bytes());
     put_metadata(&mut sink, facts, image.libraries(), image.event_classes());
+    for (name, code) in image.scripts().iter() {
+        put_fact(&mut sink, &[StoredScripts::FACT, name].concat(), code);
+    }
     for database in keyspace.databases() {
         put_database(&mut sink, database.number());
         put_sizes(&mut sink, database);
@@ -88,11 +91,15 @@ pub(super) fn put_metadata(
     let event_classes = event_classes.to_string();
     let setting = (!event_classes.is_empty()).then_some((EventClasses::NAME, event_classes.as_str()));
     for (name, value) in facts.iter().chain(&setting) {
-        out.put(&[section::FACT]);
-        put_string(out, name.as_bytes());
-        put_string(out, value.as_bytes());
+        put_fact(out, name.as_bytes(), value.as_bytes());
     }
     put_libraries(out, libraries);
+}
+
+fn put_fact(out: &mut impl Output, name: &[u8], value: &[u8]) {
+    out.put(&[section::FACT]);
+    put_string(out, name);
+    put_string(out, value);
 }
 
 /// Selects the database of the next keys.

@@ -314,6 +314,15 @@ fn stored_bytes_of_every_effect_stay() {
         ),
         (Effect::SetLibrary { name: to, code: v }, "5402746f0176"),
         (Effect::RemoveLibrary { name: to }, "5502746f"),
+        (
+            Effect::StoreScript {
+                name: to,
+                code: v,
+                bytes_max: 3,
+            },
+            "5a02746f017603",
+        ),
+        (Effect::ClearScripts, "5b"),
     ];
     for (effect, bytes) in cases {
         assert_eq!(hex(&encoded(&effect)), bytes, "{effect:?}");
@@ -446,6 +455,12 @@ fn effect((tag, key, bytes, number, more): &Parts) -> Effect<'_> {
         },
         32 => Effect::SetLibrary { name: key, code: bytes },
         33 => Effect::RemoveLibrary { name: key },
+        34 => Effect::StoreScript {
+            name: key,
+            code: bytes,
+            bytes_max: *number,
+        },
+        35 => Effect::ClearScripts,
         _ => Effect::Tick,
     }
 }
@@ -481,7 +496,7 @@ fn ranks(number: u64) -> std::ops::Range<u64> {
 fn parts() -> impl Strategy<Value = Parts> {
     let bytes = || vec(any::<u8>(), 0..200);
     let number = prop_oneof![0..300_u64, any::<u64>()];
-    (0..35_u8, vec(0..4_u8, 0..2), bytes(), number, vec(bytes(), 0..6))
+    (0..37_u8, vec(0..4_u8, 0..2), bytes(), number, vec(bytes(), 0..6))
 }
 
 proptest! {
@@ -529,6 +544,7 @@ proptest! {
         prop_assert_eq!(primary.keyspace().volatile(), replica.keyspace().volatile());
         replica.begin_turn(at(6), Mode::Primary);
         replica.write(Effect::Clear).unwrap();
+        replica.write(Effect::ClearScripts).unwrap();
         let libraries_bytes = replica.libraries().memory_bytes();
         prop_assert_eq!(replica.memory_bytes(), Image::new(options()).memory_bytes() + libraries_bytes);
     }

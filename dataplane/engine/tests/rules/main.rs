@@ -69,6 +69,8 @@ mod sort;
 #[cfg(test)]
 mod sorted_set;
 #[cfg(test)]
+mod stored_scripts;
+#[cfg(test)]
 mod stream;
 #[cfg(test)]
 mod string;

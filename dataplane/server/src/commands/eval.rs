@@ -12,7 +12,7 @@ use tenure_types::TenantCode;
 use super::argument::integer;
 use crate::crash::Inside;
 use crate::layout::limit;
-use crate::scripts::Retention;
+use crate::scripts::Kind;
 use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
 
 /// Part of the memory for connections that the interpreter of a shard may use.
@@ -45,17 +45,17 @@ pub(super) const EVALSHA_RO: SessionCommand = SessionCommand::new(
     |call| eval(call, by_hash, false),
 );
 
-type Find = fn(&SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
+type Find = fn(&mut SessionCall<'_, '_>, &Interpreter) -> Result<Script, SessionError>;
 
-fn by_text(call: &SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
-    Ok(call
-        .replica
-        .scripts
-        .load(interpreter, &call.args[1], Retention::Short)?)
+fn by_text(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
+    let (text, stored) = (&call.args[1], call.turn.image().scripts());
+    let script = (&*Interpreter::name(text), text);
+    Ok(call.replica.scripts.compile(interpreter, stored, script, Kind::Local)?)
 }
 
-fn by_hash(call: &SessionCall<'_, '_>, _: &Interpreter) -> Result<Script, SessionError> {
-    call.replica.scripts.find(&call.args[1]).ok_or(SessionError::NoScript)
+fn by_hash(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
+    let stored = call.turn.image().scripts();
+    call.replica.scripts.find(interpreter, stored, &call.args[1])
 }
 
 fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<Then, SessionError> {

@@ -1,12 +1,22 @@
-//! SCRIPT: the cached scripts of this shard, and the end of a long one.
+//! SCRIPT: the stored scripts of this shard, and the end of a long one.
+//! Cluster clients send LOAD and FLUSH to all nodes. On a replica they change only the local scripts.
 
-use tenure_engine::command::{newer, specs};
+use tenure_engine::Effect;
+use tenure_engine::command::{Flags, newer, specs};
+use tenure_ownership::Standing;
+use tenure_scripts::Interpreter;
 
 use super::argument::to_text;
 use super::container::help;
 use super::eval::interpreter;
-use crate::scripts::Retention;
+use crate::scripts::Kind;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+
+/// Stored scripts may take the memory of the shard divided by this.
+const MEMORY_SHARE: u64 = 8;
+
+/// Flags of the subcommands that change the stored scripts.
+const STORES: Flags = Flags::MAY_REPLICATE.and(Flags::NEEDS_OWNER);
 
 pub(super) const SCRIPT: SessionCommand = SessionCommand::container(
     specs::SCRIPT.doc("Commands about scripts.", "O(1)"),
@@ -20,21 +30,29 @@ const EXISTS: SessionCommand = SessionCommand::new(
     ),
     |call| {
         let hashes = call.args.from(2);
+        call.turn.look_at_metadata();
+        let stored = call.turn.image().scripts();
         call.reply.array(hashes.len());
         for hash in hashes.iter() {
-            call.reply.integer(call.replica.scripts.find(hash).is_some().into());
+            call.reply.integer(call.replica.scripts.has(stored, hash).into());
         }
         Ok(Then::GoOn)
     },
 );
 
 const FLUSH: SessionCommand = SessionCommand::new(
-    specs::SCRIPT_FLUSH.doc("Forgets all cached scripts.", "O(N) for N scripts"),
+    specs::SCRIPT_FLUSH
+        .with(STORES)
+        .doc("Forgets all scripts.", "O(N) for N scripts"),
     flush,
 );
 
 fn flush(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     check_flush_mode(call, "SCRIPT")?;
+    if call.turn.standing() != Standing::Replica {
+        call.turn
+            .change_metadata(0, |image| image.write(Effect::ClearScripts).map(drop))?;
+    }
     call.replica.scripts.flush();
     call.reply.ok();
     Ok(Then::GoOn)
@@ -65,26 +83,38 @@ const KILL: SessionCommand = SessionCommand::new(
 );
 
 const LOAD: SessionCommand = SessionCommand::new(
-    specs::SCRIPT_LOAD.doc(
-        "Caches a script until SCRIPT FLUSH, and returns its SHA-1.",
+    specs::SCRIPT_LOAD.with(STORES).doc(
+        "Stores a script until SCRIPT FLUSH, and returns its SHA-1.",
         "O(N) for a script of N bytes",
     ),
-    |call| {
-        let interpreter = interpreter(call)?;
-        let script = call
-            .replica
-            .scripts
-            .load(&interpreter, &call.args[2], Retention::Long)?;
-        call.reply.bulk(script.name.as_bytes());
-        Ok(Then::GoOn)
-    },
+    load,
 );
+
+fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+    let (interpreter, scripts, code) = (interpreter(call)?, &call.replica.scripts, &call.args[2]);
+    let sha = Interpreter::name(code);
+    call.turn.look_at_metadata();
+    let is_replica = call.turn.standing() == Standing::Replica;
+    let (name, stored) = (sha.as_bytes(), call.turn.image().scripts());
+    let kind = if is_replica { Kind::Local } else { Kind::Stored };
+    scripts.compile(&interpreter, stored, (&sha, code), kind)?;
+    if stored.get(name).is_none() && !is_replica {
+        let bytes_max = call.replica.cluster().spec.memory_bytes / MEMORY_SHARE;
+        call.turn.change_metadata(code.len(), |image| {
+            scripts.note_evicted(image.write(Effect::StoreScript { name, code, bytes_max })?.removed);
+            Ok(())
+        })?;
+    }
+    call.reply.bulk(name);
+    Ok(Then::GoOn)
+}
 
 const SHOW: SessionCommand = SessionCommand::new(
     newer::SCRIPT_SHOW.doc("Returns a cached script, by its SHA-1.", "O(N) for a script of N bytes"),
     |call| {
-        let script = call.replica.scripts.find(&call.args[2]).ok_or(SessionError::NoScript)?;
-        call.reply.bulk_or_null(script.text().as_deref());
+        call.turn.look_at_metadata();
+        let text = call.replica.scripts.text(call.turn.image().scripts(), &call.args[2]);
+        call.reply.bulk(&text.ok_or(SessionError::NoScript)?);
         Ok(Then::GoOn)
     },
 );

@@ -370,7 +370,7 @@ impl<'r> Turn<'r> {
         outcome
     }
 
-    /// Changes libraries of functions or settings, for a command with arguments of this size. The reply depends on them even if nothing changes.
+    /// Changes libraries of functions, scripts or settings, for a command with arguments of this size. The reply depends on them even if nothing changes.
     pub(crate) fn change_metadata(
         &mut self,
         args_bytes: usize,
@@ -397,7 +397,7 @@ impl<'r> Turn<'r> {
         Ok(outcome?)
     }
 
-    /// Notes that the reply depends on libraries of functions or on settings.
+    /// Notes that the reply depends on libraries of functions, scripts or settings.
     pub(crate) fn look_at_metadata(&mut self) {
         self.state.image.forget_lookups();
         self.state.image.look_at_metadata();

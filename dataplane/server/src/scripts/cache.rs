@@ -1,36 +1,37 @@
 //! Cache of compiled scripts, by name.
-//! Guarantees that they take a limited amount of memory, and that the newest one stays. No script of EVAL displaces one of SCRIPT LOAD,
-//! whose clients may not have its text at hand.
+//! Guarantees that they take a limited amount of memory, and that the newest one stays. Scripts of EVAL don't displace stored ones.
 
 use std::rc::Rc;
 
 use lru::LruCache;
 use tenure_scripts::Script;
 
-/// Maximum number of scripts of EVAL, as in Valkey.
-const SHORT_SCRIPTS_MAX: usize = 500;
+/// Maximum number of local scripts, as in Valkey.
+const LOCAL_SCRIPTS_MAX: usize = 500;
 
 /// Memory that a script takes outside of the interpreter, in bytes: its name, its entry and its handles.
 const ENTRY_BYTES: usize = 384;
 
-/// Time for which a script is cached.
+/// Kind of a cached script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Retention {
-    /// EVAL: until many others were used.
-    Short,
-    /// SCRIPT LOAD: until others of SCRIPT LOAD fill the cache.
-    Long,
+pub(crate) enum Kind {
+    /// Only this node knows it, until many others were used.
+    Local,
+    /// The shard has stored its text, so it can be compiled again.
+    Stored,
 }
 
 /// Cache of compiled scripts.
 #[derive(Debug)]
 pub(super) struct Cache {
-    short: Scripts,
-    long: Scripts,
-    /// Maximum memory of the scripts of SCRIPT LOAD, in bytes. Those of EVAL may take half as much.
+    local: Scripts,
+    stored: Scripts,
+    /// Maximum memory of the stored scripts, in bytes. The local ones may take half as much.
     pub(super) bytes_max: usize,
-    /// Number of scripts that have made room for others.
+    /// Number of scripts that were forgotten to make room for others.
     pub(super) evicted: u64,
+    /// Value of [`StoredScripts::clears`](tenure_engine::StoredScripts::clears) when the cache was last used.
+    pub(super) clears: u64,
 }
 
 /// Scripts in the order of their last use.
@@ -43,43 +44,46 @@ struct Scripts {
 impl Cache {
     pub(super) fn new() -> Self {
         Self {
-            short: Scripts::new(),
-            long: Scripts::new(),
+            local: Scripts::new(),
+            stored: Scripts::new(),
             bytes_max: 0,
             evicted: 0,
+            clears: 0,
         }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.short.by_name.len() + self.long.by_name.len()
+    /// Returns the names of the local scripts.
+    pub(super) fn local_names(&self) -> impl Iterator<Item = &str> {
+        self.local.by_name.iter().map(|(name, _)| &**name)
     }
 
     /// Returns a script, and notes its use.
-    pub(super) fn find(&mut self, name: &str) -> Option<Script> {
-        let found = self.long.by_name.get(name);
-        found.or_else(|| self.short.by_name.get(name)).cloned()
+    pub(super) fn find(&mut self, name: &str, kind: Kind) -> Option<Script> {
+        let scripts = match kind {
+            Kind::Local => &mut self.local,
+            Kind::Stored => &mut self.stored,
+        };
+        scripts.by_name.get(name).cloned()
     }
 
-    /// Adds a script, and drops the least recently used ones of the same retention that are too many now.
-    pub(super) fn add(&mut self, script: &Script, retention: Retention) {
-        self.short.remove(&script.name);
-        self.long.remove(&script.name);
-        let (scripts, len_max, bytes_max) = match retention {
-            Retention::Short => (&mut self.short, SHORT_SCRIPTS_MAX, self.bytes_max / 2),
-            Retention::Long => (&mut self.long, usize::MAX, self.bytes_max),
+    /// Adds a script that isn't there, and drops the least recently used ones of the same kind that are too many now.
+    pub(super) fn add(&mut self, script: &Script, kind: Kind) {
+        let (scripts, len_max, bytes_max) = match kind {
+            Kind::Local => (&mut self.local, LOCAL_SCRIPTS_MAX, self.bytes_max / 2),
+            Kind::Stored => (&mut self.stored, usize::MAX, self.bytes_max),
         };
         scripts.bytes += memory_bytes(script);
         while (scripts.by_name.len() >= len_max || scripts.bytes > bytes_max)
             && let Some((_, oldest)) = scripts.by_name.pop_lru()
         {
             scripts.bytes -= memory_bytes(&oldest);
-            self.evicted += 1;
+            self.evicted += u64::from(kind == Kind::Local);
         }
         scripts.by_name.put(Rc::clone(&script.name), script.clone());
     }
 
     pub(super) fn clear(&mut self) {
-        (self.short, self.long) = (Scripts::new(), Scripts::new());
+        (self.local, self.stored) = (Scripts::new(), Scripts::new());
     }
 }
 
@@ -89,10 +93,6 @@ impl Scripts {
             by_name: LruCache::unbounded(),
             bytes: 0,
         }
-    }
-
-    fn remove(&mut self, name: &str) {
-        self.bytes -= self.by_name.pop(name).as_ref().map_or(0, memory_bytes);
     }
 }
 

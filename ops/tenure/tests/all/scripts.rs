@@ -89,6 +89,47 @@ async fn code_that_ends_the_compiler_is_an_error_and_ends_no_node() {
 }
 
 #[tokio::test]
+async fn loaded_scripts_and_their_flush_survive_failovers_and_restarts() {
+    let mut plane = Plane::start("loaded_scripts", Shape::default()).await;
+    let cluster = plane.create("shop", 1);
+    let connect = async |plane: &Plane| {
+        let (_, replica) = plane.primary("shop").await;
+        cluster.connection_to(replica.address.parse().unwrap()).await.unwrap()
+    };
+    let fail_over = async |plane: &Plane| {
+        let (before, _) = plane.primary("shop").await;
+        plane
+            .shell
+            .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+        plane.primary_after("shop", before).await;
+        connect(plane).await
+    };
+    let first = &mut connect(&plane).await;
+    let flushed = ask(first, &["SCRIPT", "LOAD", "return 1"]).await;
+    assert_eq!(ask(first, &["EVAL", "return 1", "0"]).await, "1");
+
+    let second = &mut fail_over(&plane).await;
+    assert_eq!(ask(second, &["EVALSHA", &flushed, "0"]).await, "1");
+    assert_eq!(ask(second, &["SCRIPT", "FLUSH"]).await, "ok");
+    let kept = ask(second, &["SCRIPT", "LOAD", "return 2"]).await;
+
+    let first = &mut fail_over(&plane).await;
+    assert!(ask(first, &["EVALSHA", &flushed, "0"]).await.starts_with("NOSCRIPT"));
+    plane.data.kill_all().await.unwrap();
+    plane.data.launch_all().unwrap();
+    plane.data.wait_all_ready().await.unwrap();
+    let client = &mut cluster.client().await;
+    until_true("a restarted node runs the script", async || {
+        cmd("EVALSHA")
+            .arg(&[&kept, "1", "key"])
+            .query_async(&mut client.clone())
+            .await
+            == Ok(2)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_operator_turns_the_scripts_of_one_tenant_off_and_on() {
     let shape = Shape {
         data_nodes: 1,

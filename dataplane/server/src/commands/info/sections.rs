@@ -228,7 +228,11 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let scripts = &call.replica.scripts;
     line(text, "used_memory_lua", scripts.memory_bytes());
     line(text, "used_memory_vm_total", scripts.memory_bytes());
-    line(text, "number_of_cached_scripts", scripts.len());
+    line(
+        text,
+        "number_of_cached_scripts",
+        scripts.len(call.turn.image().scripts()),
+    );
     line(text, "number_of_functions", scripts.function_count());
     line(text, "number_of_libraries", call.turn.image().libraries().len());
     line(text, "maxmemory", spec.memory_bytes);

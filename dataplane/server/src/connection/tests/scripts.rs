@@ -396,19 +396,41 @@ async fn scripts_of_eval_are_forgotten_after_many_others_but_loaded_ones_stay() 
 }
 
 #[tokio::test(flavor = "local")]
-async fn loaded_scripts_that_are_not_used_make_room_for_new_ones() {
-    // The interpreter has 4 MiB, and these scripts would take five times as much.
+async fn the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again() {
+    // The shard stores 4 MiB of scripts. The interpreter has as much, and keeps a quarter of that compiled.
     let mut cluster = cluster();
     (cluster.spec.clients_memory_bytes_max, cluster.spec.request_bytes_max) = (Some(16 << 20), 1 << 20);
+    cluster.spec.memory_bytes = 32 << 20;
     let (_served, mut peer) = serve_peer(cluster).await;
     let script = |number| format!("return({number})--{}", "x".repeat(20_000));
     let name = |number| tenure_scripts::Interpreter::name(script(number).as_bytes());
-    for number in 0..1000 {
+    for number in 0..300 {
         let loaded = format!("$40\r\n{}\r\n", name(number));
         peer.ask(&format!("SCRIPT LOAD {}", script(number)), &loaded).await;
-        peer.ask(&format!("EVALSHA {} 0", name(0)), ":0\r\n").await;
     }
-    let exists = format!("SCRIPT EXISTS {} {}", name(1), name(990));
+    let exists = format!("SCRIPT EXISTS {} {}", name(80), name(100));
     peer.ask(&exists, "*2\r\n:0\r\n:1\r\n").await;
+    peer.ask(&format!("EVALSHA {} 0", name(100)), ":100\r\n").await;
     peer.ask("EVAL return#string.rep('x',2^20) 0", ":1048576\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn nobody_is_told_that_a_script_is_loaded_before_the_log_has_it() {
+    let (served, mut first) = serve_peer(cluster()).await;
+    let (mut second, mut third) = (served.connect().await, served.connect().await);
+    let sha = tenure_scripts::Interpreter::name(b"return(1)");
+    served.hold();
+    for (held, (peer, request)) in [
+        (&mut first, "SCRIPT LOAD return(1)"),
+        (&mut second, "SCRIPT LOAD return(1)"),
+        (&mut third, &format!("SCRIPT EXISTS {sha}")),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        peer.request(request).await;
+        until(|| served.replica.pending_wake_ups() == held + 1).await;
+    }
+    served.release();
+    second.expect(format!("$40\r\n{sha}\r\n")).await;
 }
