@@ -241,6 +241,9 @@ pub struct Gateway {
     /// IP addresses of all data nodes. They may tell a replica the address of the client whose connection they forward.
     #[prost(string, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Host of all URLs, which replicas name to clients that must connect again. Empty: none is configured.
+    #[prost(string, tag = "4")]
+    pub host: ::prost::alloc::string::String,
 }
 /// Stable address of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -9,12 +9,24 @@ use crate::{Cluster, PortRange};
 /// address begins a new generation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Gateway {
+    /// Host of all URLs, in lower case; `None` if none is configured.
+    pub host: Option<String>,
     /// Port that all clusters share; `None` if there is none.
-    pub shared: Option<SharedPort>,
+    pub shared_port: Option<u16>,
     /// IP addresses of all data nodes, in ascending order.
     pub nodes: Vec<IpAddr>,
     /// Port that was given to a cluster last, or 0 before the first. Nodes are not told.
     pub last_port: u16,
+}
+
+impl Gateway {
+    /// Returns the shared port with its host, if there is one.
+    pub fn shared(&self) -> Option<SharedPort> {
+        Some(SharedPort {
+            port: self.shared_port?,
+            host: self.host.clone()?,
+        })
+    }
 }
 
 /// Port that all clusters share. Clients name theirs in the TLS handshake (SNI).

@@ -13,12 +13,12 @@ use tenure_wire::control_v1 as wire;
 pub(crate) fn desired(world: &World, node: NodeId) -> wire::Desired {
     let hosted: Vec<_> = world.clusters.iter().filter_map(|row| Hosted::of(world, row)).collect();
     let here = hosted.iter().filter(|cluster| cluster.is_on(node));
-    let shared = world.gateway.shared.as_ref();
     wire::Desired {
         generation: world.generation,
         clusters: here.map(Hosted::cluster).collect(),
         gateway: Some(wire::Gateway {
-            shared_port: shared.map_or(0, |shared| shared.port.into()),
+            host: world.gateway.host.clone().unwrap_or_default(),
+            shared_port: world.gateway.shared_port.map_or(0, u32::from),
             routes: hosted.iter().filter_map(Hosted::route).collect(),
             nodes: world.gateway.nodes.iter().map(ToString::to_string).collect(),
         }),
@@ -80,7 +80,7 @@ impl<'a> Hosted<'a> {
 
     /// Returns the stable address of the cluster, with the preferred replica of the first shard first.
     fn route(&self) -> Option<wire::Route> {
-        let shared = self.world.gateway.shared.as_ref();
+        let shared = self.world.gateway.shared();
         let server_name = shared.and_then(|shared| shared.server_name(self.tenant.name.as_str(), self.row));
         if self.row.port.is_none() && server_name.is_none() {
             return None;
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
     use crate::testing::{SHOP, attachment, world};
     use prost::Message;
-    use tenure_control_model::{Origin, SharedPort};
+    use tenure_control_model::Origin;
 
     #[test]
     fn a_node_gets_only_clusters_of_which_it_hosts_a_replica() {
@@ -207,6 +207,7 @@ mod tests {
             replicas: vec![at(1, 7101), at(2, 7201)],
         };
         let gateway = wire::Gateway {
+            host: String::new(),
             shared_port: 0,
             routes: vec![route.clone()],
             nodes: vec!["127.0.0.1".to_owned()],
@@ -216,10 +217,8 @@ mod tests {
         route.replicas.reverse();
         assert_eq!(routes(&world).routes, [route.clone()], "the preferred one is the first");
 
-        world.gateway.shared = Some(SharedPort {
-            port: 6379,
-            host: "redis.example.com".to_owned(),
-        });
+        (world.gateway.host, world.gateway.shared_port) = (Some("redis.example.com".to_owned()), Some(6379));
+        assert_eq!(routes(&world).host, "redis.example.com");
         assert_eq!(routes(&world).shared_port, 6379);
         assert_eq!(routes(&world).routes, [route.clone()], "there are no names without TLS");
         world.clusters[SHOP].spec.tls = true;
@@ -232,7 +231,7 @@ mod tests {
         world.clusters[SHOP].port = None;
         (route.port, route.server_name) = (0, "shop.demo.redis.example.com".to_owned());
         assert_eq!(routes(&world).routes, [route]);
-        world.gateway.shared = None;
+        world.gateway.shared_port = None;
         assert_eq!(routes(&world).routes, []);
     }
 

@@ -54,7 +54,8 @@ pub(crate) fn world() -> World {
     World {
         generation: 7,
         gateway: Gateway {
-            shared: None,
+            host: None,
+            shared_port: None,
             nodes: vec![[127, 0, 0, 1].into()],
             last_port: 20_000,
         },

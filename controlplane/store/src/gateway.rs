@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use tenure_control_model::{Gateway, SharedPort};
+use tenure_control_model::Gateway;
 
 use crate::StoreError;
 use crate::column::List;
@@ -10,8 +10,8 @@ use crate::sql::{Row, SqlError, Transaction, put as put_one, read_one, values};
 
 const GET: &str = "
 SELECT
+    host,
     shared_port,
-    shared_host,
     nodes,
     last_port
 FROM gateway";
@@ -19,16 +19,16 @@ FROM gateway";
 const PUT: &str = "
 INSERT INTO gateway (
     number,
+    host,
     shared_port,
-    shared_host,
     nodes,
     last_port
 )
 VALUES (1, $1, $2, $3, $4)
 ON CONFLICT (number) DO UPDATE
 SET
+    host = excluded.host,
     shared_port = excluded.shared_port,
-    shared_host = excluded.shared_host,
     nodes = excluded.nodes,
     last_port = excluded.last_port";
 
@@ -38,10 +38,9 @@ pub(crate) async fn get(sql: &mut dyn Transaction) -> Result<Gateway, StoreError
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, gateway: &Gateway) -> Result<(), StoreError> {
-    let shared = gateway.shared.as_ref();
     let values = values![
-        shared.map(|shared| shared.port),
-        shared.map(|shared| shared.host.as_str()),
+        gateway.host.as_deref(),
+        gateway.shared_port,
         List(gateway.nodes.clone()),
         gateway.last_port,
     ];
@@ -53,17 +52,9 @@ pub(crate) async fn put(sql: &mut dyn Transaction, gateway: &Gateway) -> Result<
 fn gateway(row: &Row) -> Result<Gateway, SqlError> {
     let List::<IpAddr>(nodes) = row.get("nodes")?;
     Ok(Gateway {
-        shared: shared(row)?,
+        host: row.get("host")?,
+        shared_port: row.get("shared_port")?,
         nodes,
         last_port: row.get("last_port")?,
     })
-}
-
-/// Reads the shared port. The schema guarantees that its two columns are NULL together.
-fn shared(row: &Row) -> Result<Option<SharedPort>, SqlError> {
-    let Some(port) = row.get("shared_port")? else {
-        return Ok(None);
-    };
-    let host = row.get("shared_host")?;
-    Ok(Some(SharedPort { port, host }))
 }

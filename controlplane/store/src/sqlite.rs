@@ -44,7 +44,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
 /// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 4] = [
+const MIGRATIONS: [(i64, &str, &str); 5] = [
     (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
     (
         11,
@@ -60,6 +60,11 @@ const MIGRATIONS: [(i64, &str, &str); 4] = [
         13,
         "truncated streams",
         include_str!("../migrations/sqlite/0013_truncated_streams.sql"),
+    ),
+    (
+        14,
+        "gateway host",
+        include_str!("../migrations/sqlite/0014_gateway_host.sql"),
     ),
 ];
 

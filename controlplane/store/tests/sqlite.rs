@@ -122,7 +122,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 13: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 14: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }
@@ -157,6 +157,7 @@ fn tenants_of_an_older_database_get_the_default_settings() {
         let mut connection = options.connect().await.unwrap();
         let downgrade = "
 DELETE FROM _sqlx_migrations WHERE version >= 11;
+ALTER TABLE gateway RENAME COLUMN host TO shared_host;
 ALTER TABLE saved_streams DROP COLUMN is_truncated;
 ALTER TABLE tenants DROP COLUMN crashes;
 ALTER TABLE tenants DROP COLUMN spec;

@@ -2,11 +2,12 @@
 //! changes its role.
 //! They leave messages here and wake the connection. Only the connection itself uses its socket.
 
+mod departure;
 mod inbox;
 mod memory;
 mod monitors;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -18,12 +19,14 @@ use std::time::Duration;
 use tenure_engine::DatabaseNumber;
 use tenure_types::BootTime;
 
+pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET, STUCK_AFTER};
 use self::inbox::Inbox;
 pub(crate) use self::inbox::{LINK_UNREAD_BYTES_MAX, Push, UNREAD_BYTES_MAX};
 pub(crate) use self::memory::replies_bytes_max;
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
 use crate::budget::{Budget, Connected};
 use crate::command_name::CommandName;
+use crate::forwarded::ForwarderId;
 
 /// Connected client.
 #[derive(Debug)]
@@ -31,8 +34,10 @@ pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
     pub(crate) local_address: SocketAddr,
-    /// Whether it came by the stable address of its cluster, which leads to the primary.
-    pub(crate) is_forwarded: Cell<bool>,
+    /// Set if it came by the stable address of its cluster, which leads to the primary.
+    pub(crate) via: OnceCell<Box<Via>>,
+    /// Its part in a planned change.
+    pub(crate) departure: Cell<Departure>,
     pub(crate) since: BootTime,
     /// Time of its latest requests.
     pub(crate) last_active: Cell<BootTime>,
@@ -55,6 +60,14 @@ pub(crate) struct Client {
     waker: RefCell<Option<Waker>>,
 }
 
+/// Path of a forwarded client.
+#[derive(Debug)]
+pub(crate) struct Via {
+    pub(crate) forwarder: ForwarderId,
+    /// `host:port` at which it can connect again. `None` if that is unknown.
+    pub(crate) address: Option<Box<str>>,
+}
+
 /// Properties of a client that other connections can see.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientInfo {
@@ -70,6 +83,8 @@ pub(crate) struct ClientInfo {
     pub(crate) database: DatabaseNumber,
     /// Whether it has sent CLIENT CAPA REDIRECT.
     pub(crate) follows_redirects: bool,
+    /// Set by CLIENT MAINT_NOTIFICATIONS ON.
+    pub(crate) notifications: Option<Notifications>,
     /// Whether it has sent MONITOR.
     pub(crate) is_monitor: bool,
     /// Whether it waits for keys, or for the end of a pause.
@@ -90,12 +105,16 @@ pub(crate) struct ClientInfo {
 /// Reason why the server closes a connection, ordered by ascending priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum End {
-    /// The client came by the stable address of its cluster, and this replica is no longer the primary. Pending replies are sent first.
-    #[error("the primary has changed")]
-    PrimaryChanged,
-    /// The node stops. Pending replies are sent first.
-    #[error("the node stops")]
-    Stopping,
+    /// The client must connect again before a planned change. It is served until all of its requests are answered, or one of them blocks.
+    #[error("the client must connect again")]
+    Leaving,
+    /// The replica stops, or the client came by the stable address of its cluster, which now leads elsewhere. No further request runs.
+    /// Pending replies are sent first.
+    #[error("the client is no longer served here")]
+    SentAway,
+    /// The data node that forwards the client sends no heartbeats.
+    #[error("the node that forwards the client is silent")]
+    ForwarderSilent,
     /// CLIENT KILL by another client. A client that kills itself receives the reply first, see
     /// [`crate::session::Then::Close`].
     #[error("another client has sent CLIENT KILL")]
@@ -129,7 +148,8 @@ impl Client {
             id,
             address,
             local_address,
-            is_forwarded: Cell::new(false),
+            via: OnceCell::new(),
+            departure: Cell::default(),
             since: now,
             last_active: Cell::new(now),
             held_since: Cell::new(None),
@@ -143,6 +163,22 @@ impl Client {
             end: Cell::new(None),
             waker: RefCell::new(None),
         })
+    }
+
+    /// Whether it came by the stable address of its cluster.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.via.get().is_some()
+    }
+
+    /// Marks it as forwarded.
+    #[cfg(test)]
+    pub(crate) fn forward_for_tests(&self) {
+        self.via.get_or_init(|| {
+            Box::new(Via {
+                forwarder: ForwarderId(1),
+                address: None,
+            })
+        });
     }
 
     /// Whether it has logged in at some time.

@@ -36,8 +36,9 @@ pub(crate) use buffers::Buffers;
 use ended::Ended;
 use run::{Run, Stop};
 
-use crate::client::{Client, End};
+use crate::client::{Client, Departure, End};
 use crate::layout::limit;
+use crate::linger::linger;
 use crate::output::Output;
 use crate::replica::Replica;
 use crate::session::{Routes, Session, SyncState, Table};
@@ -147,6 +148,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
+    /// Serves the client until the connection ends. After a planned end it waits for the client to close its side, too.
+    pub(crate) async fn serve(&mut self) {
+        (&mut *self).await;
+        if let Departure::Leaving | Departure::Told = self.client.departure.replace(Departure::Left) {
+            self.close();
+            Box::pin(linger(&mut self.socket)).await;
+        }
+    }
+
     /// Does a limited part of the pending work. Returns whether there is more.
     fn step(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         self.handle_end()?;
@@ -178,6 +188,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.stop = stop;
         self.release();
         self.send(cx)?;
+        if self.handled_end == Some(End::Leaving) && self.is_between_requests() {
+            // In the same poll as the last reply, so that a pool finds the connection closed before it is used again.
+            self.close();
+        }
         if self.is_done(stop) {
             return Err(Ended::Done);
         }
@@ -193,8 +207,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.handled_end = end;
         match end {
-            None => Ok(()),
-            Some(End::PrimaryChanged | End::Stopping) => {
+            None | Some(End::Leaving) => Ok(()),
+            Some(End::SentAway) => {
                 // The reply to a blocked request may be ready.
                 self.input = BytesMut::new();
                 if self.phase == Phase::Serving {
@@ -208,9 +222,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 Err(Ended::ByServer { reason })
             }
-            Some(reason @ (End::Killed | End::ExportUnread | End::NoLogin | End::RepliesOverdue | End::ShardBroke)) => {
-                Err(Ended::ByServer { reason })
-            }
+            Some(
+                reason @ (End::ForwarderSilent
+                | End::Killed
+                | End::ExportUnread
+                | End::NoLogin
+                | End::RepliesOverdue
+                | End::ShardBroke),
+            ) => Err(Ended::ByServer { reason }),
         }
     }
 
@@ -446,6 +465,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
+    /// Whether the client has no request that an end of the connection would cut. One that is blocked has had no effect yet.
+    fn is_between_requests(&self) -> bool {
+        let is_in_transaction = self.session.transaction.is_some() || self.session.watch.is_some();
+        let is_idle = self.stop == Stop::Drained && self.input.is_empty() && !is_in_transaction;
+        (is_idle || self.stop == Stop::Blocked) && self.output.is_empty()
+    }
+
     fn is_done(&self, stop: Stop) -> bool {
         let is_all_sent = self.output.is_empty() && !self.unflushed;
         match self.phase {
@@ -565,13 +591,14 @@ impl<S> Connection<S> {
 
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
-        self.end_export(&Ended::ByServer { reason: End::Stopping });
+        self.end_export(&Ended::ByServer { reason: End::SentAway });
         self.session.unblock(&self.replica.blocked);
         if self.session.script.is_some() {
             self.replica.stop_script_of(&self.client);
         }
         self.replica.set_awaits_unpause(&self.client, false);
         self.client.held_since.set(None);
+        self.client.departure.set(Departure::Left);
         self.replica.clients.remove(self.client.id);
     }
 }

@@ -1,38 +1,109 @@
-//! Clients that another data node forwards: reads their header, and knows the nodes that may send one.
-//! Leaves to the replica's listener the deadline.
+//! Protocol between a forwarding data node and a replica, and the nodes that may speak it.
+//!
+//! Each client has a connection of its own. The replica answers its header with [`ACCEPTED`], or closes it, and then the node can try
+//! another replica. While a node has clients at a replica, one more connection carries its heartbeats.
+//!
+//! ```text
+//!   client's connection   Header ──▶  ◀── ACCEPTED   then the bytes of client and replica
+//!   heartbeats            Header ──▶  ALIVE or STOPPING, twice a second ──▶  ◀── MOVING, before a planned change
+//! ```
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
-pub(crate) use tenure_preface::Forwarded;
-use tenure_types::StreamId;
+pub(crate) use tenure_preface::{Forwarded, ForwarderId, Header};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
+use crate::layout::GatewayLayout;
+
+/// Answer of a replica that serves a forwarded client. No reply in RESP or TLS begins with it.
+pub(crate) const ACCEPTED: u8 = 0x06;
+
+/// Heartbeat of a node that goes on forwarding.
+pub(crate) const ALIVE: u8 = b'A';
+
+/// Heartbeat of a node that stops. The replica sends the clients behind it away.
+pub(crate) const STOPPING: u8 = b'S';
+
+/// Notice of a replica that sends its clients away. The node leaves closing them to the replica.
+pub(crate) const MOVING: u8 = b'M';
+
+/// Interval between heartbeats.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Reads the header, if the connection begins with one. Waits for the first bytes. They contain all of a header, because the sender
 /// writes it at once on a new connection.
-pub(crate) async fn read_header(stream: &mut TcpStream) -> io::Result<Option<(Forwarded, StreamId)>> {
-    let mut header = [0; Forwarded::HEADER_BYTES];
+pub(crate) async fn read_header(stream: &mut TcpStream) -> io::Result<Option<Header>> {
+    let mut header = [0; Header::BYTES];
     let is_complete = stream.peek(&mut header).await? == header.len();
-    let parsed = Forwarded::parse(&header).filter(|_| is_complete);
+    let parsed = Header::parse(&header).filter(|_| is_complete);
     if parsed.is_some() {
         stream.read_exact(&mut header).await?;
     }
     Ok(parsed)
 }
 
-/// IP addresses of the data nodes, which may forward clients. Clones share their state.
+/// Data nodes, which may forward clients. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Forwarders(Arc<RwLock<BTreeSet<IpAddr>>>);
+pub(crate) struct Forwarders(Arc<RwLock<Known>>);
+
+#[derive(Debug, Default)]
+struct Known {
+    nodes: BTreeSet<IpAddr>,
+    host: Option<String>,
+}
 
 impl Forwarders {
-    pub(crate) fn set(&self, nodes: BTreeSet<IpAddr>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+    pub(crate) fn set(&self, layout: &GatewayLayout) {
+        let (nodes, host) = (layout.nodes.clone(), layout.host.clone());
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Known { nodes, host };
     }
 
     pub(crate) fn has(&self, node: IpAddr) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        known.nodes.contains(&node)
+    }
+
+    /// Returns `host:port` as a client has it in its URL, from the address to which it connected and the name in its TLS handshake. `None`
+    /// for an IPv6 address, which node-redis would split at its first colon.
+    pub(crate) fn stable_address(&self, to: SocketAddr, server_name: Option<&str>) -> Option<Box<str>> {
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let host = server_name.or(known.host.as_deref());
+        let host = host.map_or_else(|| to.ip().to_string(), str::to_owned);
+        (!host.contains(':')).then(|| format!("{host}:{}", to.port()).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_is_sent_to_the_name_that_it_has_used_and_never_pinned_to_one_node() {
+        let cases = [
+            (
+                "10.0.0.1:20000",
+                Some("shop.test"),
+                Some("all.test"),
+                Some("shop.test:20000"),
+            ),
+            ("10.0.0.1:20000", None, Some("all.test"), Some("all.test:20000")),
+            ("10.0.0.1:20000", None, None, Some("10.0.0.1:20000")),
+            ("[::1]:20000", None, Some("all.test"), Some("all.test:20000")),
+            ("[::1]:20000", None, None, None),
+        ];
+        for (to, server_name, host, expected) in cases {
+            let forwarders = Forwarders::default();
+            forwarders.set(&GatewayLayout {
+                host: host.map(str::to_owned),
+                ..GatewayLayout::default()
+            });
+            let address = forwarders.stable_address(to.parse().unwrap(), server_name);
+            assert_eq!(address.as_deref(), expected);
+        }
     }
 }

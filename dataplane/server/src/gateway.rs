@@ -1,6 +1,7 @@
 //! Stable addresses of clusters: every data node accepts the clients of all clusters, and forwards them to the primary.
 //! Guarantees that TLS stays end to end, that an idle connection holds no buffers, and that a client can always connect again after a
-//! failover, a lost node or a replaced replica. Leaves to the replica to close the connections when it is no longer the primary.
+//! failover, a lost node or a replaced replica. Leaves to the replica to close the connections when it is no longer the primary, and
+//! when this node stops.
 //!
 //! ```text
 //!   client ──▶ port ──▶ Hello ──▶ Destination ──▶ Arrived ──▶ Connected: Pipes ──▶ port of the primary
@@ -11,7 +12,9 @@
 mod client;
 mod counters;
 mod destinations;
+mod heartbeat;
 mod hello;
+mod origin;
 mod pipes;
 #[cfg(test)]
 mod tests;
@@ -35,10 +38,13 @@ pub(crate) use self::counters::{Counters, Refusal};
 
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
+use self::origin::Origin;
 use crate::budget::Pools;
-use crate::forwarded::Forwarded;
+use crate::client::MOVE_TIMEOUT;
+use crate::forwarded::{Forwarded, ForwarderId};
 use crate::layout::GatewayLayout;
 use crate::leases::Watchers;
+use crate::linger::LINGER_TIMEOUT;
 use crate::listener::{BACKLOG, pause_after, set_options};
 
 /// Timeout of the first bytes of a client.
@@ -62,8 +68,9 @@ pub(crate) struct Gateway {
 /// State that all ports share.
 #[derive(Debug)]
 struct Forwarding {
-    /// IP address of this node.
-    host: IpAddr,
+    origin: Arc<Origin>,
+    /// Held by each client that isn't connected with a primary yet.
+    arriving: Arc<()>,
     destinations: Destinations,
     /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
@@ -81,9 +88,10 @@ pub(crate) struct ClosedPorts {
 
 impl Gateway {
     /// Starts without any port. Connections run on this runtime.
-    pub(crate) fn new(runtime: Handle, host: IpAddr, watchers: &Arc<Watchers>, pools: &Pools) -> Self {
+    pub(crate) fn new(runtime: Handle, host: IpAddr, id: ForwarderId, watchers: &Arc<Watchers>, pools: &Pools) -> Self {
         let forwarding = Forwarding {
-            host,
+            origin: Arc::new(Origin::new(host, id)),
+            arriving: Arc::default(),
             destinations: Destinations::new(watchers, pools),
             lobby: pools.lobby.clone(),
             counters: Arc::default(),
@@ -118,7 +126,7 @@ impl Gateway {
             if known == Some(true) {
                 continue;
             }
-            let address = SocketAddr::new(self.forwarding.host, port);
+            let address = SocketAddr::new(self.forwarding.origin.host, port);
             let opened = self.open(address).map_err(|error| closed.push((address, error)));
             is_news |= opened.is_err() && known.is_none();
             ports.insert(port, opened.ok());
@@ -149,19 +157,31 @@ impl Gateway {
         Ok(OpenPort(self.runtime.spawn(accepting)))
     }
 
-    /// Closes all ports at once. Connections get a moment for outstanding replies.
-    pub(crate) async fn stop(&self) {
+    /// Closes all ports. New clients reach other nodes from now on.
+    pub(crate) async fn close_ports(&self) {
         let ports = std::mem::take(&mut *self.ports.lock().unwrap_or_else(PoisonError::into_inner));
         for mut port in ports.into_values().flatten() {
             port.0.abort();
             // Until then, another node on this host that shares the port would lose new connections to this one.
             let _ = (&mut port.0).await;
         }
+    }
+
+    /// Has the replicas send all forwarded clients away, and waits for that. Ends the connections of a replica that doesn't answer.
+    pub(crate) async fn stop(&self) {
+        let has_connections = || self.counters().connections() > 0;
+        self.forwarding.origin.stop();
+        wait_while(|| Arc::strong_count(&self.forwarding.arriving) > 1, GRACE * 2).await;
+        wait_while(has_connections, MOVE_TIMEOUT + LINGER_TIMEOUT).await;
         self.forwarding.destinations.replace(GatewayLayout::default());
-        let deadline = Instant::now() + GRACE * 2;
-        while self.counters().connections() > 0 && Instant::now() < deadline {
-            sleep(STOP_INTERVAL).await;
-        }
+        wait_while(has_connections, GRACE * 2).await;
+    }
+}
+
+async fn wait_while(condition: impl Fn() -> bool, at_most: Duration) {
+    let deadline = Instant::now() + at_most;
+    while condition() && Instant::now() < deadline {
+        sleep(STOP_INTERVAL).await;
     }
 }
 
@@ -194,10 +214,11 @@ impl Forwarding {
     }
 
     async fn serve(self: Arc<Self>, socket: TcpStream, seat: Seat, addresses: Forwarded) {
+        let _arriving = Arc::clone(&self.arriving);
         let arrived = Box::pin(self.arrive(socket, &seat, addresses)).await;
         let connected = match arrived {
             Ok(arrived) => {
-                let connected = Box::pin(seat.unless_evicted(arrived.connect(self.host))).await;
+                let connected = Box::pin(seat.unless_evicted(arrived.connect(&self.origin))).await;
                 connected.unwrap_or(Err(Refusal::NoPrimary))
             }
             Err(refusal) => Err(refusal),

@@ -21,6 +21,8 @@ pub struct Layout {
 /// Ports at which the node accepts clients of all clusters, and forwards them to the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GatewayLayout {
+    /// Host of all URLs, which leads to all data nodes. `None`: clients use the IP address of a node.
+    pub host: Option<String>,
     /// Port for all clusters. Clients name theirs in the TLS handshake. `None`: there is none.
     pub shared_port: Option<u16>,
     /// Stable addresses. Their ports, server names and streams are unique.

@@ -28,6 +28,7 @@ mod gateway;
 mod generated;
 mod layout;
 mod leases;
+mod linger;
 mod listener;
 mod metrics;
 mod node;

@@ -1,17 +1,19 @@
 //! Port of one replica.
 //!
 //! Guarantees that every new connection is accepted, and has a seat in the node's lobby until its login. Handshakes have a timeout. Errors
-//! of `accept` never cause a busy loop. After a stop it accepts no more connections, and ends once the existing ones have ended. Data nodes,
-//! and nobody else, can name the client whose connection they forward.
+//! of `accept` never cause a busy loop. After a stop it accepts no more connections, sends its clients away, and ends once they have left.
+//! Data nodes, and nobody else, can name the client whose connection they forward.
 //!
 //! Leaves to `Connection`: everything after the handshake. Leaves to the caller: the port, and how long a stop may take.
 
+mod heartbeats;
 #[cfg(test)]
 mod tests;
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::{self, SocketAddr};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,7 @@ use std::time::Duration;
 use rustls::ServerConfig;
 use socket2::{SockRef, TcpKeepalive};
 use tenure_lobby::{Lobby, Seat};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -28,10 +30,11 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, error, warn};
 
-use crate::client::{Client, ClientIds, End};
+use self::heartbeats::{Forwarder, Heartbeats};
+use crate::client::{Client, ClientIds, Via};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::{Forwarders, read_header};
-use crate::replica::Replica;
+use crate::forwarded::{ACCEPTED, ForwarderId, Forwarders, read_header};
+use crate::replica::{Change, Replica, see_off};
 use crate::session::Table;
 
 /// Queue of the kernel for new connections. After a failover many clients connect at once.
@@ -91,8 +94,12 @@ struct Arrival {
     address: SocketAddr,
     /// Address to which the client has connected.
     local_address: SocketAddr,
-    /// Whether that is the stable address of the cluster.
-    is_forwarded: bool,
+    /// Process that says that it forwards the client.
+    forwarder_id: Option<ForwarderId>,
+    /// The same, if it is a known data node.
+    forwarder: Option<Rc<Forwarder>>,
+    /// Name in the TLS handshake.
+    server_name: Option<String>,
     seat: Seat,
 }
 
@@ -103,41 +110,53 @@ struct Running {
     /// Connections from data nodes without TLS, which may begin with the address of a client.
     headers: JoinSet<Option<(TcpStream, Arrival)>>,
     handshakes: JoinSet<Option<(TlsStream<TcpStream>, Arrival)>>,
+    heartbeats: Rc<Heartbeats>,
 }
 
 impl Listener {
     /// Serves clients until `stop` is set, and then until every connection has ended. Dropping the future ends them at once.
-    pub(crate) async fn serve(self, listener: TcpListener, mut stop: watch::Receiver<bool>) {
-        let (this, mut running, mut is_open) = (Rc::new(self), Running::default(), true);
+    pub(crate) async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
+        let this = Rc::new(self);
+        tokio::select! {
+            () = this.serve_until(listener, stop) => {}
+            never = see_off(&this.replica) => match never {},
+        }
+    }
+
+    async fn serve_until(self: &Rc<Self>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
+        let (mut port, mut running, mut stopping) = (Some(listener), Running::default(), stop.clone());
+        let mut vacated = pin!(async {
+            // A dropped sender counts as a stop, too.
+            let _ = stopping.wait_for(|stop| *stop).await;
+            self.replica.vacate(Change::Stop).await
+        });
         loop {
             tokio::select! {
                 biased;
-                // A dropped sender counts as a stop, too.
-                _ = stop.wait_for(|stop| *stop) => break,
+                _ = stop.wait_for(|stop| *stop), if port.is_some() => port = None,
+                _ = &mut vacated => break,
                 Some(ended) = running.connections.join_next() => log_panic(ended),
-                Some(read) = running.headers.join_next() => this.arrived(read, &mut running),
-                Some(done) = running.handshakes.join_next() => this.arrived(done, &mut running),
-                accepted = listener.accept(), if is_open => match accepted {
+                Some(read) = running.headers.join_next() => self.arrived(read, &mut running),
+                Some(done) = running.handshakes.join_next() => self.arrived(done, &mut running),
+                Some(accepted) = async { Some(port.as_ref()?.accept().await) } => match accepted {
                     Ok((stream, address)) => {
-                        this.accepted(stream, address, &mut running);
-                        this.lobby.pace().await;
+                        self.accepted(stream, address, &mut running);
+                        self.lobby.pace().await;
                     }
                     // The node has closed the port. Its order to stop follows.
-                    Err(error) if error.kind() == ErrorKind::InvalidInput => is_open = false,
+                    Err(error) if error.kind() == ErrorKind::InvalidInput => port = None,
                     Err(error) => pause_after(&error).await,
                 },
             }
         }
-        drop(listener);
         running.headers.shutdown().await;
         running.handshakes.shutdown().await;
-        this.replica.clients.end_all(End::Stopping);
         while let Some(ended) = running.connections.join_next().await {
             log_panic(ended);
         }
     }
 
-    fn accepted(self: &Rc<Self>, mut stream: TcpStream, address: SocketAddr, running: &mut Running) {
+    fn accepted(self: &Rc<Self>, stream: TcpStream, address: SocketAddr, running: &mut Running) {
         self.replica.counters.connections_received.update(|count| count + 1);
         // Has no peer if it was reset while it waited in the kernel's queue.
         let connected = stream.peer_addr().and_then(|_| set_options(&stream));
@@ -149,24 +168,30 @@ impl Listener {
         let mut arrival = Arrival {
             address,
             local_address,
-            is_forwarded: false,
+            forwarder_id: None,
+            forwarder: None,
+            server_name: None,
             seat: seat.clone(),
         };
-        let is_node = self.forwarders.has(address.ip());
-        let this = Rc::clone(self);
+        let (this, heartbeats) = (Rc::clone(self), Rc::clone(&running.heartbeats));
         match self.tls.now() {
             Some(config) => {
                 running.handshakes.spawn_local(async move {
-                    let handshake = this.handshake(config.into(), stream, &mut arrival, is_node);
+                    let handshake = this.handshake(config.into(), stream, &mut arrival, &heartbeats);
                     let stream = this.replica.metered(seat.unless_evicted(handshake)).await??;
                     Some((stream, arrival))
                 });
             }
-            None if is_node => {
+            None if self.forwarders.has(address.ip()) => {
                 running.headers.spawn_local(async move {
-                    let identified = timeout(HEADER_TIMEOUT, this.identify(&mut stream, &mut arrival, is_node, false));
-                    let belongs_here = seat.unless_evicted(identified).await?.unwrap_or(true);
-                    belongs_here.then_some((stream, arrival))
+                    let identified = async {
+                        match timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await {
+                            Ok(_) => this.identify(stream, &mut arrival, &heartbeats).await,
+                            Err(_) => Some(stream),
+                        }
+                    };
+                    let stream = seat.unless_evicted(identified).await??;
+                    Some((stream, arrival))
                 });
             }
             // Waits for nothing, because clients may be idle. If this is a node all the same, the header ends the connection: it contains
@@ -187,51 +212,82 @@ impl Listener {
         };
         let now = self.replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
-        client.is_forwarded.set(arrival.is_forwarded);
-        let connection = Connection::new(
+        if let Some(forwarder) = arrival.forwarder_id {
+            let stable_address = |_| {
+                self.forwarders
+                    .stable_address(arrival.local_address, arrival.server_name.as_deref())
+            };
+            let address = arrival.forwarder.as_ref().and_then(stable_address);
+            client.via.get_or_init(|| Box::new(Via { forwarder, address }));
+        }
+        let mut connection = Connection::new(
             stream,
             arrival.seat,
-            client,
+            Rc::clone(&client),
             Rc::clone(&self.replica),
             Rc::clone(&self.table),
             Rc::clone(&self.buffers),
         );
         self.replica.note_client();
-        let replica = Rc::clone(&self.replica);
-        running
-            .connections
-            .spawn_local(async move { replica.metered(connection).await });
+        if arrival.forwarder.as_ref().is_some_and(|node| node.is_stopping()) {
+            self.replica.send_away(&client);
+        }
+        self.replica.involve(&client);
+        let (replica, forwarder) = (Rc::clone(&self.replica), arrival.forwarder);
+        running.connections.spawn_local(async move {
+            replica.metered(connection.serve()).await;
+            drop(forwarder);
+        });
     }
 
     /// Waits for the first bytes, and reads the header if a data node forwards a client. Only a known node is believed who the client is.
-    /// Returns `false` if the client belongs elsewhere, because the port had another shard or the primary has changed.
-    async fn identify(&self, stream: &mut TcpStream, arrival: &mut Arrival, is_node: bool, is_tls: bool) -> bool {
+    /// Returns `None` if the connection carries heartbeats, or if the client belongs elsewhere: the port had another shard, or the primary
+    /// changes.
+    async fn identify(
+        &self,
+        mut stream: TcpStream,
+        arrival: &mut Arrival,
+        heartbeats: &Heartbeats,
+    ) -> Option<TcpStream> {
         // Errors are found again by whoever reads next.
-        let Ok(Some((forwarded, shard))) = read_header(stream).await else {
-            return true;
+        let Ok(Some(header)) = read_header(&mut stream).await else {
+            return Some(stream);
         };
-        arrival.is_forwarded = true;
-        if is_node {
+        let node = Some(arrival.address.ip()).filter(|ip| self.forwarders.has(*ip));
+        let Some(forwarded) = header.forwarded else {
+            if node.is_some() {
+                heartbeats.connect(header.forwarder, stream);
+            }
+            return None;
+        };
+        if header.stream != self.replica.stream() || !self.replica.accept_forwarded() {
+            return None;
+        }
+        arrival.forwarder_id = Some(header.forwarder);
+        if let Some(node) = node {
+            arrival.forwarder = Some(heartbeats.watch(&self.replica, header.forwarder, node));
             (arrival.address, arrival.local_address) = (forwarded.client, forwarded.to);
             self.lobby.reseat(&arrival.seat, forwarded.client.ip());
         }
-        // The node that forwards the client tries another replica, which is possible until a TLS handshake has begun.
-        shard == self.replica.stream() && !self.replica.turns_away(is_tls)
+        stream.write_u8(ACCEPTED).await.ok()?;
+        Some(stream)
     }
 
     async fn handshake(
         &self,
         acceptor: TlsAcceptor,
-        mut stream: TcpStream,
+        stream: TcpStream,
         arrival: &mut Arrival,
-        is_node: bool,
+        heartbeats: &Heartbeats,
     ) -> Option<TlsStream<TcpStream>> {
         let address = arrival.address;
         let accepting = async {
-            match self.identify(&mut stream, arrival, is_node, true).await {
-                true => acceptor.accept(stream).await.map(Some),
-                false => Ok(None),
-            }
+            let Some(stream) = self.identify(stream, arrival, heartbeats).await else {
+                return Ok(None);
+            };
+            let stream = acceptor.accept(stream).await?;
+            arrival.server_name = stream.get_ref().1.server_name().map(str::to_owned);
+            io::Result::Ok(Some(stream))
         };
         match timeout(HANDSHAKE_TIMEOUT, accepting).await {
             Ok(Ok(accepted)) => accepted,

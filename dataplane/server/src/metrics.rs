@@ -265,6 +265,17 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         |shard, to| to.add(shard.tallied.slow_subscribers.get() as f64),
     ),
     counter(
+        "tenure_clients_sent_away_total",
+        "Clients that had to connect again, by reason.",
+        |shard, to| {
+            to.add_with(&[("reason", "planned")], shard.tallied.clients_sent_away.get() as f64);
+            to.add_with(
+                &[("reason", "silent-node")],
+                shard.tallied.clients_behind_silent_nodes.get() as f64,
+            );
+        },
+    ),
+    counter(
         "tenure_exports_total",
         "RDB files that clients have requested by SYNC. Counted when the transfer ends.",
         |shard, to| to.add(shard.tallied.exports.get() as f64),

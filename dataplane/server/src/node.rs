@@ -36,7 +36,7 @@ use crate::client::ClientIds;
 use crate::clocks::Clocks;
 use crate::cluster_name::ClusterName;
 use crate::engines::Engines;
-use crate::forwarded::Forwarders;
+use crate::forwarded::{ForwarderId, Forwarders};
 use crate::gateway::Gateway;
 use crate::layout::{Layout, LayoutError};
 use crate::leases::{observe_all, renew_all};
@@ -58,10 +58,10 @@ pub type LogFactory = Arc<dyn Fn(&Handle, &Handle) -> Result<Arc<dyn Log>, LogFa
 pub type LogFactoryError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Timeout for workers when the node stops. Longer than a shard waits for its verdicts and for the answer to its release.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Maximum number of pending orders to a worker.
 const ORDERS_MAX: usize = 1024;
@@ -246,8 +246,8 @@ impl DataNode {
         let (watching, measured) = (Arc::clone(&shared), watched.clone());
         for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));
         for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
-        let runtime = for_clients.runtime().clone();
-        let gateway = Arc::new(Gateway::new(runtime, options.host, &shared.watchers, &shared.pools));
+        let (runtime, id) = (for_clients.runtime().clone(), ForwarderId(options.seed));
+        let gateway = Arc::new(Gateway::new(runtime, options.host, id, &shared.watchers, &shared.pools));
         let observing = Arc::clone(&gateway);
         for_clients.run(move || observing.observe());
         let mut node = Self {
@@ -371,8 +371,11 @@ impl DataNode {
         }
     }
 
-    /// Stops the node: closes its ports, waits until executed writes are acknowledged, and releases the epochs. Takes a limited time.
+    /// Stops the node: closes its ports, sends clients away, waits until executed writes are acknowledged, and releases the epochs. Takes a
+    /// limited time.
     pub async fn stop(self) {
+        // First, so that no client that is sent away comes back to this node.
+        self.gateway.close_ports().await;
         self.stop.send_replace(true);
         let (own, mut workers_alive) = self.workers_alive;
         drop(own);

@@ -113,11 +113,10 @@ impl Output {
 
     /// Appends a message that isn't a reply.
     pub(crate) fn push(&mut self, push: &Push, protocol: Protocol, now: BootTime) {
-        self.bytes.put(match protocol {
-            _ if push.is_line => b"+",
-            Protocol::Resp2 => b"*",
-            Protocol::Resp3 => b">",
-        });
+        self.bytes.put(&[push.first.unwrap_or(match protocol {
+            Protocol::Resp2 => b'*',
+            Protocol::Resp3 => b'>',
+        })]);
         self.bytes.put(&push.bytes);
         if !push.shared.is_empty() {
             self.bytes.put_shared(&push.shared);

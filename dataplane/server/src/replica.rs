@@ -32,6 +32,7 @@ mod take_over;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod vacate;
 mod watch;
 
 use std::cell::{Cell, RefCell};
@@ -58,6 +59,7 @@ use self::measured::{Counters, Tallies};
 use self::owner_change::OwnerChange;
 use self::pause::Pause;
 use self::role::Role;
+use self::vacate::Vacating;
 use self::watch::Watches;
 use crate::budget::{Budget, Share};
 use crate::client::{Client, Clients, Push};
@@ -88,6 +90,7 @@ pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
 use self::turn::PausedScript;
 pub(crate) use self::turn::{MemoryNeed, ReplyTo, ScriptEnd, ScriptInfo, TRANSACTION_BYTES_MAX, Turn};
+pub(crate) use self::vacate::{Change, see_off};
 pub(crate) use self::watch::Watch;
 
 /// Reason for refusing a command on data.
@@ -203,6 +206,7 @@ pub(crate) struct Replica {
     pub(crate) told_micros: Cell<u64>,
     exports: RefCell<Exports>,
     owner_change: OwnerChange,
+    vacating: Vacating,
     pause: Pause,
     state: RefCell<State>,
     /// Notified when a turn has left effects to commit.
@@ -375,6 +379,7 @@ impl Replica {
             exports: RefCell::default(),
             told_micros: Cell::new(0),
             owner_change: OwnerChange::default(),
+            vacating: Vacating::default(),
             pause: Pause::default(),
             state: RefCell::new(State {
                 image,
@@ -740,6 +745,8 @@ impl Replica {
     /// Replaces the image by an empty one with a new incarnation.
     fn discard_image(&self) {
         drop_in_background(self.take_image());
+        // The snapshot of the next image may be newer than a SCRIPT FLUSH.
+        self.scripts.flush();
         let mut state = self.state.borrow_mut();
         state.highest_position = state.highest_position.max(state.committed_position());
         state.has_initial_data = false;

@@ -25,8 +25,8 @@ use tokio::task::JoinHandle;
 use crate::budget::Pools;
 use crate::client::{Client, ClientIds};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::Forwarders;
-use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, SlotRange};
+use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Header};
+use crate::layout::{ClusterLayout, GatewayLayout, ReplicaLayout, ShardLayout, SlotRange};
 use crate::leases::{Watcher, Watchers, observe_all};
 use crate::listener::{Listener, TlsSettings};
 use crate::replica::{Replica, ReplicaParts, Replicas, apply_observations, renew_now, run_replica};
@@ -46,7 +46,7 @@ pub(crate) struct Served {
     pub(crate) address: SocketAddr,
     pub(crate) buffers: Rc<Buffers>,
     /// Addresses of data nodes. Empty at first.
-    pub(crate) forwarders: Forwarders,
+    forwarders: Forwarders,
     log: FaultyLog,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
@@ -234,6 +234,14 @@ impl Served {
     async fn create(&self) {
         let create = Create::new(self.replica.cluster().shards[0].stream, self.replica.cluster().tenant);
         self.log.create(create).await.unwrap();
+    }
+
+    /// Believes what a data node at this address says about its clients.
+    pub(crate) fn trust(&self, node: std::net::IpAddr) {
+        self.forwarders.set(&GatewayLayout {
+            nodes: [node].into(),
+            ..GatewayLayout::default()
+        });
     }
 
     /// Renews the lease, like the worker.
@@ -444,4 +452,15 @@ pub(crate) fn request(words: &str) -> Vec<u8> {
 /// Encodes the request to run a script without keys.
 pub(crate) fn eval(script: &str) -> Vec<u8> {
     format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len()).into_bytes()
+}
+
+/// Returns the first bytes of a forwarding node: for a client, or for its heartbeats.
+pub(crate) fn header(stream: StreamId, forwarded: Option<Forwarded>) -> Vec<u8> {
+    let forwarder = ForwarderId(1);
+    Header {
+        forwarded,
+        stream,
+        forwarder,
+    }
+    .encode()
 }

@@ -279,6 +279,7 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
     for client in replica.clients.list() {
         if !client.is_admitted() {
             any_waits = true;
+            replica.restart_if_stuck(&client);
             if now.elapsed_since(client.since) > LOGIN_TIMEOUT {
                 client.end(End::NoLogin);
             }

@@ -11,7 +11,7 @@ const HELLO_BYTES_MAX: usize = 16 << 10;
 const TLS_HANDSHAKE: u8 = 22;
 
 /// First bytes of a client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Hello {
     /// All bytes that were read.
     pub bytes: Vec<u8>,

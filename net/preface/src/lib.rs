@@ -4,5 +4,5 @@
 mod forwarded;
 mod hello;
 
-pub use forwarded::Forwarded;
+pub use forwarded::{Forwarded, ForwarderId, Header};
 pub use hello::{Hello, HelloParser, InvalidHello};

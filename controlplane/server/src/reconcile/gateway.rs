@@ -11,7 +11,8 @@ use super::view::change;
 pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
     let nodes: BTreeSet<_> = view.world.nodes.iter().map(|node| node.host).collect();
     let gateway = Gateway {
-        shared: view.options.clients.shared(),
+        host: view.options.clients.host.clone(),
+        shared_port: view.options.clients.shared_port,
         nodes: nodes.into_iter().collect(),
         last_port: view.world.gateway.last_port,
     };

@@ -8,8 +8,8 @@ use tenure_control_model::{
     Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Gateway, Loading, Moments,
     Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationKind, OperationState, Origin,
     Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal, Replica, ReplicaSeen,
-    ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SharedPort, SlotRange, Snapshot,
-    SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
+    ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot, SnapshotFailure,
+    Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
 };
 use tenure_types::{
     ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User, WallTime,
@@ -91,10 +91,8 @@ pub(super) fn cluster(number: u64) -> Cluster {
 
 pub(super) fn gateway() -> Gateway {
     Gateway {
-        shared: Some(SharedPort {
-            port: u16::MAX,
-            host: "redis.example.com".to_owned(),
-        }),
+        host: Some("redis.example.com".to_owned()),
+        shared_port: Some(u16::MAX),
         nodes: vec![IpAddr::V4(Ipv4Addr::LOCALHOST), "2001:db8::1".parse().unwrap()],
         last_port: 29_999,
     }

@@ -36,8 +36,8 @@ pub(crate) struct Push {
     pub(crate) bytes: Bytes,
     /// Rest of a large message. Its memory counts once, until the last connection has sent it.
     pub(crate) shared: Bytes,
-    /// Whether it is a simple string. Otherwise it is an array.
-    pub(crate) is_line: bool,
+    /// First byte, if it is the same in both protocols. `None`: an array in RESP2, and a push in RESP3.
+    pub(crate) first: Option<u8>,
     /// Ticket after which it may be sent. `None`: it may be sent at once.
     pub(crate) ticket: Option<Ticket>,
 }
@@ -70,7 +70,7 @@ impl Push {
         Self {
             bytes: (text + "\r\n").into_boxed_str().into_boxed_bytes().into(),
             shared: Bytes::new(),
-            is_line: true,
+            first: Some(b'+'),
             ticket: None,
         }
     }
@@ -97,6 +97,22 @@ impl Push {
         )
     }
 
+    /// Creates a maintenance notification: its name, numbers, and for some kinds an address or null.
+    pub(crate) fn notification(name: &str, numbers: &[u64], address: Option<Option<&str>>) -> Self {
+        let push = Self::encode(0, Version::Resp3, None, |writer| {
+            writer.array(1 + numbers.len() + usize::from(address.is_some()));
+            writer.bulk(name.as_bytes());
+            numbers.iter().for_each(|number| writer.integer(number.cast_signed()));
+            match address {
+                Some(Some(address)) => writer.bulk(address.as_bytes()),
+                Some(None) => writer.null(),
+                None => {}
+            }
+        });
+        let first = Some(b'>');
+        Self { first, ..push }
+    }
+
     fn encode(
         bytes: usize,
         version: Version,
@@ -109,7 +125,7 @@ impl Push {
         Self {
             bytes: bytes.freeze(),
             shared: Bytes::new(),
-            is_line: false,
+            first: None,
             ticket,
         }
     }

@@ -4,6 +4,7 @@ mod filter;
 mod hints;
 mod kill;
 mod list;
+mod maintenance;
 pub(super) mod name;
 mod pause;
 mod replies;
@@ -26,6 +27,7 @@ pub(super) const CLIENT: SessionCommand = SessionCommand::container(
         list::INFO,
         kill::KILL,
         list::LIST,
+        maintenance::MAINT_NOTIFICATIONS,
         hints::NO_EVICT,
         hints::NO_TOUCH,
         pause::PAUSE,

@@ -118,7 +118,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     match event_classes {
         Some(_) if awaits_owner(call) => return Ok(Then::AwaitShard),
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
-        Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded.get() => {}
+        Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded() => {}
         Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
             image.write(Effect::Notify { classes })?;
             Ok(())
@@ -211,7 +211,7 @@ mod tests {
             ("CONFIG SET notify-keyspace-events KA", "OK"),
             ("CONFIG GET notify*", r#"["notify-keyspace-events" ""]"#),
         ]);
-        follower.client.is_forwarded.set(true);
+        follower.client.forward_for_tests();
         follower.check(&[
             (
                 "CONFIG SET slowlog-max-len 5 notify-keyspace-events KA",

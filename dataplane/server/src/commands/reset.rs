@@ -14,7 +14,9 @@ pub(super) const RESET: SessionCommand = SessionCommand::new(
 fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     *call.session = Session::new(&call.replica.cluster());
     // The name and version of the client library stay.
-    call.client.info.borrow_mut().name = Box::default();
+    let mut info = call.client.info.borrow_mut();
+    (info.name, info.notifications) = Default::default();
+    drop(info);
     call.replica.clients.remove_monitor(call.client);
     call.reply.simple("RESET");
     Ok(Then::GoOn)

@@ -47,7 +47,7 @@ fn sync(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         return Err(SessionError::ExportToSubscriber);
     }
     let shards = call.replica.cluster().shards.len();
-    if call.client.is_forwarded.get() && shards > 1 && content == Content::All {
+    if call.client.is_forwarded() && shards > 1 && content == Content::All {
         // The file would look like a backup of the whole cluster.
         return Err(SessionError::ExportOfOneShard { shards });
     }

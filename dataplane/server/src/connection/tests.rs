@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod blocked;
+mod departure;
 mod ends;
 mod export;
 mod garbage;

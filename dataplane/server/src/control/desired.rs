@@ -106,6 +106,7 @@ fn gateway(wire: &wire::Gateway, refused: &mut Vec<Refused>) -> GatewayLayout {
         }
     }
     GatewayLayout {
+        host: Some(wire.host.clone()).filter(|host| !host.is_empty()),
         shared_port,
         routes,
         nodes: wire.nodes.iter().filter_map(|node| node.parse().ok()).collect(),
@@ -543,6 +544,7 @@ mod tests {
                 generation: 1,
                 clusters: vec![valid_cluster()],
                 gateway: Some(wire::Gateway {
+                    host: String::new(),
                     shared_port: 7600,
                     routes: vec![route(1), bad, route(3)],
                     nodes: vec!["10.0.0.1".to_owned(), "fd00::1".to_owned()],

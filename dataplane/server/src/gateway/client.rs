@@ -1,33 +1,31 @@
 //! Connection of one client: finds its cluster, reaches the primary, and forwards until one of them ends.
 //! Guarantees that a client waits for a primary for a limited time, and that a connection ends soon after the primary has changed.
-//! Only one of the clients that wait for a primary tries to reach it again. A client with TLS never notices a replica that isn't the
+//! Only one of the clients that wait for a primary tries to reach it again. A client never notices a replica that isn't the
 //! primary: it is forwarded to another one before it gets an answer.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
 use tenure_preface::Hello;
 use tenure_types::NodeId;
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::counters::{Counters, Refusal};
 use super::destinations::Destination;
+use super::heartbeat::Heartbeat;
+use super::origin::Origin;
 use super::pipes::Pipes;
 use crate::budget::Share;
-use crate::forwarded::Forwarded;
-use crate::listener::set_options;
+use crate::forwarded::{ACCEPTED, Forwarded};
+use crate::layout::ReplicaLayout;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
-/// primary end the attempt at once.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pause before another attempt, unless the log names another primary.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
@@ -53,21 +51,24 @@ pub(super) struct Connected {
     pipes: Pipes<TcpStream>,
     node: NodeId,
     destination: Arc<Destination>,
+    heartbeat: Arc<Heartbeat>,
     _files: Share,
 }
 
 impl Arrived {
     /// Connects the client with the primary. Waits while there is none or it can't be reached.
-    pub(super) async fn connect(self, host: IpAddr) -> Result<Connected, Refusal> {
+    pub(super) async fn connect(self, origin: &Arc<Origin>) -> Result<Connected, Refusal> {
         let files = self.destination.connections.take(FILES).ok_or(Refusal::Limit)?;
         let reached = tokio::select! {
-            reached = timeout(PRIMARY_TIMEOUT, self.reach(host)) => reached.ok().flatten(),
+            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok().flatten(),
             () = self.left() => None,
         };
-        let (node, primary) = reached.ok_or(Refusal::NoPrimary)?;
+        let (replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
+        let Destination { heartbeats, stream, .. } = &*self.destination;
         Ok(Connected {
             pipes: Pipes::new(self.socket, primary),
-            node,
+            node: replica.node,
+            heartbeat: heartbeats.join(origin, *stream, replica.address),
             destination: self.destination,
             _files: files,
         })
@@ -82,7 +83,7 @@ impl Arrived {
     }
 
     /// Returns the connection to the primary. `None`: the stable address was removed.
-    async fn reach(&self, host: IpAddr) -> Option<(NodeId, TcpStream)> {
+    async fn reach(&self, origin: &Origin) -> Option<(ReplicaLayout, TcpStream)> {
         let mut location = self.destination.location();
         let (mut may_guess, mut turn) = (false, None);
         loop {
@@ -92,11 +93,11 @@ impl Arrived {
             }
             let attempt = async {
                 for replica in known.candidates(may_guess) {
-                    if let Ok(primary) = self.open(replica.address, host).await {
+                    if let Ok(primary) = self.open(replica.address, origin).await {
                         if turn.is_some() {
                             self.destination.reached.notify_waiters();
                         }
-                        return Some((replica.node, primary));
+                        return Some((replica, primary));
                     }
                 }
                 // Another client has its turn, unless this is the only one.
@@ -124,39 +125,22 @@ impl Arrived {
     }
 
     /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica isn't the primary.
-    async fn open(&self, address: SocketAddr, host: IpAddr) -> io::Result<TcpStream> {
-        let mut replica = timeout(CONNECT_TIMEOUT, connect(address, host)).await??;
-        set_options(&replica)?;
-        // In one piece, see `Forwarded::read`.
-        let first = [&self.addresses.header(self.destination.stream)[..], &self.hello.bytes].concat();
-        replica.write_all(&first).await?;
+    async fn open(&self, address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
-        if self.hello.is_tls {
-            // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
-            SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;
-            if replica.peek(&mut [0]).await? == 0 {
-                return Err(io::ErrorKind::ConnectionReset.into());
-            }
-            SockRef::from(&replica).set_linger(None)?;
+        let Hello { bytes, is_tls, .. } = &self.hello;
+        let (early, late) = bytes.split_at(if *is_tls { bytes.len() } else { 0 });
+        let connecting = origin.connect(address, self.destination.stream, Some(self.addresses), early);
+        let mut replica = connecting.await?;
+        // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
+        SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;
+        if replica.read_u8().await? != ACCEPTED {
+            return Err(io::ErrorKind::ConnectionRefused.into());
         }
+        SockRef::from(&replica).set_linger(None)?;
+        // After a failure a part may have arrived, so nothing is repeated. The pipes find the error.
+        let _ = replica.write_all(late).await;
         Ok(replica)
     }
-}
-
-/// Connects from the address by which other nodes know this one.
-async fn connect(address: SocketAddr, host: IpAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    // An IPv4 address can't be reached from an IPv6 address, or the reverse.
-    if stream.local_addr()?.ip() == host || address.is_ipv4() != host.is_ipv4() {
-        return Ok(stream);
-    }
-    // The machine has several addresses. Binding always would limit the node to one connection for each of its ports.
-    let socket = match host {
-        IpAddr::V4(_) => TcpSocket::new_v4()?,
-        IpAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.bind(SocketAddr::new(host, 0))?;
-    socket.connect(address).await
 }
 
 impl Connected {
@@ -166,23 +150,26 @@ impl Connected {
         let mut location = self.destination.location();
         let node = self.node;
         tokio::select! {
-            () = self.pipes.forward_taken(&counters) => return,
+            () = self.pipes.forward_taken(&counters) => {}
             _ = location.wait_for(|location| !location.may_be_on(node)) => {}
         }
-        self.pipes.finish(&counters, GRACE).await;
+        // Boxed, so that the task stays small until now.
+        Box::pin(self.end(&counters)).await;
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_node_with_an_ipv6_address_reaches_one_with_an_ipv4_address() {
-        let replica = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let connected = connect(replica.local_addr().unwrap(), "2001:db8::1".parse().unwrap()).await;
-        assert!(connected.is_ok(), "{connected:?}");
+    /// Ends the connection. In a planned change the replica does that, because only it knows when no request is cut.
+    async fn end(mut self, counters: &Counters) {
+        if let Some(until) = self.heartbeat.moving_until() {
+            let mut location = self.destination.location();
+            let has_ended = tokio::select! {
+                biased;
+                forwarded = timeout_at(until, self.pipes.forward(counters)) => forwarded.is_ok(),
+                _ = location.wait_for(|location| !location.exists()) => false,
+            };
+            if has_ended {
+                return self.pipes.linger().await;
+            }
+        }
+        self.pipes.finish(counters, GRACE).await;
     }
 }

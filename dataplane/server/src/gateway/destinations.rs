@@ -11,6 +11,7 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::counters::Refusal;
+use super::heartbeat::Heartbeats;
 use crate::budget::{Account, Pool, Pools};
 use crate::layout::{GatewayLayout, ReplicaLayout};
 use crate::leases::{Observed, Watcher, Watchers};
@@ -63,6 +64,7 @@ pub(super) struct Destination {
     pub(super) retrying: AsyncMutex<()>,
     /// Notified when that client has reached the primary.
     pub(super) reached: Notify,
+    pub(super) heartbeats: Heartbeats,
 }
 
 /// Newest known location of a primary.
@@ -137,6 +139,7 @@ impl Destinations {
                 connections: Account::of(&self.connections, tenant),
                 retrying: AsyncMutex::default(),
                 reached: Notify::new(),
+                heartbeats: Heartbeats::default(),
             };
             Used {
                 destination: Arc::new(destination),

@@ -4,9 +4,16 @@ use std::io;
 
 use tenure_preface::{Hello, HelloParser};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-/// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello.
+use crate::client::STUCK_AFTER;
+
+/// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that may be
+/// [stuck](STUCK_AFTER), which only the primary can help.
 pub(super) async fn read(client: &TcpStream) -> io::Result<Hello> {
+    if timeout(STUCK_AFTER, client.peek(&mut [0])).await.is_err() {
+        return Ok(Hello::default());
+    }
     let mut parser = HelloParser::default();
     loop {
         client.readable().await?;

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 
 use super::pipes::STALLED_MAX;
 use super::*;
-use crate::forwarded::read_header;
+use crate::forwarded::{ACCEPTED, ALIVE, MOVING, STOPPING, read_header};
 use crate::layout::{ReplicaLayout, RouteLayout};
 use crate::leases::observe_all;
 use crate::testing::{Peer, until};
@@ -32,7 +32,7 @@ impl World {
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let gateway = Gateway::new(Handle::current(), host, &watchers, &Pools::for_tests());
+        let gateway = Gateway::new(Handle::current(), host, ForwarderId(1), &watchers, &Pools::for_tests());
         tokio::spawn(gateway.observe());
         tokio::spawn(observe_all(Arc::new(log.clone()), watchers, Duration::from_millis(100)));
         let mut replicas = Vec::new();
@@ -77,16 +77,37 @@ impl World {
         Peer(TcpStream::connect(self.address).await.unwrap())
     }
 
+    /// Returns the next connection to this node, after its header: that of a client, or else that of heartbeats.
+    async fn next(&self, node: usize, has_client: bool) -> Peer<TcpStream> {
+        loop {
+            let accepted = timeout(Duration::from_secs(20), self.replicas[node - 1].accept());
+            let (mut socket, _) = accepted.await.unwrap().unwrap();
+            let header = read_header(&mut socket).await.unwrap();
+            if let Some(header) = header.filter(|header| header.forwarded.is_some() == has_client) {
+                assert_eq!(header.stream, STREAM);
+                return Peer(socket);
+            }
+        }
+    }
+
     /// Accepts a forwarded client as this node, and reads its first bytes.
     async fn accept(&self, node: usize, first: &[u8]) -> Peer<TcpStream> {
-        let accepted = timeout(Duration::from_secs(20), self.replicas[node - 1].accept());
-        let (mut socket, _) = accepted.await.unwrap().unwrap();
-        let (_, stream) = read_header(&mut socket).await.unwrap().unwrap();
-        assert_eq!(stream, STREAM);
-        let mut read = vec![0; first.len()];
-        socket.read_exact(&mut read).await.unwrap();
-        assert_eq!(read, first);
-        Peer(socket)
+        let mut primary = self.next(node, true).await;
+        primary.send([ACCEPTED]).await;
+        primary.expect(first).await;
+        primary
+    }
+
+    /// Returns a client at node 1, its connection there, and that of the heartbeats.
+    async fn connect_with_heartbeats(&self) -> [Peer<TcpStream>; 3] {
+        self.fence_for(1, 0).await;
+        let mut client = self.connect().await;
+        client.send("PING").await;
+        let (mut primary, mut heartbeats) = (self.accept(1, b"PING").await, self.next(1, false).await);
+        heartbeats.expect([ALIVE]).await;
+        primary.send("+PONG\r\n").await;
+        client.expect("+PONG\r\n").await;
+        [client, primary, heartbeats]
     }
 
     fn refused(&self, reason: Refusal) -> u64 {
@@ -102,6 +123,15 @@ async fn a_client_that_sends_half_a_client_hello_is_closed_at_the_deadline() {
     let began = Instant::now();
     client.expect_end().await;
     assert!(began.elapsed() >= HELLO_TIMEOUT && world.refused(Refusal::NoHello) == 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_sends_nothing_reaches_the_primary_after_a_while() {
+    let world = World::new().await;
+    world.fence_for(1, 0).await;
+    let mut client = world.connect().await;
+    world.accept(1, b"").await.send("MOVING").await;
+    client.expect("MOVING").await;
 }
 
 #[tokio::test]
@@ -127,7 +157,9 @@ async fn a_flood_that_waits_for_a_slow_primary_displaces_only_itself() {
         socket.bind((from, 0).into()).unwrap();
         let mut client = Peer(socket.connect(world.address).await.unwrap());
         client.send(&hello).await;
-        (client, world.accept(1, &hello).await)
+        let mut primary = world.next(1, true).await;
+        primary.expect(&hello).await;
+        (client, primary)
     };
     let (mut client, mut primary) = arrive([127, 0, 0, 2]).await;
     let mut flood = Vec::new();
@@ -137,6 +169,7 @@ async fn a_flood_that_waits_for_a_slow_primary_displaces_only_itself() {
     let ended = flood[0].1.0.read_u8().await.unwrap_err();
     assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset);
     assert_eq!(world.refused(Refusal::NoPrimary), 1);
+    primary.send([ACCEPTED]).await;
     primary.send("ServerHello").await;
     client.expect("ServerHello").await;
 }
@@ -212,19 +245,68 @@ async fn an_idle_stable_address_is_not_watched_and_an_idle_connection_is_small()
     assert!(bytes[0] < 1024 && bytes[1] < 384, "{bytes:?}");
 }
 
-/// A replica that doesn't own the shard ends the connection before the handshake.
 #[tokio::test]
-async fn a_client_with_tls_is_forwarded_again_if_a_replica_turns_it_away() {
-    let world = World::new().await;
-    world.fence_for(1, 0).await;
-    let (mut client, hello) = (world.connect().await, client_hello());
-    client.send(&hello).await;
-    for _ in 0..2 {
-        drop(world.accept(1, &hello).await);
+async fn a_client_is_forwarded_again_if_a_replica_turns_it_away() {
+    for first in [client_hello(), b"INCR a".to_vec()] {
+        let world = World::new().await;
+        world.fence_for(1, 0).await;
+        let mut client = world.connect().await;
+        client.send(&first).await;
+        for _ in 0..2 {
+            let mut replica = world.next(1, true).await;
+            replica.0.shutdown().await.unwrap();
+            let mut sent = Vec::new();
+            replica.0.read_to_end(&mut sent).await.unwrap_err();
+            assert!(!sent.starts_with(b"INCR"), "a write is never sent twice");
+        }
+        world.fence_for(2, 1).await;
+        world.accept(2, &first).await.send("answer").await;
+        client.expect("answer").await;
     }
+}
+
+#[tokio::test]
+async fn heartbeats_are_sent_again_after_their_connection_broke_and_end_with_the_last_client() {
+    let world = World::new().await;
+    let [_client, primary, heartbeats] = world.connect_with_heartbeats().await;
+    drop(heartbeats);
+    let mut heartbeats = world.next(1, false).await;
+    heartbeats.expect([ALIVE, ALIVE]).await;
+    drop(primary);
+    heartbeats.rest().await;
+}
+
+#[tokio::test]
+async fn a_primary_that_has_announced_a_handover_closes_its_clients_itself() {
+    let world = World::new().await;
+    let [mut client, mut primary, mut heartbeats] = world.connect_with_heartbeats().await;
+    heartbeats.send([MOVING]).await;
+    heartbeats.expect([ALIVE]).await;
     world.fence_for(2, 1).await;
-    world.accept(2, &hello).await.send("ServerHello").await;
-    client.expect("ServerHello").await;
+    let mut next = world.connect().await;
+    next.send("PING").await;
+    let _next_primary = world.accept(2, b"PING").await;
+    heartbeats.expect([ALIVE; 3]).await;
+    primary.send("late").await;
+    client.expect("late").await;
+}
+
+#[tokio::test]
+async fn a_stopping_node_forwards_until_the_primary_closes_and_then_resets_no_client() {
+    let world = World::new().await;
+    let [mut client, mut primary, mut heartbeats] = world.connect_with_heartbeats().await;
+    let serving = async {
+        heartbeats.skip_until(&char::from(STOPPING).to_string()).await;
+        heartbeats.expect([STOPPING]).await;
+        primary.send("job").await;
+        drop(primary);
+        client.expect("job").await;
+        client.expect_end().await;
+        // More than the buffers of the sockets take.
+        client.send(vec![b'x'; 16 << 20]).await;
+        drop(client);
+    };
+    tokio::join!(world.gateway.stop(), serving);
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,7 +323,7 @@ async fn clients_that_wait_for_a_primary_take_turns_until_one_reaches_it() {
     }
     let (began, mut attempts) = (Instant::now(), 0);
     while began.elapsed() < Duration::from_secs(4) {
-        drop(world.accept(1, &hello).await);
+        drop(world.next(1, true).await);
         attempts += 1;
     }
     assert!(attempts < 2 * CLIENTS, "{attempts}");

@@ -15,9 +15,9 @@ use tokio_rustls::client::TlsStream;
 use super::{HANDSHAKE_TIMEOUT, open};
 use crate::budget::Pools;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
-use crate::forwarded::Forwarded;
+use crate::forwarded::{ACCEPTED, Forwarded};
 use crate::layout::{ClusterLayout, ServerCertificate, limit};
-use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, serve_with, until};
+use crate::testing::{Peer, Served, cluster, header, request, serve, serve_peer, serve_with, until};
 use crate::tls::server_config;
 use crate::worker::sweep_replica;
 
@@ -90,7 +90,7 @@ async fn a_client_with_tls_is_served_and_notified_of_the_end() {
 async fn every_tls_connection_ends_with_close_notify() {
     let (served, connector) = with_tls().await;
     for reason in [
-        End::Stopping,
+        End::SentAway,
         End::Killed,
         End::KeepsMostMemory,
         End::RepliesOverdue,
@@ -175,12 +175,13 @@ async fn unfinished_handshakes_yield_to_a_client_at_the_same_address() {
 #[tokio::test(flavor = "local")]
 async fn a_flood_never_displaces_another_address_that_comes_through_the_same_node() {
     let served = serve(with_password(1)).await;
-    served.forwarders.set([served.address.ip()].into());
+    served.trust(served.address.ip());
     let arrive = async |client: &str| {
         let (client, to) = (client.parse().unwrap(), served.address);
-        let header = Forwarded { client, to }.header(served.replica.stream());
+        let header = header(served.replica.stream(), Some(Forwarded { client, to }));
         let mut peer = served.connect().await;
         peer.send([&header[..], &request("PING")].concat()).await;
+        peer.expect([ACCEPTED]).await;
         peer.expect(NO_AUTH).await;
         peer
     };
@@ -294,17 +295,18 @@ fn forwarded_to(shard: u32, first: &[u8]) -> (Forwarded, Vec<u8>) {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "192.0.2.1:7600".parse().unwrap(),
     };
-    let header = forwarded.header(StreamId::new(GroupId::new(1), shard));
+    let header = header(StreamId::new(GroupId::new(1), shard), Some(forwarded));
     (forwarded, [&header[..], first].concat())
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_data_node_names_the_client_whose_connection_it_forwards() {
     let served = serve(cluster()).await;
-    served.forwarders.set([served.address.ip()].into());
+    served.trust(served.address.ip());
     let (forwarded, first) = forwarded_to(1, &request("PING"));
     let mut peer = served.connect().await;
     peer.send(first).await;
+    peer.expect([ACCEPTED]).await;
     peer.expect("+PONG\r\n").await;
     let client = served.newest_client();
     assert_eq!((client.address, client.local_address), (forwarded.client, forwarded.to));
@@ -318,7 +320,7 @@ async fn a_data_node_names_the_client_whose_connection_it_forwards() {
 #[tokio::test(flavor = "local")]
 async fn a_client_that_is_forwarded_for_another_shard_is_not_served() {
     let served = serve(cluster()).await;
-    served.forwarders.set([served.address.ip()].into());
+    served.trust(served.address.ip());
     let mut peer = served.connect().await;
     peer.send(forwarded_to(2, &request("PING")).1).await;
     peer.expect_end().await;
@@ -327,7 +329,7 @@ async fn a_client_that_is_forwarded_for_another_shard_is_not_served() {
 #[tokio::test(flavor = "local")]
 async fn nobody_else_can_pretend_to_be_another_client() {
     let served = serve(cluster()).await;
-    served.forwarders.set(["192.0.2.1".parse().unwrap()].into());
+    served.trust("192.0.2.1".parse().unwrap());
     let mut peer = served.connect().await;
     peer.send(forwarded_to(1, &request("PING")).1).await;
     let answer = peer.rest().await;
@@ -343,10 +345,11 @@ async fn a_client_with_tls_is_served_even_if_the_node_that_forwards_it_is_unknow
         let mut peer = served.connect().await;
         let node = peer.0.local_addr().unwrap();
         peer.send(&header).await;
+        peer.expect([ACCEPTED]).await;
         handshake(peer, &connector).await.ask("PING", "+PONG\r\n").await;
         let (client, expected) = (served.newest_client(), if is_known { forwarded.client } else { node });
-        assert_eq!((client.address, client.is_forwarded.get()), (expected, true));
-        served.forwarders.set([served.address.ip()].into());
+        assert_eq!((client.address, client.is_forwarded()), (expected, true));
+        served.trust(served.address.ip());
     }
 }
 

@@ -79,7 +79,7 @@ impl DataNode {
 
     /// Accepts clients at these stable addresses, and nowhere else.
     pub(super) fn forward(&self, layout: GatewayLayout) -> Result<(), ClosedPorts> {
-        self.shared.forwarders.set(layout.nodes.clone());
+        self.shared.forwarders.set(&layout);
         self.gateway.apply(layout)
     }
 

@@ -326,6 +326,15 @@ impl Blocked {
         queues.requests.get(number).cloned()
     }
 
+    /// Ends the waits of these clients before their deadlines. Waits without one go on.
+    pub(super) fn time_out_early(&self, which: impl Fn(&Client) -> bool) {
+        let ends = |request: &&Rc<BlockedRequest>| request.deadline.is_some() && which(&request.client);
+        let requests: Vec<_> = self.queues.borrow().requests.values().filter(ends).cloned().collect();
+        for request in requests {
+            self.finish(&request, Outcome::TimedOut);
+        }
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
         self.queues.borrow().by_deadline.first().map(|(deadline, _)| *deadline)
     }

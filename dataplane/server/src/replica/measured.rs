@@ -124,6 +124,10 @@ pub(crate) struct Tallies {
     pub(crate) replies_held: Cell<u64>,
     /// Number of clients that were disconnected because of unread messages or lines of MONITOR.
     pub(crate) slow_subscribers: Cell<u64>,
+    /// Number of clients that had to connect again for a planned change.
+    pub(crate) clients_sent_away: Cell<u64>,
+    /// Number of clients that were disconnected because the node that forwarded them was silent.
+    pub(crate) clients_behind_silent_nodes: Cell<u64>,
     /// Number of exports that have ended, and of those that have failed.
     pub(crate) exports: Cell<u64>,
     pub(crate) failed_exports: Cell<u64>,

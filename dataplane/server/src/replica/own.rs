@@ -1,7 +1,8 @@
 //! Ownership of a shard: from the fence of an epoch to its end.
 //! Guarantees that nothing is visible before the image holds everything up to the fence and all earlier leases have expired. When the
-//! replica stops or the layout orders a handover, the epoch is released after all records have a verdict, so that the next owner
-//! doesn't have to wait. Once a release was sent, the replica never serves in that epoch again, whatever the log answers.
+//! replica stops or the layout orders a handover, it sends clients away and serves them until they are quiet. The epoch is released
+//! after all records have a verdict, so that the next owner doesn't have to wait.
+//! Once a release was sent, the replica never serves in that epoch again, whatever the log answers.
 //! An owner that can't load its data from the log alone gives the epoch up at once and loads like any replica. It sends no renewals
 //! then, so another replica can take over. So no lease is renewed while a replica waits for a snapshot store or an upgrade.
 //! A turn that the previous owner left incomplete at the fence isn't part of the data. The first record of the new owner makes that
@@ -25,6 +26,7 @@ use super::maintain::maintain;
 use super::renew::renew_now;
 use super::role::{Broken, Halted, Role};
 use super::take_over::TakenEpoch;
+use super::vacate::Change;
 use crate::layout::ShardLayout;
 
 /// Maximum time that a stopping owner waits for verdicts. After that it stops without a release.
@@ -61,14 +63,21 @@ pub(super) async fn own(
     replica.begin_epoch(&granted, granted_at);
     let mut handover_from = Instant::now();
     loop {
-        let end = tokio::select! {
-            end = serve(replica, &granted) => Some(end),
-            () = stopped(&mut stop) => return Ok(stop_owning(replica, granted.epoch).await),
-            () = replica.handover_ordered(granted.epoch, handover_from) => None,
+        let planned = async {
+            let change = tokio::select! {
+                () = stopped(&mut stop) => Change::Stop,
+                () = replica.handover_ordered(granted.epoch, handover_from) => Change::Handover,
+            };
+            (change, replica.vacate(change).await)
         };
-        let end = match end {
-            Some(end) => end,
-            None => match hand_over(replica, granted.epoch, &mut stop).await {
+        let next = tokio::select! {
+            end = serve(replica, &granted) => Err(end),
+            planned = planned => Ok(planned),
+        };
+        let end = match next {
+            Err(end) => end,
+            Ok((Change::Stop, _vacated)) => return Ok(stop_owning(replica, granted.epoch).await),
+            Ok((Change::Handover, _vacated)) => match hand_over(replica, granted.epoch, &mut stop).await {
                 HandoverResult::Done => return Ok(Ended::HandedOver),
                 HandoverResult::EpochEnded(end) => end,
                 HandoverResult::Aborted => {
@@ -143,16 +152,13 @@ async fn load_and_commit(replica: &Replica, granted: &Granted) -> EpochEnd {
 
 /// Ends an epoch because the replica stops.
 async fn stop_owning(replica: &Replica, epoch: Epoch) -> Ended {
-    // 1. Stop executing: connections stop reading when the replica stops. 2. Wait for all verdicts. 3. End the epoch, then release it.
-    // After a crash before the release the next owner waits for the lease to expire.
-    replica.abandon_script();
+    // 1. Stop executing. 2. Wait for all verdicts. 3. Release the epoch. After a crash before 3 the next owner waits for the lease to expire.
+    replica.end_epoch();
     match drain(replica, DRAIN_TIMEOUT).await {
         Drained::Complete | Drained::TimedOut => {}
         Drained::EpochEnded(end) => debug!(?replica, ?end, "the epoch ended before it was released"),
     }
-    let may_release = replica.may_release();
-    replica.end_epoch();
-    if may_release {
+    if replica.may_release() {
         release(replica, epoch).await;
     } else {
         warn!(?replica, %epoch, "stopping without a release of the epoch, the next owner has to wait");

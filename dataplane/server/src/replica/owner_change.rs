@@ -5,7 +5,7 @@
 //! and `own` when the wait starts.
 //!
 //! Clients that came by the stable address of a cluster with one shard know no redirections. They are disconnected instead, and reach the
-//! primary when they connect again.
+//! primary when they connect again. Before a planned change, `vacate` has sent them away.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::Replica;
 use super::role::Role;
-use crate::client::{Client, End};
+use crate::client::Client;
 
 /// Maximum wait for one step, in leases. A wait-out is slightly longer than one.
 const LEASES_MAX: u32 = 2;
@@ -119,28 +119,16 @@ impl Replica {
         is_left && self.cluster().has_one_shard()
     }
 
-    /// Whether a new client that was forwarded here belongs on another node. `can_try_others`: whether the node that forwards it can still
-    /// do that. It then finds the next owner itself. Otherwise the client waits for the owner here.
-    pub(crate) fn turns_away(&self, can_try_others: bool) -> bool {
+    /// Whether the replica owns the shard, and answers forwarded clients now or after a short wait.
+    pub(super) fn serves_soon(&self) -> bool {
         let state = self.state.borrow();
         let standing = state.standing(self.clock.boot());
-        if can_try_others && state.role.pipeline().is_none() {
-            return self.cluster().has_one_shard();
-        }
-        !self.awaits_owner_change(&state.role, standing) && self.sends_forwarded_away(standing)
-    }
-
-    /// Disconnects forwarded clients, because this replica is no longer the primary.
-    pub(super) fn end_forwarded(&self) {
-        if self.cluster().has_one_shard() {
-            let clients = self.clients.list();
-            let forwarded = clients.iter().filter(|client| client.is_forwarded.get());
-            forwarded.for_each(|client| client.end(End::PrimaryChanged));
-        }
+        state.role.pipeline().is_some()
+            && (self.awaits_owner_change(&state.role, standing) || !self.sends_forwarded_away(standing))
     }
 
     /// Returns the time until which new requests wait, or `None` if they don't.
-    fn waits_until(&self) -> Option<Instant> {
+    pub(super) fn waits_until(&self) -> Option<Instant> {
         let state = self.state.borrow();
         let standing = state.standing(self.clock.boot());
         let waits = self.awaits_owner_change(&state.role, standing);

@@ -17,7 +17,7 @@ use super::{
     Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, SessionError, Table, Then,
     Transaction,
 };
-use crate::client::{Client, End, MonitorLine, replies_bytes_max};
+use crate::client::{Client, MonitorLine, replies_bytes_max};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
@@ -96,7 +96,7 @@ impl Dispatch<'_, '_> {
                 Ok(Then::GoOn)
             }
             // Libraries connect again after a closed connection, but some treat this error as fatal. A Celery worker exits.
-            Outcome::Failed(_) if self.client.must_end() == Some(End::PrimaryChanged) => Ok(Then::Close),
+            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Then::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
                 Ok(Then::GoOn)
@@ -249,7 +249,7 @@ impl Dispatch<'_, '_> {
                 Err(busy) => return Err(self.reject(Some(&command), busy.into())),
             }
         }
-        if self.client.is_forwarded.get()
+        if self.client.is_forwarded()
             && self.replica.sends_forwarded_away(self.turn.standing())
             && self.needs_owner(&command, args)
         {

@@ -12,16 +12,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::FutureExt;
 use rustls::ServerConfig;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_types::{StreamId, TenantId};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{error, info, warn};
 
 use super::report::Reporter;
 use super::{LAST_REPLIES_TIMEOUT, NewReplica, Order, Removing, Shared, Watched};
 use crate::budget::Budget;
+use crate::client::MOVE_TIMEOUT;
 use crate::cluster_name::ClusterName;
 use crate::commands;
 use crate::connection::Buffers;
@@ -33,8 +36,9 @@ use crate::replica::{News, Replica, ReplicaParts, Replicas, drop_in_background, 
 use crate::session::Table;
 use crate::topology::Topology;
 
-/// Timeout for the release of an epoch when a replica stops. Longer than the waits for its verdicts and for the answer to the release.
-const EPOCH_RELEASE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout for the release of an epoch when a replica stops. Longer than the waits for its clients, its verdicts and the answer to the
+/// release.
+const EPOCH_RELEASE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Pause before another attempt to start a replica.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -342,25 +346,25 @@ async fn run_to_end(
     replica: Rc<Replica>,
     replicas: Rc<Replicas>,
     mut listening: JoinHandle<()>,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) -> StreamId {
     let stream = replica.stream();
-    let mut overdue = stop.clone();
-    let overdue = async {
-        let _ = overdue.wait_for(|stop| *stop).await;
-        tokio::time::sleep(EPOCH_RELEASE_TIMEOUT).await;
-    };
+    let mut stopping = stop.clone();
+    let stopped_at = async {
+        let _ = stopping.wait_for(|stop| *stop).await;
+        Instant::now()
+    }
+    .shared();
+    let overdue = stopped_at.clone().then(|at| sleep_until(at + EPOCH_RELEASE_TIMEOUT));
     tokio::select! {
-        () = replica.metered(run_replica(Rc::clone(&replica), stop.clone())) => {}
+        () = replica.metered(run_replica(Rc::clone(&replica), stop)) => {}
         () = overdue => warn!(?replica, "could not release the epoch in time, the next owner has to wait"),
     }
     // A broken replica stays until it is stopped, so that its clients get an error with the reason.
-    let _ = stop.wait_for(|stop| *stop).await;
+    let moved_at = stopped_at.await + MOVE_TIMEOUT;
     replicas.remove(&replica);
-    if tokio::time::timeout(LAST_REPLIES_TIMEOUT, &mut listening)
-        .await
-        .is_err()
-    {
+    let deadline = moved_at.max(Instant::now()) + LAST_REPLIES_TIMEOUT;
+    if timeout_at(deadline, &mut listening).await.is_err() {
         listening.abort();
         // Wait until the port and the connections are closed.
         let _ = listening.await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
-use tenure_preface::{Forwarded, Hello, HelloParser};
+use tenure_preface::{Forwarded, ForwarderId, Header, Hello, HelloParser};
 use tenure_types::StreamId;
 
 use crate::{Target, pieces};
@@ -20,9 +20,9 @@ pub(crate) const TARGET: Target = Target {
 
 fn run(input: &[u8]) -> bool {
     if let Some(header) = input.first_chunk()
-        && let Some((forwarded, stream)) = Forwarded::parse(header)
+        && let Some(parsed) = Header::parse(header)
     {
-        assert_eq!(forwarded.header(stream), *header);
+        assert_eq!(parsed.encode(), *header);
         return true;
     }
     // Not the other way round: bytes behind a ClientHello may be an error if they arrive with it.
@@ -57,7 +57,12 @@ fn seeds() -> Vec<Vec<u8>> {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "[2001:db8::1]:6379".parse().unwrap(),
     };
-    let mut seeds = vec![forwarded.header(StreamId::from_bits(1)).to_vec()];
+    let header = |forwarded| Header {
+        forwarded,
+        stream: StreamId::from_bits(1),
+        forwarder: ForwarderId(1),
+    };
+    let mut seeds = vec![header(Some(forwarded)).encode(), header(None).encode()];
     for version in [&TLS12, &TLS13] {
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_protocol_versions(&[version]).unwrap();

@@ -1,5 +1,6 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
+//! Planned changes give them no error at all.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
 use std::collections::BTreeSet;
@@ -9,15 +10,21 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
+use redis::{InfoDict, cmd, pipe};
 use tenure_admin::ReplicaRole;
+use tenure_types::NodeId;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
 
-use crate::support::control_plane::{Plane, Shape};
-use crate::support::wait::until_true;
+use crate::support::control_plane::{Plane, Shape, node_of};
+use crate::support::wait::{TIMEOUT, until, until_true};
 
-/// Number of increments by which a client shows that it goes on.
-const PROGRESS: usize = 50;
+/// Number of increments, jobs and messages by which a client shows that it goes on.
+const PROGRESS: usize = 20;
+
+/// Number of workers among which each of three nodes forwards some, except once in 200,000 runs.
+const WORKERS: usize = 30;
 
 /// Errors that no such client may see: those of Redis Cluster and of replicas, and the report of a lost write.
 const WRONG_ERRORS: [&str; 5] = ["MOVED", "CLUSTERDOWN", "READONLY", "LOADING", "LOST"];
@@ -31,18 +38,7 @@ async fn clients_without_cluster_support_go_on_after_every_change_of_the_primary
     };
     let mut plane = Plane::start("stable_url", shape).await;
     let url = plane.create("shop", 1).stable_url;
-    let (python, node, values) = (
-        libraries.0.join("venv/bin/python"),
-        Path::new("node"),
-        Values::default(),
-    );
-    let clients = [
-        (python.as_path(), "redis_py.py"),
-        (node, "ioredis.js"),
-        (node, "node-redis.js"),
-    ]
-    .map(|(program, script)| libraries.start(program, script, &url, plane.control.authority(), &values));
-    go_on(&clients, "it was started").await;
+    let (clients, _) = libraries.start_all(&url, &plane).await;
 
     let (first, _) = plane.primary("shop").await;
     plane
@@ -68,7 +64,7 @@ async fn clients_without_cluster_support_go_on_after_every_change_of_the_primary
     plane.data.restart(third).await.unwrap();
     go_on(&clients, "the nodes came back").await;
     for client in &clients {
-        let errors = &client.seen.lock().unwrap().errors;
+        let errors = client.errors();
         println!("{} reported {} errors: {errors:?}", client.script, errors.len());
         let wrong = errors
             .iter()
@@ -77,15 +73,120 @@ async fn clients_without_cluster_support_go_on_after_every_change_of_the_primary
     }
 }
 
-async fn go_on(clients: &[Client], after: &str) {
-    for client in clients {
-        let enough = client.progress() + PROGRESS;
-        let what = format!("{} goes on after: {after}", client.script);
-        until_true(&what, async || client.progress() >= enough).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn planned_changes_give_no_error_repeat_no_command_and_lose_no_job() {
+    change_as_planned(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "takes minutes; `cargo xtask soak` runs it"]
+async fn planned_changes_stay_invisible_twenty_times() {
+    change_as_planned(20).await;
+}
+
+/// Fails over, and stops a node that only forwards, this many times. Then stops the node of the primary.
+async fn change_as_planned(rounds: usize) {
+    let Some(libraries) = Libraries::find() else { return };
+    let mut plane = Plane::start("planned_changes", Shape::default()).await;
+    let url = plane.create("shop", 1).stable_url;
+    let (clients, all) = libraries.start_all(&url, &plane).await;
+    let hosts: Vec<_> = plane
+        .shard("shop")
+        .replicas
+        .iter()
+        .map(|replica| node_of(&replica.node))
+        .collect();
+    let forwarder = plane
+        .data
+        .nodes()
+        .into_iter()
+        .find(|node| !hosts.contains(node))
+        .unwrap();
+    for _ in 0..rounds {
+        let (before, _) = plane.primary("shop").await;
+        plane
+            .shell
+            .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+        plane.primary_after("shop", before).await;
+        go_on(&clients, "a planned failover").await;
+        stop_and_restart(&mut plane, forwarder, &clients).await;
+    }
+    let (primary, _) = plane.primary("shop").await;
+    stop_and_restart(&mut plane, primary, &clients).await;
+
+    let errors = || clients.iter().flat_map(Client::errors).collect::<Vec<_>>();
+    assert_eq!(errors(), Vec::<String>::new());
+    // An increment that counted twice leaves a gap, and so does a job that was popped for nobody.
+    let last = *all.lock().unwrap().values.last().unwrap();
+    until_true("every value has come back as a job", async || {
+        (1..=last).all(|value| all.lock().unwrap().jobs.contains(&value))
+    })
+    .await;
+    println!("{last} increments and jobs");
+}
+
+/// SIGSTOP: the kernel of the node still answers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_primary_drops_the_clients_behind_a_frozen_node() {
+    let plane = Plane::start("frozen_forwarder", Shape::default()).await;
+    let cluster = plane.create("shop", 0);
+    let (primary, replica) = plane.primary("shop").await;
+    let direct = cluster.connection_to(replica.address.parse().unwrap()).await.unwrap();
+    let blocked = async || {
+        let info: InfoDict = cmd("INFO").query_async(&mut direct.clone()).await.unwrap();
+        info.get::<usize>("blocked_clients").unwrap()
+    };
+    // The nodes share the port, and the kernel chooses one for each client.
+    let (_, port) = cluster.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
+    let (address, mut workers) = (([127, 0, 0, 1], port.parse().unwrap()).into(), JoinSet::new());
+    for _ in 0..WORKERS {
+        let mut worker = until("a worker connects", async || cluster.connection_to(address).await.ok()).await;
+        worker.set_response_timeout(TIMEOUT);
+        workers.spawn(async move { cmd("BRPOP").arg(&["jobs", "0"]).exec_async(&mut worker).await });
+    }
+    until_true("all workers wait", async || blocked().await == WORKERS).await;
+    let other = plane.data.nodes().into_iter().find(|node| *node != primary);
+    plane.data.pause(other.unwrap()).unwrap();
+    until_true("workers are dropped", async || blocked().await < WORKERS).await;
+
+    let mut push = pipe();
+    push.rpush("jobs", vec!["job"; WORKERS]).ignore().llen("jobs");
+    let (left,): (usize,) = push.query_async(&mut direct.clone()).await.unwrap();
+    for _ in left..WORKERS {
+        workers
+            .join_next()
+            .await
+            .unwrap()
+            .unwrap()
+            .expect("each job that was popped reaches a worker");
     }
 }
 
-/// Client that increments a counter without end.
+async fn stop_and_restart(plane: &mut Plane, node: NodeId, clients: &[Client]) {
+    assert!(plane.data.stop(node).await.unwrap().success());
+    go_on(clients, "a node was stopped").await;
+    plane.data.restart(node).await.unwrap();
+}
+
+async fn go_on(clients: &[Client], after: &str) {
+    let enough: Vec<_> = clients
+        .iter()
+        .map(|client| client.progress().map(|count| count + PROGRESS))
+        .collect();
+    for (client, enough) in clients.iter().zip(enough) {
+        let what = format!("{} goes on after: {after}", client.script);
+        until_true(&what, async || {
+            client
+                .progress()
+                .iter()
+                .zip(enough)
+                .all(|(count, enough)| *count >= enough)
+        })
+        .await;
+    }
+}
+
+/// Client that increments a counter without end, and sends each value to itself as a job and as a message.
 struct Client {
     script: &'static str,
     seen: Arc<Mutex<Seen>>,
@@ -96,19 +197,41 @@ struct Client {
 /// Output of a client.
 #[derive(Default)]
 struct Seen {
-    /// Number of acknowledged increments.
-    values: usize,
+    /// Numbers of acknowledged increments, of jobs and of messages.
+    counts: [usize; 3],
     errors: Vec<String>,
 }
 
 impl Client {
-    fn progress(&self) -> usize {
-        self.seen.lock().unwrap().values
+    fn progress(&self) -> [usize; 3] {
+        self.seen.lock().unwrap().counts
+    }
+
+    fn errors(&self) -> Vec<String> {
+        let errors = &self.seen.lock().unwrap().errors;
+        errors.iter().map(|error| format!("{}: {error}", self.script)).collect()
     }
 }
 
-/// Values of the counter that the clients have seen. None may occur twice: an acknowledged increment would be lost.
-type Values = Arc<Mutex<BTreeSet<u64>>>;
+/// Output of all clients.
+#[derive(Default)]
+struct All {
+    /// Values of the counter. None may occur twice: an acknowledged increment would be lost.
+    values: BTreeSet<u64>,
+    jobs: BTreeSet<u64>,
+}
+
+impl Seen {
+    fn add(&mut self, line: String, all: &mut All) {
+        match line.split_once(' ').map(|(kind, value)| (kind, value.parse())) {
+            Some(("value", Ok(value))) if all.values.insert(value) => self.counts[0] += 1,
+            Some(("value", Ok(value))) => self.errors.push(format!("LOST: {value} was acknowledged before")),
+            Some(("job", Ok(job))) if all.jobs.insert(job) => self.counts[1] += 1,
+            Some(("message", _)) => self.counts[2] += 1,
+            _ => self.errors.push(line),
+        }
+    }
+}
 
 /// Folder with the client libraries.
 struct Libraries(PathBuf);
@@ -128,8 +251,20 @@ impl Libraries {
         None
     }
 
-    /// Starts a client.
-    fn start(&self, program: &Path, script: &'static str, url: &str, ca: &Path, all: &Values) -> Client {
+    /// Starts a client of each library, and waits until they work.
+    async fn start_all(&self, url: &str, plane: &Plane) -> ([Client; 3], Arc<Mutex<All>>) {
+        let (python, node, all) = (self.0.join("venv/bin/python"), Path::new("node"), Arc::default());
+        let clients = [
+            (python.as_path(), "redis_py.py"),
+            (node, "ioredis.js"),
+            (node, "node-redis.js"),
+        ]
+        .map(|(program, script)| self.start(program, script, url, plane.control.authority(), &all));
+        go_on(&clients, "it was started").await;
+        (clients, all)
+    }
+
+    fn start(&self, program: &Path, script: &'static str, url: &str, ca: &Path, all: &Arc<Mutex<All>>) -> Client {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
         let mut process = Command::new(program)
             .args([folder.join(script).as_path(), Path::new(url), ca])
@@ -147,12 +282,7 @@ impl Libraries {
         };
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
-                let mut seen = seen.lock().unwrap();
-                match line.strip_prefix("value ") {
-                    Some(value) if all.lock().unwrap().insert(value.parse().unwrap()) => seen.values += 1,
-                    Some(value) => seen.errors.push(format!("LOST: {value} was acknowledged before")),
-                    None => seen.errors.push(line),
-                }
+                seen.lock().unwrap().add(line, &mut all.lock().unwrap());
             }
         });
         client

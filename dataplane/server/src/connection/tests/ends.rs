@@ -139,7 +139,7 @@ async fn connections_that_delay_a_stop_can_be_closed() {
     writer.request("SET a b").await;
     until(|| served.replica.pending_wake_ups() == 1).await;
     served.stop();
-    until(|| served.newest_client().must_end() == Some(End::Stopping)).await;
+    until(|| served.newest_client().must_end() == Some(End::SentAway)).await;
     served.replica.clients.end_all(End::ShardBroke);
     writer.expect_end().await;
     served.stopped().await;

@@ -139,7 +139,7 @@ async fn sync_is_refused_where_the_client_would_not_get_what_it_expects() {
     peer.skip_until("\r\n").await;
 
     peer.ask("RESET", "+RESET\r\n").await;
-    served.newest_client().is_forwarded.set(true);
+    served.newest_client().forward_for_tests();
     peer.ask("SYNC", "-ERR the file would have only one of this cluster's 2 shards")
         .await;
 

@@ -169,7 +169,7 @@ async fn a_request_that_waits_for_an_owner_is_dropped_when_its_client_disconnect
 async fn connect_forwarded(served: &Served) -> Peer<tokio::net::TcpStream> {
     let mut peer = served.connect().await;
     peer.ask("PING", "+PONG\r\n").await;
-    served.newest_client().is_forwarded.set(true);
+    served.newest_client().forward_for_tests();
     peer
 }
 

@@ -20,6 +20,7 @@ fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
         replicas: cluster.shards[0].replicas.clone(),
     };
     let gateway = GatewayLayout {
+        host: None,
         shared_port: Some(free_address().port()),
         routes: clusters.iter().map(route).collect(),
         nodes: [IpAddr::V4(Ipv4Addr::LOCALHOST)].into(),

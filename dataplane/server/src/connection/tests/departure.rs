@@ -1,0 +1,201 @@
+//! Forwarded clients before planned changes, and behind a node that stops or is silent. The tests play the forwarding node.
+
+use tenure_ownership::Standing;
+use tenure_types::{Epoch, NodeId};
+use tokio::net::TcpStream;
+
+use super::handover::{on_two_nodes, order_handover, until_read};
+use crate::client::{End, STUCK_AFTER};
+use crate::forwarded::{ACCEPTED, ALIVE, Forwarded, HEARTBEAT_INTERVAL, MOVING, STOPPING};
+use crate::testing::{Peer, Served, header, serve, until};
+use crate::worker::sweep_replica;
+
+const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON";
+const REDIS_PY: &str = "CLIENT SETINFO LIB-NAME redis-py";
+
+/// End of MOVING: the seconds and the stable address.
+const TO_URL: &str = ":5\r\n$14\r\n192.0.2.1:7600\r\n";
+
+/// Connects like a forwarding node: for a client, or for heartbeats.
+async fn open(served: &Served, has_client: bool) -> Peer<TcpStream> {
+    served.trust(served.address.ip());
+    let forwarded = Forwarded {
+        client: "192.0.2.7:50000".parse().unwrap(),
+        to: "192.0.2.1:7600".parse().unwrap(),
+    };
+    let mut peer = served.connect().await;
+    peer.send(header(served.replica.stream(), has_client.then_some(forwarded)))
+        .await;
+    peer
+}
+
+/// Returns a forwarded client that has sent these requests in RESP3.
+async fn client(served: &Served, requests: &[&str]) -> Peer<TcpStream> {
+    let mut peer = open(served, true).await;
+    peer.expect([ACCEPTED]).await;
+    introduce(&mut peer, requests).await;
+    peer
+}
+
+async fn introduce(peer: &mut Peer<TcpStream>, requests: &[&str]) {
+    for request in ["HELLO 3"].iter().chain(requests).chain(&["ECHO done"]) {
+        peer.request(request).await;
+    }
+    peer.skip_until("done\r\n").await;
+}
+
+/// Reads the start of a notification: its name and its number.
+async fn expect_notification(peer: &mut Peer<TcpStream>, len: usize, name: &str) {
+    peer.expect(format!(">{len}\r\n${}\r\n{name}\r\n:", name.len())).await;
+    peer.skip_until("\r\n").await;
+}
+
+async fn expect_moving(peer: &mut Peer<TcpStream>, rest: &str) {
+    expect_notification(peer, 4, "MOVING").await;
+    peer.expect(rest).await;
+}
+
+async fn complete_handover(served: &Served) {
+    until(|| served.replica.standing() == Standing::Replica).await;
+    served.fence_for(NodeId::new(9), Epoch::new(1)).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_is_served_after_moving_while_new_ones_wait_and_it_closes_the_connection_itself() {
+    let served = serve(on_two_nodes()).await;
+    let (mut told, mut heartbeats) = (client(&served, &[ON]).await, open(&served, false).await);
+    order_handover(&served);
+    expect_moving(&mut told, TO_URL).await;
+    told.ask("INCR a", ":1\r\n").await;
+    heartbeats.expect([MOVING]).await;
+    open(&served, true).await.expect_end().await;
+    complete_handover(&served).await;
+    told.ask("PING", "+PONG\r\n").await;
+    told.request("INCR a").await;
+    told.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn only_clients_that_would_lose_no_state_get_moving() {
+    let served = serve(on_two_nodes()).await;
+    let without_address = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none";
+    let cases: [(&[&str], _); 9] = [
+        (&[], None),
+        (&[ON, "HELLO 2"], None),
+        (&[ON, "SUBSCRIBE c"], None),
+        (&[ON, "SELECT 1"], None),
+        (&["SELECT 1", ON], Some(TO_URL)),
+        (&[without_address], Some(":1\r\n_\r\n")),
+        (&[ON, REDIS_PY], Some(TO_URL)),
+        (&[ON, REDIS_PY, "SELECT 1"], Some(TO_URL)),
+        (&[ON, REDIS_PY, "SUBSCRIBE c"], Some(TO_URL)),
+    ];
+    let mut peers = Vec::new();
+    for (requests, _) in cases {
+        peers.push(client(&served, requests).await);
+    }
+    order_handover(&served);
+    for (peer, (_, moving)) in peers.iter_mut().zip(cases) {
+        match moving {
+            Some(rest) => expect_moving(peer, rest).await,
+            None => peer.expect_end().await,
+        }
+    }
+}
+
+/// It would send its next request on this connection, which nobody can answer after the handover.
+#[tokio::test(flavor = "local")]
+async fn an_idle_connection_of_redis_py_is_closed_before_the_handover() {
+    let served = serve(on_two_nodes()).await;
+    let _idle = client(&served, &[ON, REDIS_PY]).await;
+    let idle = served.newest_client();
+    order_handover(&served);
+    until(|| served.replica.standing() != Standing::Primary).await;
+    assert_eq!(idle.must_end(), Some(End::Leaving));
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_wait_ends_with_null_only_if_it_has_a_timeout_and_its_client_got_moving() {
+    let served = serve(on_two_nodes()).await;
+    let (mut timed, mut endless) = (client(&served, &[ON]).await, client(&served, &[ON]).await);
+    let mut untold = client(&served, &[]).await;
+    until_read(&served, &mut timed, "BRPOP jobs 1000").await;
+    until_read(&served, &mut endless, "BRPOP jobs 0").await;
+    until_read(&served, &mut untold, "BRPOP jobs 1000").await;
+    order_handover(&served);
+    expect_moving(&mut timed, TO_URL).await;
+    timed.expect("_\r\n").await;
+    expect_moving(&mut endless, TO_URL).await;
+    endless.expect_end().await;
+    untold.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_at_the_own_port_stays_and_is_told_when_the_handover_begins_and_ends() {
+    let served = serve(on_two_nodes()).await;
+    let mut direct = served.connect().await;
+    introduce(&mut direct, &[ON]).await;
+    order_handover(&served);
+    expect_notification(&mut direct, 3, "FAILING_OVER").await;
+    direct.expect(":5\r\n").await;
+    complete_handover(&served).await;
+    expect_notification(&mut direct, 2, "FAILED_OVER").await;
+    direct.ask("GET a", "-MOVED ").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn clients_behind_a_stopping_node_are_closed_between_requests_and_lose_no_reply() {
+    let served = serve(on_two_nodes()).await;
+    let (mut in_transaction, mut worker) = (client(&served, &["WATCH a"]).await, client(&served, &[]).await);
+    let (mut idle, mut direct) = (client(&served, &[]).await, served.connect().await);
+    until_read(&served, &mut worker, "BRPOP jobs 0").await;
+    served.hold();
+    until_read(&served, &mut direct, "RPUSH jobs 1").await;
+    let mut heartbeats = open(&served, false).await;
+    heartbeats.send([STOPPING]).await;
+    idle.expect_end().await;
+    served.release();
+    in_transaction.ask("MULTI", "+OK\r\n").await;
+    in_transaction.ask("INCR a", "+QUEUED\r\n").await;
+    in_transaction.ask("EXEC", "*1\r\n:1\r\n").await;
+    in_transaction.expect_end().await;
+    worker.expect("*2\r\n$4\r\njobs\r\n$1\r\n1\r\n").await;
+    worker.expect_end().await;
+    // More than the buffers of the sockets take. A closed socket would answer with a reset.
+    worker.send(vec![b'x'; 16 << 20]).await;
+    direct.ask("PING", ":1\r\n+PONG\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn clients_behind_a_silent_node_are_closed_and_get_no_job() {
+    let served = serve(on_two_nodes()).await;
+    let (mut worker, mut heartbeats) = (client(&served, &[]).await, open(&served, false).await);
+    until_read(&served, &mut worker, "BRPOP jobs 0").await;
+    let mut beats = tokio::time::interval(HEARTBEAT_INTERVAL);
+    for _ in 0..8 {
+        beats.tick().await;
+        heartbeats.send([ALIVE]).await;
+    }
+    assert_eq!(served.replica.blocked.len(), 1, "heartbeats keep the clients");
+    worker.expect_end().await;
+    let mut direct = served.connect().await;
+    direct.ask("RPUSH jobs 1", ":1\r\n").await;
+    direct.ask("LLEN jobs", ":1\r\n").await;
+    assert_eq!(served.replica.tallies.clients_behind_silent_nodes.get(), 1);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_forwarded_client_that_never_begins_its_login_gets_moving_and_is_closed() {
+    let mut cluster = on_two_nodes();
+    cluster.users[0].password_sha256 = Some([7; 32]);
+    let served = serve(cluster).await;
+    let (mut stuck, mut slow) = (open(&served, true).await, open(&served, true).await);
+    stuck.expect([ACCEPTED]).await;
+    slow.expect([ACCEPTED]).await;
+    slow.ask("GET a", "-NOAUTH Authentication required.\r\n").await;
+    served.clock.advance(2 * STUCK_AFTER);
+    sweep_replica(&served.replica, STUCK_AFTER);
+    expect_moving(&mut stuck, TO_URL).await;
+    stuck.expect_end().await;
+    slow.ask("GET a", "-NOAUTH ").await;
+}

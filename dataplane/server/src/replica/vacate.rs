@@ -1,0 +1,201 @@
+//! Planned changes: a replica sends clients away before it hands its shard over or stops, and before a node that forwards them stops.
+//! Guarantees that the clients are served until they are quiet or gone, for a limited time, and that new ones wait at their forwarding
+//! node meanwhile. Leaves to [`Involved`] the decisions about each client, and to its connection the moment between two requests.
+//!
+//! ```text
+//!   hold new connections ──▶ MOVING ──▶ close the others ──▶ all quiet ──▶ hand over or stop ──▶ told clients close, or time out
+//! ```
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+use super::Replica;
+use crate::client::{Client, DRAIN_TIMEOUT, Departure, End, Involved, MOVE_TIMEOUT, Push, QUIET};
+
+/// Interval between two looks at the clients that are leaving.
+const INTERVAL: Duration = Duration::from_millis(25);
+
+/// Planned change of a replica. A stop includes a handover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Change {
+    /// Clients leave unless they understand redirections.
+    Handover,
+    /// All clients leave.
+    Stop,
+}
+
+/// State of the planned changes of a replica.
+#[derive(Debug, Default)]
+pub(super) struct Vacating {
+    change: watch::Sender<Option<Change>>,
+    /// Time at which the last forwarded client was accepted. It may still be in its handshake.
+    accepted_at: Cell<Option<Instant>>,
+    /// Clients that have a part in a change, by id.
+    involved: RefCell<BTreeMap<u64, Involved>>,
+    /// Notified when there is another one.
+    has_involved: Notify,
+}
+
+/// Replica that takes no forwarded clients. After a handover it does again when this is dropped.
+#[must_use]
+pub(crate) struct Vacated<'r>(&'r Replica);
+
+impl Drop for Vacated<'_> {
+    fn drop(&mut self) {
+        let is_handover = |change: &mut Change| *change == Change::Handover;
+        let change = &self.0.vacating.change;
+        change.send_if_modified(|change| change.take_if(is_handover).is_some());
+    }
+}
+
+/// Notifies and closes the clients that have a part in a change. Never returns.
+pub(crate) async fn see_off(replica: &Replica) -> Infallible {
+    loop {
+        replica.vacating.has_involved.notified().await;
+        while !replica.vacating.involved.borrow().is_empty() {
+            replica.advance_departures();
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+impl Replica {
+    /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
+    pub(crate) async fn vacate(&self, change: Change) -> Vacated<'_> {
+        let (vacated, deadline) = (Vacated(self), Instant::now() + DRAIN_TIMEOUT);
+        self.vacating.change.send_modify(|now| *now = Some(change).max(*now));
+        self.clients.list().iter().for_each(|client| self.involve(client));
+        let is_arriving = || self.vacating.accepted_at.get().is_some_and(|at| at.elapsed() < QUIET);
+        while (self.advance_departures() || is_arriving()) && Instant::now() < deadline {
+            sleep(INTERVAL).await;
+        }
+        self.end_untold(|client| self.must_leave(client, change));
+        vacated
+    }
+
+    /// Returns a receiver of the change for which the replica sends clients away.
+    pub(crate) fn planned_changes(&self) -> watch::Receiver<Option<Change>> {
+        self.vacating.change.subscribe()
+    }
+
+    /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
+    pub(crate) fn accept_forwarded(&self) -> bool {
+        let accepts = match *self.vacating.change.borrow() {
+            Some(Change::Stop) => false,
+            _ if !self.cluster().has_one_shard() => true,
+            Some(Change::Handover) => false,
+            None => self.serves_soon(),
+        };
+        if accepts {
+            self.vacating.accepted_at.set(Some(Instant::now()));
+        }
+        accepts
+    }
+
+    /// Gives a client its part in the current change, if there is one.
+    pub(crate) fn involve(&self, client: &Rc<Client>) {
+        let Some(change) = *self.vacating.change.borrow() else {
+            return;
+        };
+        let info = client.info.borrow();
+        let (is_link, wants_notifications) = (info.is_link, info.resp3 && info.notifications.is_some());
+        drop(info);
+        if self.must_leave(client, change) {
+            // Other replicas get the messages of the last requests, too.
+            if !is_link {
+                self.send_away(client);
+            }
+        } else if wants_notifications && client.departure.get() == Departure::None {
+            let numbers = [self.notification_number(client), MOVE_TIMEOUT.as_secs()];
+            self.push(
+                [client].into_iter(),
+                &Push::notification("FAILING_OVER", &numbers, None),
+            );
+            self.begin_departure(client, Departure::FailingOver);
+        }
+    }
+
+    /// Makes a client connect again.
+    pub(crate) fn send_away(&self, client: &Rc<Client>) {
+        if let Departure::None | Departure::FailingOver = client.departure.get() {
+            self.begin_departure(client, Departure::Leaving);
+            self.tallies.clients_sent_away.update(|count| count + 1);
+        }
+    }
+
+    /// Makes a client connect again if it seems to be stuck after an earlier MOVING. It has not logged in, so it would be closed anyway.
+    pub(crate) fn restart_if_stuck(&self, client: &Rc<Client>) {
+        if let Some(moving) = client.moving_if_stuck(self.notification_number(client), self.clock.boot()) {
+            self.push([client].into_iter(), &moving);
+            client.end(End::Leaving);
+        }
+    }
+
+    fn begin_departure(&self, client: &Rc<Client>, departure: Departure) {
+        client.departure.set(departure);
+        let involved = Involved::new(client, Instant::now());
+        self.vacating.involved.borrow_mut().insert(client.id, involved);
+        self.vacating.has_involved.notify_one();
+    }
+
+    /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
+    pub(super) fn end_forwarded(&self) {
+        self.end_untold(|client| self.must_leave(client, Change::Handover));
+    }
+
+    /// Runs no further request of these clients, except of those that close their connections themselves.
+    fn end_untold(&self, which: impl Fn(&Client) -> bool) {
+        let clients = self.clients.list();
+        let untold = clients.iter().filter(|client| which(client) && !client.is_told());
+        untold.for_each(|client| client.end(End::SentAway));
+    }
+
+    fn must_leave(&self, client: &Client, change: Change) -> bool {
+        change == Change::Stop || client.is_forwarded() && self.cluster().has_one_shard()
+    }
+
+    /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.
+    fn advance_departures(&self) -> bool {
+        let (now, mut is_busy) = (Instant::now(), false);
+        let has_failed_over = self.vacating.change.borrow().is_none() && self.waits_until().is_none();
+        self.vacating.involved.borrow_mut().retain(|_, involved| {
+            let client = Rc::clone(&involved.client);
+            let (number, push) = (self.notification_number(&client), |push| {
+                self.push([&client].into_iter(), &push)
+            });
+            match client.departure.get() {
+                Departure::Leaving | Departure::Told if client.must_end() < Some(End::SentAway) => {
+                    if let Some(moving) = involved.tell(number, now) {
+                        push(moving);
+                    }
+                    if let Some(end) = involved.look_at(now) {
+                        client.end(end);
+                    }
+                    is_busy |= !involved.is_quiet(now);
+                    true
+                }
+                Departure::FailingOver if has_failed_over => {
+                    push(Push::notification("FAILED_OVER", &[number], None));
+                    client.departure.set(Departure::None);
+                    false
+                }
+                Departure::FailingOver => true,
+                Departure::None | Departure::Leaving | Departure::Told | Departure::Left => false,
+            }
+        });
+        // Their libraries wait for the reply before they move. Null is no valid reply without a timeout, so those clients are closed.
+        self.blocked.time_out_early(Client::is_told);
+        is_busy
+    }
+
+    /// Returns the number of a notification. redis-py ignores one that it has seen, whichever connection and node it came from.
+    fn notification_number(&self, client: &Client) -> u64 {
+        self.clock.wall().as_unix_millis().saturating_add(client.id)
+    }
+}
