@@ -23,6 +23,9 @@ pub(crate) struct Options {
 /// Programs that the parts run.
 const PACKAGES: &str = "--release --locked -p tenure -p tenure-log-model -p tenure-log-sim -p tenure-evidence";
 
+/// Options of the test harness. Each test takes all the time of its part, so all must run at once.
+const HARNESS: &str = "--include-ignored --nocapture --test-threads 16";
+
 /// Part of a soak.
 #[derive(Clone, Copy)]
 enum Part {
@@ -107,7 +110,7 @@ impl Part {
             )),
             Self::Fuzzers => fuzz::run_all(repo, Duration::from_mins(minutes)),
             Self::Test(arguments) => {
-                let arguments = format!("test --release --locked {arguments} -- --include-ignored --nocapture");
+                let arguments = format!("test --release --locked {arguments} -- {HARNESS}");
                 let mut test = cargo(repo, &arguments);
                 test.env("TENURE_SEED", from.to_string());
                 test.env("TENURE_MINUTES", minutes.to_string());
