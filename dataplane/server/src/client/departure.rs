@@ -96,10 +96,10 @@ impl Involved {
     /// Notes whether a client that is leaving has sent more. Returns the reason to end its connection now, if there is one.
     pub(crate) fn look_at(&mut self, now: Instant) -> Option<End> {
         let client = &self.client;
-        if std::mem::replace(&mut self.activity, client.activity()) != self.activity {
-            self.quiet_at = self.quiet_at.max(now + QUIET);
-        }
         let (info, age) = (client.info.borrow(), now.duration_since(self.since));
+        if self.activity != client.activity() || info.input_bytes > 0 {
+            (self.activity, self.quiet_at) = (client.activity(), self.quiet_at.max(now + QUIET));
+        }
         let (closes, timeout) = match client.is_told() {
             true => (
                 self.is_quiet(now) && (info.reconnects_lazily() || info.is_blocked),

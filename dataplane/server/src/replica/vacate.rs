@@ -24,10 +24,16 @@ const INTERVAL: Duration = Duration::from_millis(25);
 /// Planned change of a replica. A stop includes a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
-    /// Clients leave unless they understand redirections.
+    /// Forwarded clients leave. Others get redirections afterwards.
     Handover,
     /// All clients leave.
     Stop,
+}
+
+impl Change {
+    fn sends_away(self, client: &Client) -> bool {
+        self == Self::Stop || client.is_forwarded()
+    }
 }
 
 /// State of the planned changes of a replica.
@@ -72,10 +78,11 @@ impl Replica {
         self.vacating.change.send_modify(|now| *now = Some(change).max(*now));
         self.clients.list().iter().for_each(|client| self.involve(client));
         let is_arriving = || self.vacating.accepted_at.get().is_some_and(|at| at.elapsed() < QUIET);
-        while (self.advance_departures() || is_arriving()) && Instant::now() < deadline {
+        let runs_script = || self.state.borrow().script.is_some();
+        while (self.advance_departures() || is_arriving() || runs_script()) && Instant::now() < deadline {
             sleep(INTERVAL).await;
         }
-        self.end_untold(|client| self.must_leave(client, change));
+        self.end_untold(|client| change.sends_away(client));
         vacated
     }
 
@@ -86,12 +93,8 @@ impl Replica {
 
     /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
     pub(crate) fn accept_forwarded(&self) -> bool {
-        let accepts = match *self.vacating.change.borrow() {
-            Some(Change::Stop) => false,
-            _ if !self.cluster().has_one_shard() => true,
-            Some(Change::Handover) => false,
-            None => self.serves_soon(),
-        };
+        let serves = self.serves_soon() || !self.cluster().has_one_shard();
+        let accepts = serves && self.vacating.change.borrow().is_none();
         if accepts {
             self.vacating.accepted_at.set(Some(Instant::now()));
         }
@@ -106,7 +109,7 @@ impl Replica {
         let info = client.info.borrow();
         let (is_link, wants_notifications) = (info.is_link, info.resp3 && info.notifications.is_some());
         drop(info);
-        if self.must_leave(client, change) {
+        if change.sends_away(client) {
             // Other replicas get the messages of the last requests, too.
             if !is_link {
                 self.send_away(client);
@@ -146,7 +149,7 @@ impl Replica {
 
     /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
-        self.end_untold(|client| self.must_leave(client, Change::Handover));
+        self.end_untold(|client| client.is_forwarded() && self.cluster().has_one_shard());
     }
 
     /// Runs no further request of these clients, except of those that close their connections themselves.
@@ -154,10 +157,6 @@ impl Replica {
         let clients = self.clients.list();
         let untold = clients.iter().filter(|client| which(client) && !client.is_told());
         untold.for_each(|client| client.end(End::SentAway));
-    }
-
-    fn must_leave(&self, client: &Client, change: Change) -> bool {
-        change == Change::Stop || client.is_forwarded() && self.cluster().has_one_shard()
     }
 
     /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.

@@ -213,6 +213,10 @@ impl Dispatch<'_, '_> {
         let Some(name) = args.get(0) else {
             return Ok(Then::GoOn);
         };
+        if self.turn.standing() != Standing::Primary && self.client.is_told() {
+            // Without a reply: the client has not moved in time, and an error would keep it here.
+            return Ok(Then::Close);
+        }
         let command = match self.table.find(name, args.get(1)) {
             Found::Command(command) => command,
             Found::UnknownSubcommand(command) => {

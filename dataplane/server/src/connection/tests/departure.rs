@@ -70,8 +70,8 @@ async fn a_client_is_served_after_moving_while_new_ones_wait_and_it_closes_the_c
     heartbeats.expect([MOVING]).await;
     open(&served, true).await.expect_end().await;
     complete_handover(&served).await;
-    told.ask("PING", "+PONG\r\n").await;
-    told.request("INCR a").await;
+    assert_eq!(served.newest_client().must_end(), None);
+    told.request("PING").await;
     told.expect_end().await;
 }
 
