@@ -9,7 +9,7 @@ impl Image {
     /// `facts` are those of [`crate::rdb::write`]. The export fails if it needs more than `bytes_max` bytes of memory.
     pub fn begin_export(&mut self, content: Content, facts: &[(&str, &str)], bytes_max: usize) {
         self.end_export();
-        let metadata = (&self.libraries, self.event_classes);
+        let metadata = (&self.libraries, &self.scripts, self.event_classes);
         self.export = Some(Box::new(Export::begin(content, facts, metadata, bytes_max)));
     }
 

@@ -8,10 +8,12 @@ use std::collections::{BTreeSet, VecDeque};
 use crc::{Digest, Table};
 
 use super::section;
-use super::write::{header, lowest_version, put_database, put_entry, put_metadata, put_sizes, version_of_entry};
+use super::write::{
+    header, lowest_version, put_database, put_entry, put_metadata, put_scripts, put_sizes, version_of_entry,
+};
 use crate::collections::memory::class_bytes;
 use crate::dump::{CRC, Dialect, Output, Target};
-use crate::{Cursor, DatabaseNumber, Entry, EventClasses, Keyspace, Libraries, Position};
+use crate::{Cursor, DatabaseNumber, Entry, EventClasses, Keyspace, Libraries, Position, StoredScripts};
 
 /// Maximum size of a part of the file.
 const PART_BYTES: usize = 64 << 10;
@@ -56,7 +58,7 @@ pub enum ExportError {
 /// Content of an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Content {
-    /// Keys and libraries of functions.
+    /// Keys, libraries of functions and stored scripts.
     #[default]
     All,
     /// Only libraries of functions.
@@ -88,7 +90,7 @@ impl Export {
     pub(crate) fn begin(
         content: Content,
         facts: &[(&str, &str)],
-        (libraries, event_classes): (&Libraries, EventClasses),
+        (libraries, scripts, event_classes): (&Libraries, &StoredScripts, EventClasses),
         bytes_max: usize,
     ) -> Self {
         let mut buffer = Buffer {
@@ -96,6 +98,9 @@ impl Export {
             ..Buffer::default()
         };
         put_metadata(&mut buffer, facts, libraries, event_classes);
+        if content == Content::All {
+            put_scripts(&mut buffer, scripts);
+        }
         Self {
             version_scan: Some(START),
             version: lowest_version(libraries),

@@ -41,9 +41,7 @@ pub fn write_for<W: Write>(target: Target, image: &Image, facts: &[(&str, &str)]
     let mut sink = Sink::new(out);
     sink.put(header(version).as_bytes());
     put_metadata(&mut sink, facts, image.libraries(), image.event_classes());
-    for (name, code) in image.scripts().iter() {
-        put_fact(&mut sink, &[StoredScripts::FACT, name].concat(), code);
-    }
+    put_scripts(&mut sink, image.scripts());
     for database in keyspace.databases() {
         put_database(&mut sink, database.number());
         put_sizes(&mut sink, database);
@@ -94,6 +92,13 @@ pub(super) fn put_metadata(
         put_fact(out, name.as_bytes(), value.as_bytes());
     }
     put_libraries(out, libraries);
+}
+
+/// Writes the stored scripts, the oldest first.
+pub(super) fn put_scripts(out: &mut impl Output, scripts: &StoredScripts) {
+    for (name, code) in scripts.iter() {
+        put_fact(out, &[StoredScripts::FACT, name].concat(), code);
+    }
 }
 
 fn put_fact(out: &mut impl Output, name: &[u8], value: &[u8]) {

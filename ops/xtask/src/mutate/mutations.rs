@@ -190,8 +190,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "forwarded-clients",
         file: "dataplane/server/src/listener.rs",
-        text: "let is_node = self.forwarders.has(address.ip());",
-        without: "let is_node = true;",
+        text: "None if self.forwarders.has(address.ip()) => {",
+        without: "None if address.port() > 0 => {",
         target: "--package tenure-server --lib",
         test: "listener::tests::nobody_else_can_pretend_to_be_another_client",
     },
@@ -441,7 +441,7 @@ pub(crate) const ALL: &[Mutation] = &[
         text: "|| scripts.bytes > bytes_max)",
         without: "|| scripts.bytes > bytes_max.max(usize::MAX))",
         target: "--package tenure-server --lib",
-        test: "connection::tests::scripts::loaded_scripts_that_are_not_used_make_room_for_new_ones",
+        test: "connection::tests::scripts::the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again",
     },
     Mutation {
         name: "stop-any-code",
