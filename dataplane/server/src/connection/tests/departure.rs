@@ -103,7 +103,7 @@ async fn only_clients_that_would_lose_no_state_get_moving() {
     }
 }
 
-/// It would send its next request on this connection, which nobody can answer after the handover.
+/// redis-py sends its next request on an open connection, also after MOVING. The old primary could not answer it.
 #[tokio::test(flavor = "local")]
 async fn an_idle_connection_of_redis_py_is_closed_before_the_handover() {
     let served = serve(on_two_nodes()).await;
