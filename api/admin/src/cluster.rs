@@ -137,9 +137,9 @@ pub struct CreateCluster {
     #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
-    /// Maximum size of a request, and of a value, in bytes: 1 MiB to 64 MiB, and at most `memory_bytes`. Default: a quarter of
-    /// `memory_bytes`, but at least 8 MiB and at most 32 MiB.
-    #[schema(minimum = 1_048_576, maximum = 67_108_864)]
+    /// Maximum size of a request, and of a value, in bytes: 1 MiB to 512 MiB. At most `memory_bytes`, and above 64 MiB at most a
+    /// quarter of it. Default: 32 MiB for a shard of 256 MiB, an eighth of a larger one, and less for one below 128 MiB.
+    #[schema(minimum = 1_048_576, maximum = 536_870_912)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_bytes_max: Option<u64>,
     /// Eviction policy: `noeviction` (default), `allkeys-lru`, `allkeys-lfu`, `allkeys-random`, `allkeys-s3fifo`, `allkeys-sieve` or

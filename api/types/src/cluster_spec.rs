@@ -63,9 +63,26 @@ pub enum ClusterSpecError {
 }
 
 impl ClusterSpec {
-    /// Upper limit for `request_bytes_max`. A thread needs about 80 ms to copy this much (measured), and a write is copied two or three
-    /// times in a row. Meanwhile the other shards of the thread have to wait.
-    pub const REQUEST_BYTES_MAX: u64 = 64 << 20;
+    /// Upper limit for `request_bytes_max`, and the default limit of Redis for a value. A write is copied two or three times in a row, which
+    /// takes about 3 ms for each MiB. Meanwhile the tenant's other shards on the thread have to wait.
+    pub const REQUEST_BYTES_MAX: u64 = 512 << 20;
+
+    /// Upper limit for [`ClusterSpec::transaction_bytes_max`]. Has space for two of the largest requests.
+    pub const TRANSACTION_BYTES_MAX: u64 = Self::REQUEST_BYTES_MAX / 2 * 5;
+
+    /// Returns the default of `request_bytes_max` for a shard with this memory: a quarter of it up to 32 MiB, then an eighth. At least 8 MiB,
+    /// unless the shard is smaller.
+    pub fn request_bytes_default(memory_bytes: u64) -> u64 {
+        let of_small = (memory_bytes / 4).clamp(8 << 20, 32 << 20).min(memory_bytes);
+        (memory_bytes / 8).clamp(of_small, Self::REQUEST_BYTES_MAX)
+    }
+
+    /// Returns the limit for each kind of memory that one transaction or script takes, in bytes: its queued commands, its writes and messages
+    /// beyond those, its undo data beyond the data itself, and the values of Lua. The last quarter of the connections' memory is for the request
+    /// that is being read, and for other clients.
+    pub fn transaction_bytes_max(&self) -> u64 {
+        (self.clients_memory_bytes() / 4 * 3).min(Self::TRANSACTION_BYTES_MAX)
+    }
 
     /// Returns the memory limit for all connections to a replica, in bytes. The default has space for four of the largest requests and for
     /// other clients, and for long replies.
@@ -122,8 +139,6 @@ impl Default for ClusterSpec {
             shards: 1,
             replicas: 1,
             memory_bytes: 256 << 20,
-            // A write is in memory up to four times on its way to the log, and the other shards of its thread wait while it is copied, about
-            // 3 ms for each MiB.
             request_bytes_max: 32 << 20,
             eviction_policy: EvictionPolicy::NoEviction,
             tls: true,
@@ -184,6 +199,21 @@ mod tests {
     }
 
     #[test]
+    fn a_transaction_has_space_for_two_of_the_largest_requests_and_the_connection_for_another() {
+        for memory_mib in [1, 64, 256, 1 << 10, 4 << 10, 1 << 20] {
+            let memory_bytes = memory_mib * MIB;
+            let spec = ClusterSpec {
+                memory_bytes,
+                request_bytes_max: ClusterSpec::request_bytes_default(memory_bytes),
+                ..ClusterSpec::default()
+            };
+            let (request, transaction) = (spec.request_bytes_max, spec.transaction_bytes_max());
+            assert!(2 * request + MIB <= transaction, "{memory_mib} MiB");
+            assert!(transaction + request < spec.clients_memory_bytes(), "{memory_mib} MiB");
+        }
+    }
+
+    #[test]
     fn small_shards_reserve_their_margin_and_overhead() {
         for (memory_mib, reserved_mib) in [(1, 4), (16, 34), (100, 118), (250, 256), (256, 256), (4096, 4096)] {
             let spec = ClusterSpec {
@@ -210,8 +240,8 @@ mod tests {
             Err(ClusterSpecError::Zero("connections_max"))
         );
         assert_eq!(
-            checked(|spec| spec.request_bytes_max = 64 * MIB + 1),
-            Err(ClusterSpecError::RequestsTooLarge(64 * MIB + 1))
+            checked(|spec| spec.request_bytes_max = 512 * MIB + 1),
+            Err(ClusterSpecError::RequestsTooLarge(512 * MIB + 1))
         );
         assert_eq!(
             checked(|spec| spec.clients_memory_bytes_max = Some(64 * MIB - 1)),

@@ -47,7 +47,7 @@ pub(crate) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_
 
 /// Maximum number of strings in a payload: as many as a request may have arguments. However short they are, each takes some hundred bytes
 /// while the payload is read, and about a microsecond.
-const STRINGS_MAX: usize = 1 << 20;
+const STRINGS_MAX: usize = 2 << 20;
 
 /// Error of RESTORE for its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

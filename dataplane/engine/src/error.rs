@@ -103,12 +103,12 @@ pub enum CommandError {
     /// Pattern that takes too long to match.
     #[error("ERR the pattern takes too long to match; use fewer stars, shorter classes, or a smaller COUNT")]
     PatternTooSlow,
-    /// Removal of so much data that a copy of it, to undo the removal, would be too large.
+    /// Changes of so much data that keeping its former state, to undo them, would take too much memory.
     #[error(
-        "ERR the command removes too much at once: to undo it, more than {bytes_max} bytes would have to be copied"
+        "ERR the transaction or script changes too much: to undo it, more than {bytes_max} bytes would have to be kept"
     )]
     UndoTooLarge {
-        /// Maximum bytes of the copy.
+        /// Maximum memory of the former state, in bytes.
         bytes_max: usize,
     },
     /// LCS of a key whose value is not a string.

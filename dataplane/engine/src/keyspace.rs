@@ -21,8 +21,8 @@ use std::time::Duration;
 pub(crate) use block::Stored;
 pub use database::{Database, DatabaseNumber};
 pub use entry::Entry;
-pub use position::Position;
 use position::hash_of;
+pub use position::{Position, PositionMap};
 use queued::Queued;
 use tenure_types::WallTime;
 

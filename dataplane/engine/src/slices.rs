@@ -26,7 +26,7 @@ pub const PAYLOAD_VERSION: u16 = 11;
 pub const SLICE_BYTES_MAX: usize = 256 << 10;
 
 /// Maximum bytes of effects in a turn. The limits of requests and transactions keep every turn below it.
-pub const TURN_BYTES_MAX: u64 = 4 << 30;
+pub const TURN_BYTES_MAX: u64 = 8 << 30;
 
 /// Tags of slices, which no effect has.
 const FIRST: u8 = 255;

@@ -3,17 +3,14 @@
 //! reply that depends on all keys waits for the newest change. Keys are identified by their position. Keys with the same position wait
 //! for each other, which costs time but is correct.
 
-use std::hash::{BuildHasherDefault, Hasher};
-
-use hashbrown::HashMap;
-use tenure_engine::{Lookups, Position};
+use tenure_engine::{Lookups, Position, PositionMap};
 
 use super::Ticket;
 
 /// Uncommitted changes of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Hazards {
-    keys: HashMap<Position, Ticket, BuildHasherDefault<PositionHasher>>,
+    keys: PositionMap<Ticket>,
     /// Newest uncommitted turn that changed all keys.
     all: Option<Ticket>,
     /// Newest uncommitted turn.
@@ -57,27 +54,6 @@ impl Hazards {
         }
         self.all = self.all.filter(|newest| *newest > ticket);
         self.newest = self.newest.filter(|newest| *newest > ticket);
-    }
-}
-
-/// Hasher that only rotates its input, because positions are already hashes. The map uses the lowest and the highest bits most, and those of
-/// a position are the database and the slot.
-#[derive(Debug, Default)]
-pub(super) struct PositionHasher(u64);
-
-impl Hasher for PositionHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
-        }
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = number.rotate_right(11);
     }
 }
 

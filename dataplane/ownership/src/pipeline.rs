@@ -38,8 +38,8 @@ const BACKLOG_BYTES_MAX: usize = 32 << 20;
 /// Size of a turn's effects at which further writes wait for the next turn.
 pub const TURN_BYTES_MAX: usize = 1 << 20;
 
-/// Size of a turn's effects at which reads wait, too: they also produce effects, because they delete expired keys. Writes alone never
-/// create such a turn, so reads continue next to any write.
+/// Size of a turn's effects at which reads wait, too: they also produce effects, because they delete expired keys. Only the largest
+/// writes create such a turn, and reads continue once it is closed.
 pub const FULL_TURN_BYTES: usize = 256 << 20;
 
 /// Maximum time that the rest of a turn waits for credit. The log can trim the sent part only after another record follows it. Many

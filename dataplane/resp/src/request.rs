@@ -20,8 +20,8 @@ const RETAINED_LINE_BYTES: usize = 1 << 10;
 /// First bytes of a TLS handshake. No command starts with them.
 const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
 
-/// Maximum number of arguments of a request.
-const ARGUMENTS_MAX: usize = 1 << 20;
+/// Maximum number of arguments of a request. A command takes up to two microseconds for each, and loses its lease after ten seconds.
+const ARGUMENTS_MAX: usize = 2 << 20;
 
 /// Limits for a client that has not logged in.
 const ARGUMENTS_MAX_BEFORE_AUTH: usize = 10;
@@ -51,7 +51,7 @@ pub enum Parsed {
 /// Protocol error. Its text is the error reply, without the leading `-`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The number of arguments is invalid or too large.
+    /// The number of arguments is invalid.
     #[error("ERR Protocol error: invalid multibulk length")]
     InvalidMultibulkLength,
     /// The number of arguments has too many digits.
@@ -75,6 +75,9 @@ pub enum RequestError {
         /// Limit in bytes.
         max: usize,
     },
+    /// There are too many arguments.
+    #[error("ERR Protocol error: a request may have at most {ARGUMENTS_MAX} arguments")]
+    TooManyArguments,
     /// An inline request is too long.
     #[error("ERR Protocol error: too big inline request")]
     InlineTooLong,
@@ -262,11 +265,14 @@ impl RequestParser {
         let Ok(left) = usize::try_from(count) else {
             return Ok(Err(Parsed::Empty { consumed: at }));
         };
-        if left > ARGUMENTS_MAX {
+        if i32::try_from(left).is_err() {
             return Err(RequestError::InvalidMultibulkLength);
         }
         if left > ARGUMENTS_MAX_BEFORE_AUTH && !self.authenticated {
             return Err(RequestError::UnauthenticatedMultibulkLength);
+        }
+        if left > ARGUMENTS_MAX {
+            return Err(RequestError::TooManyArguments);
         }
         if left == 0 {
             return Ok(Err(Parsed::Empty { consumed: at }));

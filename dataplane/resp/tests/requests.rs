@@ -105,10 +105,11 @@ fn quotes_and_escapes_are_those_of_redis() {
 fn invalid_requests_get_the_errors_of_redis() {
     let long = [&b"*"[..], &vec![b'1'; 70_000]].concat();
     let long_bulk = [&b"*1\r\n$"[..], &vec![b'1'; 70_000]].concat();
-    let cases: [(&[u8], &str); 13] = [
+    let cases: [(&[u8], &str); 14] = [
         (b"*x\r\n", "invalid multibulk length"),
         (b"*99999999999999999999999\r\n", "invalid multibulk length"),
-        (b"*2000000\r\n", "invalid multibulk length"),
+        (b"*3000000000\r\n", "invalid multibulk length"),
+        (b"*2097153\r\n", "a request may have at most 2097152 arguments"),
         (b"*1\r\n:3\r\n", "expected '$', got ':'"),
         (b"*1\r\n$x\r\n", "invalid bulk length"),
         (b"*1\r\n$-1\r\n", "invalid bulk length"),

@@ -9,8 +9,8 @@ use mlua::Error;
 
 use crate::syntax;
 
-/// Maximum length of code, in bytes. The compiler needs up to 300 times as much memory.
-pub const CODE_BYTES_MAX: usize = 1 << 20;
+/// Maximum length of code, in bytes. Dense code of this length exceeds the compiler's memory: that takes up to 300 times as much.
+pub const CODE_BYTES_MAX: usize = 8 << 20;
 
 /// Luau's level of optimization. Higher ones change results, and scripts that call commands gain nothing from them:
 /// see `ops/docs/decisions/2026-12-26-script-compiler.md`.

@@ -24,7 +24,7 @@ use crate::error::{ScriptError, Stopped};
 use crate::header::{self, Flags};
 use crate::host::{Host, Requests};
 use crate::libraries::{bits, json, msgpack, search, structs};
-use crate::limits::{GLOBALS_SOURCE, Limits, Slice};
+use crate::limits::{GLOBALS_SOURCE, Limits, SharedMemory, Slice};
 
 /// Source of the global variables and of `redis`.
 const GLOBALS: &str = include_str!("redis.luau");
@@ -42,8 +42,10 @@ const LACKS_MEMORY: &str = "not enough memory";
 /// Options of an interpreter.
 #[derive(Debug, Clone, Copy)]
 pub struct Options<'o> {
-    /// Maximum memory of all scripts and their data, in bytes.
+    /// Maximum memory of all scripts and their data, in bytes. With garbage it may be twice as much for a moment.
     pub memory_bytes_max: usize,
+    /// Memory that limits it further, garbage included.
+    pub shared_memory: Option<&'o Rc<dyn SharedMemory>>,
     /// Version of Redis that scripts see, such as `7.2.4`.
     pub version: &'o str,
     /// Compiler for scripts, libraries and the code of `loadstring`.
@@ -121,7 +123,7 @@ impl Interpreter {
     fn create(options: Options<'_>) -> mlua::Result<Self> {
         let libraries = StdLib::COROUTINE | StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
-        let limits = Rc::new(Limits::new());
+        let limits = Rc::new(Limits::new(options.shared_memory.cloned()));
         limits.limit_memory(&lua, options.memory_bytes_max);
         lua.set_app_data(Rc::clone(&limits));
         let chunk = lua.load(GLOBALS).set_name(GLOBALS_SOURCE).set_mode(ChunkMode::Text);
@@ -156,19 +158,22 @@ impl Interpreter {
         self.lua.used_memory()
     }
 
-    /// Frees unreachable values if they may take much memory. Luau does that only while scripts run, and never because its memory is full.
+    /// Frees unreachable values if they may take much memory. That happens otherwise only while scripts run.
     /// Must not be called while a script is paused.
     pub fn collect_garbage(&self) {
         let idle_bytes_max = IDLE_BYTES_MAX.min(self.limits.memory_bytes_max() / 2);
         if self.memory_bytes() > self.collect_above.get().max(idle_bytes_max) {
             self.idle.take();
             // Fails only if a finalizer does, and scripts can't have any.
-            let _ = self.set_arguments(None).and_then(|()| self.lua.gc_collect());
+            let _ = self
+                .set_arguments(None)
+                .and_then(|()| self.limits.collect_garbage(&self.lua));
             // Garbage may take as much as what is left, but no more than a quarter of the free memory.
             let left = self.memory_bytes();
             let free = self.limits.memory_bytes_max().saturating_sub(left);
             self.collect_above.set(left + left.min(free / 4));
         }
+        self.limits.account(&self.lua);
     }
 
     /// Returns the name of a script: the SHA-1 of its text.
@@ -277,6 +282,7 @@ impl Interpreter {
     pub fn resume(&self, execution: &mut Execution, host: &mut dyn Host, slice: Slice) -> Progress {
         let Execution { thread, protocol, .. } = execution;
         self.limits.begin_slice(slice, thread);
+        self.limits.account(&self.lua);
         let mut requests = Requests {
             host,
             limits: &self.limits,
@@ -288,6 +294,7 @@ impl Interpreter {
             self.host.raw_seti(1, scope.create_function_mut(answer)?)?;
             thread.resume::<(Option<bool>, Value)>(std::mem::take(&mut execution.arguments))
         });
+        self.limits.end_slice();
         Progress::Ended(match self.outcome(returned) {
             Ok((None, _)) => return Progress::Paused,
             Ok((Some(true), value)) => {

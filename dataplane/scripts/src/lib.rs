@@ -31,4 +31,4 @@ pub use error::{ScriptError, Stopped};
 pub use header::{Flags, HeaderError};
 pub use host::Host;
 pub use interpreter::{Execution, Interpreter, Options, Progress, Script};
-pub use limits::{Slice, UNPAUSED_MAX};
+pub use limits::{SharedMemory, Slice, UNPAUSED_MAX};

@@ -19,25 +19,32 @@ use mlua::{Error, Lua, Result};
 
 use crate::limits::Limits;
 
-/// Length of the longest string that a function returns. Until then it is outside of the interpreter's memory.
-const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// Number of values that a function returns, at most. Redis has a similar limit.
 const RESULTS_MAX: usize = 7_900;
 /// Depth to which JSON is read and written and MessagePack is read, at most. In Redis it is 1000 by default, for which the stack of a worker
 /// is too small: a level takes up to 6 KiB in a debug build.
 const DEPTH_MAX: i32 = 128;
 
-/// String that a function is about to return.
-#[derive(Default)]
-struct Output(Vec<u8>);
+/// String that a function is about to return. Until then it is outside of the interpreter's memory, so it needs a limit of its own.
+struct Output {
+    bytes: Vec<u8>,
+    bytes_max: usize,
+}
 
 impl Output {
-    fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        if self.0.len() + bytes.len() > OUTPUT_BYTES_MAX {
-            let reason = format!("result is longer than {OUTPUT_BYTES_MAX} bytes");
-            return Err(Error::runtime(reason));
+    fn new(lua: &Lua) -> Self {
+        let limits = lua.app_data_ref::<Rc<Limits>>();
+        Self {
+            bytes: Vec::new(),
+            bytes_max: limits.map_or(usize::MAX, |limits| limits.outside_bytes_max(lua)),
         }
-        self.0.extend_from_slice(bytes);
+    }
+
+    fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        if self.bytes.len() + bytes.len() > self.bytes_max {
+            return Err(Error::MemoryError(String::new()));
+        }
+        self.bytes.extend_from_slice(bytes);
         Ok(())
     }
 }

@@ -1,8 +1,11 @@
 //! Limits of scripts on time and memory.
-//! Guarantees that a stopped script stays stopped: it can catch the error, but its next call or loop raises it again.
+//! Guarantees that a stopped script stays stopped: it can catch the error, but its next call or loop raises it again. Garbage
+//! doesn't count against the limit of memory. Luau can't collect it when an allocation fails, so the allocator has a higher limit, and
+//! garbage is collected between two steps before it takes half of that.
 
-use std::cell::Cell;
-use std::ffi::c_void;
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use mlua::{Error, Lua, Thread, VmState};
@@ -21,6 +24,12 @@ const LOADS_TIME_MAX: Duration = Duration::from_secs(3);
 /// Number of calls and loop iterations between two readings of the clock. One call may take milliseconds.
 const STEPS_PER_READING: u32 = 8;
 
+/// Memory above which the clock is read at each step, in bytes. One call may read or double it.
+const SLOW_BYTES: usize = 64 << 20;
+
+/// Garbage that is always left to Luau's own collector, in bytes. That one works in small steps, and falls behind large strings.
+const GARBAGE_BYTES_MIN: usize = 8 << 20;
+
 /// Name of the source that defines the global variables.
 pub(crate) const GLOBALS_SOURCE: &str = "=redis";
 
@@ -33,13 +42,25 @@ pub struct Slice {
     pub busy_for: Duration,
 }
 
+/// Memory that an interpreter shares with others.
+pub trait SharedMemory: fmt::Debug {
+    /// Notes the memory that the interpreter has now. Returns the most that it may have until the next call. Both are in bytes.
+    fn account(&self, used_bytes: usize) -> usize;
+}
+
 /// Limits of the running script.
 #[derive(Debug)]
 pub(crate) struct Limits {
-    memory_bytes_max: Cell<usize>,
-    /// Time of the next pause, and the identity of the script's coroutine. Other coroutines can't pause: their creator would take it for a
+    shared: Option<Rc<dyn SharedMemory>>,
+    /// Memory of reachable values at which a script is stopped, in bytes.
+    live_bytes_max: Cell<usize>,
+    /// Memory with garbage at which allocations fail, in bytes: twice as much, if others leave that.
+    all_bytes_max: Cell<usize>,
+    /// Memory that the last collection of garbage has left, in bytes.
+    left_bytes: Cell<usize>,
+    /// Time of the next pause, and the script's coroutine. Other coroutines can't pause: their creator would take it for a
     /// yield of their own.
-    pause: Cell<Option<(Instant, *const c_void)>>,
+    pause: RefCell<Option<(Instant, Thread)>>,
     /// Time at which the script is stopped, and the reason for that.
     deadline: Cell<(Instant, Stopped)>,
     steps_left: Cell<u32>,
@@ -47,10 +68,13 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(shared: Option<Rc<dyn SharedMemory>>) -> Self {
         Self {
-            memory_bytes_max: Cell::new(0),
-            pause: Cell::new(None),
+            shared,
+            live_bytes_max: Cell::new(0),
+            all_bytes_max: Cell::new(0),
+            left_bytes: Cell::new(0),
+            pause: RefCell::new(None),
             deadline: Cell::new((Instant::now() + UNPAUSED_MAX, Stopped::Stuck)),
             steps_left: Cell::new(0),
             stopped: Cell::new(None),
@@ -58,26 +82,75 @@ impl Limits {
     }
 
     pub(crate) fn limit_memory(&self, lua: &Lua, bytes_max: usize) {
-        self.memory_bytes_max.set(bytes_max);
+        self.live_bytes_max.set(bytes_max);
+        self.account(lua);
+    }
+
+    /// Accounts for the memory in use, and limits it to what others leave.
+    pub(crate) fn account(&self, lua: &Lua) {
+        let shared = self.shared.as_ref();
+        let allowed_bytes = shared.map_or(usize::MAX, |shared| shared.account(lua.used_memory()));
+        let bytes_max = allowed_bytes.min(self.live_bytes_max.get().saturating_mul(2));
+        self.all_bytes_max.set(bytes_max);
         // Zero would remove the limit. The call fails only if Lua has another allocator.
         let _ = lua.set_memory_limit(bytes_max.max(1));
     }
 
     pub(crate) fn memory_bytes_max(&self) -> usize {
-        self.memory_bytes_max.get()
+        self.live_bytes_max.get().min(self.all_bytes_max.get())
+    }
+
+    /// Returns the maximum length of a string that is built outside of the interpreter. It exists twice when it is returned.
+    pub(crate) fn outside_bytes_max(&self, lua: &Lua) -> usize {
+        self.all_bytes_max.get().saturating_sub(lua.used_memory()) / 2
     }
 
     /// Returns the error for a failed allocation.
     pub(crate) fn out_of_memory(&self) -> Stopped {
-        let bytes_max = self.memory_bytes_max.get();
+        let bytes_max = self.memory_bytes_max();
         Stopped::Memory { bytes_max }
+    }
+
+    /// Frees all unreachable values.
+    pub(crate) fn collect_garbage(&self, lua: &Lua) -> mlua::Result<()> {
+        lua.gc_collect()?;
+        self.left_bytes.set(lua.used_memory());
+        Ok(())
+    }
+
+    /// Returns the memory at which garbage is collected next. A collection takes time for all that is left, so some garbage is always allowed.
+    fn collect_above(&self) -> usize {
+        let (left_bytes, all_bytes_max) = (self.left_bytes.get(), self.all_bytes_max.get());
+        let usual = (3 * left_bytes + GARBAGE_BYTES_MIN).min(all_bytes_max / 2);
+        usual.max(left_bytes + all_bytes_max / 32)
+    }
+
+    /// Collects garbage if that is due. Stops the script if too much is left.
+    fn check_memory(&self, lua: &Lua) -> mlua::Result<()> {
+        let used_bytes = lua.used_memory();
+        if used_bytes > SLOW_BYTES {
+            self.steps_left.set(0);
+        }
+        if used_bytes <= self.collect_above() {
+            return Ok(());
+        }
+        self.steps_left.set(0);
+        match self.collect_garbage(lua) {
+            Ok(()) if self.left_bytes.get() <= self.memory_bytes_max() => Ok(()),
+            Ok(()) | Err(_) => Err(self.stop(self.out_of_memory())),
+        }
     }
 
     /// Begins a slice of the script that runs in this coroutine.
     pub(crate) fn begin_slice(&self, slice: Slice, thread: &Thread) {
         let now = Instant::now();
-        let pause = slice.pause_after.map(|time| (now + time, thread.to_pointer()));
+        let pause = slice.pause_after.map(|time| (now + time, thread.clone()));
         self.begin(pause, now + UNPAUSED_MAX.saturating_sub(slice.busy_for), Stopped::Stuck);
+    }
+
+    /// Ends a slice. Its coroutine may become garbage.
+    pub(crate) fn end_slice(&self) {
+        self.pause.take();
     }
 
     /// Fails if a request that began to load libraries at this time may load no more.
@@ -97,8 +170,8 @@ impl Limits {
         self.begin(None, Instant::now() + UNPAUSED_MAX, Stopped::CompileTimeout);
     }
 
-    fn begin(&self, pause: Option<(Instant, *const c_void)>, deadline: Instant, reason: Stopped) {
-        self.pause.set(pause);
+    fn begin(&self, pause: Option<(Instant, Thread)>, deadline: Instant, reason: Stopped) {
+        self.pause.replace(pause);
         self.deadline.set((deadline, reason));
         self.steps_left.set(STEPS_PER_READING);
         self.stopped.set(None);
@@ -132,13 +205,16 @@ impl Limits {
 
     /// Decides whether the script goes on, pauses or stops. Luau calls this at each call, return and loop iteration.
     pub(crate) fn step(&self, lua: &Lua) -> mlua::Result<VmState> {
+        self.check_memory(lua)?;
         if let Some(steps_left) = self.steps_left.get().checked_sub(1) {
             self.steps_left.set(steps_left);
             return Ok(VmState::Continue);
         }
         let now = self.check()?;
-        let is_due = |(pause_at, thread)| now >= pause_at && thread == lua.current_thread().to_pointer();
-        if !self.pause.get().is_some_and(is_due) {
+        self.account(lua);
+        // Nothing here may use the stack of Lua, as `Lua::current_thread` does. Each use enlarges the frame of a loop, until it overflows.
+        let is_due = |(pause_at, thread): &(Instant, Thread)| now >= *pause_at && thread.is_running();
+        if !self.pause.borrow().as_ref().is_some_and(is_due) {
             self.steps_left.set(STEPS_PER_READING);
             return Ok(VmState::Continue);
         }

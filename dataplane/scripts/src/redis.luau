@@ -395,12 +395,12 @@ local function is_less(one, other)
     return one < other
 end
 
--- Whether Luau can sort a list in little time: it has only numbers, or strings that aren't too long together.
+-- Whether Luau can sort a list in little time: it has only numbers and strings, and these aren't too many or too long together.
 local function is_quick_to_sort(list)
     local bytes = 0
     for _, value in next, if type(list) == "table" then list else {} do
         local kind = type(value)
-        bytes += if kind == "number" then 0 elseif kind == "string" then #value else math.huge
+        bytes += if kind == "number" then 32 elseif kind == "string" then 32 + #value else math.huge
     end
     return bytes <= ARGUMENT_BYTES_MAX
 end

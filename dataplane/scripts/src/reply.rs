@@ -7,6 +7,9 @@ use std::cell::Cell;
 use mlua::{Error, Lua, Table, Value};
 use tenure_engine::{CommandError, Protocol, Reply, significant};
 
+/// Memory of an element of a table, in bytes.
+const ELEMENT_BYTES: usize = 16;
+
 /// Receives the reply of a command and builds a value of Lua from it.
 pub(crate) struct LuaReply<'l> {
     lua: &'l Lua,
@@ -90,7 +93,11 @@ impl<'l> LuaReply<'l> {
     }
 
     fn open(&mut self, shape: Shape, missing: usize) {
-        let capacity = missing.min(1 << 16);
+        // A table that grows has up to twice the space that it needs, and three times while it is copied.
+        let capacity = match shape {
+            Shape::Array => missing.min(self.text_bytes_left.get() / ELEMENT_BYTES),
+            Shape::Map { .. } | Shape::Set => 0,
+        };
         match self.lua.create_table_with_capacity(capacity, 0) {
             Ok(table) if missing == 0 => {
                 let (missing, present) = (0, 0);

@@ -70,6 +70,7 @@ fn interpreter() -> Interpreter {
 fn interpreter_with(compiler: Arc<dyn Compiler>) -> Interpreter {
     let options = Options {
         memory_bytes_max: 32 << 20,
+        shared_memory: None,
         version: "7.2.4",
         compiler: &compiler,
     };
@@ -343,10 +344,10 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
         let (result, _) = run(&interpreter, &format!("{many} {call} return 'went on'"));
         assert_eq!(result, Err(Stopped::Arguments { bytes_max: 1 << 20 }.into()), "{call}");
     }
-    let (result, _) = run(&interpreter, &" ".repeat(2 << 20));
-    assert_eq!(result, Err(ScriptError::TooLong { bytes: 2 << 20 }));
+    let (result, _) = run(&interpreter, &" ".repeat(9 << 20));
+    assert_eq!(result, Err(ScriptError::TooLong { bytes: 9 << 20 }));
     for (code, expected) in [
-        ("return select(2, loadstring((' '):rep(2^21)))", "code is longer"),
+        ("return select(2, loadstring((' '):rep(2^23 + 1)))", "code is longer"),
         ("return cmsgpack.pack(unpack({}, 1, 40000))", "too many arguments"),
         // An error of Rust would contain a traceback of any length.
         (
@@ -368,6 +369,39 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
 }
 
 #[test]
+fn a_long_loop_runs_where_a_pause_is_due_but_not_possible() {
+    let slice = Slice {
+        pause_after: Some(Duration::ZERO),
+        ..PAUSING
+    };
+    let code = "string.gsub('x', 'x', function() local type = type for i = 1, 1.1e6 do type(i) end end) return 1";
+    assert_eq!(run_in(slice, &interpreter(), code).0.unwrap(), "(integer) 1");
+}
+
+#[test]
+fn garbage_does_not_count_as_memory_of_a_script() {
+    let interpreter = interpreter();
+    interpreter.limit_memory(8 << 20);
+    for code in [
+        "local s, part = '', ('x'):rep(50000) for i = 1, 60 do s = s .. part end",
+        // Each string is reachable while garbage is collected, and is garbage when the next one is made.
+        "local function make(i) local s = (i .. ''):rep(7e6) type(s) end for i = 1, 9 do make(i) end",
+        "local kept = ('x'):rep(7e6) for i = 1, 200 do local garbage = (i .. ''):rep(1e5) end",
+        "coroutine.wrap(function() local s = '' for i = 1, 60 do s = s .. ('x'):rep(50000) end end)()",
+        "local s = '' string.gsub(('x'):rep(60), '.', function(x) s = s .. x:rep(50000) end)",
+    ] {
+        let reply = reply(&interpreter, &format!("{code} return 'done'"));
+        assert!(reply.contains("done"), "{code}: {reply}");
+        interpreter.collect_garbage();
+    }
+    let (result, _) = run(
+        &interpreter,
+        "local t = {} for i = 1, 12 do t[i] = (i .. ''):rep(1e6) end",
+    );
+    assert_eq!(result, Err(Stopped::Memory { bytes_max: 8 << 20 }.into()));
+}
+
+#[test]
 fn a_script_can_not_catch_the_lack_of_memory() {
     // Little, so that a busy machine fills it long before the script has run for too long.
     let (interpreter, bytes_max) = (interpreter(), 1 << 20);
@@ -378,6 +412,9 @@ fn a_script_can_not_catch_the_lack_of_memory() {
         "coroutine.wrap(fill)()",
         "coroutine.resume(coroutine.create(fill))",
         "pcall(cjson.encode, ('\\0'):rep(2^18))",
+        // These results are built outside of the interpreter.
+        "local s = (' '):rep(2^18) pcall(cmsgpack.pack, {s, s, s, s, s})",
+        "local s = (' '):rep(2^18) pcall(struct.pack, 'sssss', s, s, s, s, s)",
     ] {
         let (result, _) = run(
             &interpreter,

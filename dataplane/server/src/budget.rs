@@ -109,6 +109,11 @@ impl Share {
         of_free.saturating_sub(self.account.taken.load(Ordering::Relaxed)) / (FREE_MULTIPLE_MAX + 1)
     }
 
+    /// Returns the amount that the tenant could have if others had nothing.
+    pub(crate) fn max(&self) -> usize {
+        self.account.pool.max / (FREE_MULTIPLE_MAX + 1) * FREE_MULTIPLE_MAX
+    }
+
     /// Changes the whole amount.
     pub(crate) fn set(&self, now: usize) {
         let before = self.own.get();

@@ -21,8 +21,7 @@ use tenure_types::BootTime;
 
 pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET, STUCK_AFTER};
 use self::inbox::Inbox;
-pub(crate) use self::inbox::{LINK_UNREAD_BYTES_MAX, Push, UNREAD_BYTES_MAX};
-pub(crate) use self::memory::replies_bytes_max;
+pub(crate) use self::inbox::{Push, UNREAD_BYTES_MAX, link_unread_bytes_max};
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
 use crate::budget::{Budget, Connected};
 use crate::command_name::CommandName;

@@ -4,7 +4,7 @@
 //! executes has arrived, and it ends within the same poll. A poll does a limited amount of work, so that other
 //! connections aren't delayed.
 //!
-//! The memory of a connection is limited, and an idle connection uses almost none. There are no timers here: other
+//! The memory of a connection is limited, and an idle connection uses almost none. There are no deadlines here: other
 //! parts of the server end a connection through its [`Client`]. Leaves to `session` what a request does, and to
 //! `output` which replies may be sent.
 
@@ -30,6 +30,7 @@ use tenure_ownership::Ticket;
 use tenure_resp::RequestParser;
 use tenure_types::BootTime;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::time::{Sleep, sleep};
 use tracing::debug;
 
 pub(crate) use buffers::Buffers;
@@ -55,6 +56,10 @@ const UNFLUSHED_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of bytes that are read after a request that waits.
 const PARKED_BYTES_AHEAD: usize = 64 << 10;
 
+/// Time without progress of its replies after which more requests of a client are read. Many clients send all of a pipeline before they
+/// read a reply, so each side would wait for the other for ever. A client that only reads slowly is slowed down instead.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+
 /// Connection of a client. The future ends when the client disconnects, or when the server closes the connection.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
@@ -69,7 +74,11 @@ pub(crate) struct Connection<S> {
     routes: Routes,
     parser: RequestParser,
     input: BytesMut,
+    /// Size of the requests that were dropped from a large input, and whose memory is still allocated, in bytes.
+    dropped_bytes: usize,
     output: Output,
+    /// Elapses when the socket has taken nothing of a full output for [`STALLED_AFTER`].
+    stall: Option<Pin<Box<Sleep>>>,
     phase: Phase,
     /// Reason to end the connection that was handled last.
     handled_end: Option<End>,
@@ -137,7 +146,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             session,
             routes,
             input: BytesMut::new(),
+            dropped_bytes: 0,
             output,
+            stall: None,
             phase,
             handled_end: None,
             unflushed: false,
@@ -288,7 +299,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             0
         };
         let has_read_enough = waits && self.input.len() >= parked_bytes + PARKED_BYTES_AHEAD;
-        self.phase == Phase::Serving && !self.output.is_full() && !has_leftovers && !has_read_enough
+        let has_space = if self.output.is_full(self.input.len()) {
+            self.stall.as_ref().is_some_and(|stall| stall.is_elapsed()) && self.stop != Stop::Exporting
+        } else {
+            !has_leftovers
+        };
+        self.phase == Phase::Serving && has_space && !has_read_enough
     }
 
     /// Whether the next request waits for the shard. It is dropped if the client disconnects.
@@ -336,11 +352,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             waits_since,
         }
         .turn(&mut self.parser, &self.input);
-        self.input.advance(done.input_bytes.min(self.input.len()));
-        if done.input_bytes > self.input.len().max(2 * READ_BYTES_PER_POLL) {
-            // Otherwise the memory of a large request would remain allocated as long as there is input after it. Copies less than was run.
-            self.input = BytesMut::from(&self.input[..]);
-        }
+        self.drop_input(done.input_bytes);
         if done.missing_bytes > READ_BYTES_PER_POLL {
             // Reserves everything at once, with space for the next requests. Otherwise the buffer would be copied
             // repeatedly and become twice as large.
@@ -375,11 +387,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         done.stop
     }
 
+    /// Drops requests that have run. The memory of a large request or of a long pipeline would remain allocated as long as there is input
+    /// after it, so that is moved once it is the smaller part.
+    fn drop_input(&mut self, bytes: usize) {
+        if self.input.len() > 2 * READ_BYTES_PER_POLL || self.dropped_bytes > 0 {
+            self.dropped_bytes += bytes;
+        }
+        self.input.advance(bytes.min(self.input.len()));
+        if self.dropped_bytes > self.input.len() {
+            (self.input, self.dropped_bytes) = (BytesMut::from(&self.input[..]), 0);
+        }
+    }
+
     /// Sends parts of the export, as fast as the client reads them.
     fn export(&mut self, cx: &mut Context<'_>) -> Result<Stop, Ended> {
         let (began, slice) = (self.replica.clock().boot(), self.replica.export_slice());
         let mut now = began;
-        while !self.output.is_full() && now.elapsed_since(began) < slice {
+        while !self.output.is_full(0) && now.elapsed_since(began) < slice {
             let Some(part) = self.replica.export_part()? else {
                 self.close();
                 return Ok(Stop::Closing);
@@ -443,11 +467,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Ended> {
         while !self.output.sendable().is_empty() {
             match Pin::new(&mut self.socket).poll_write(cx, self.output.sendable()) {
-                Poll::Pending => break,
+                Poll::Pending => {
+                    if self.output.is_full(0) {
+                        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(STALLED_AFTER)));
+                        let _ = stall.as_mut().poll(cx);
+                    }
+                    break;
+                }
                 Poll::Ready(Ok(0)) => return Err(Ended::ByClient),
                 Poll::Ready(Ok(bytes)) => {
                     self.output.advance(bytes);
-                    self.unflushed = true;
+                    (self.unflushed, self.stall) = (true, None);
                     add(&self.replica.counters.output_bytes, bytes);
                     add(&self.client.output_bytes, bytes);
                     add(&self.replica.counters.writes, 1);
@@ -520,6 +550,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let bytes = [
             // Capacity that was reserved for a large request uses no memory before its bytes arrive.
             self.input.capacity().min(self.input.len() + buffers::INPUT_BYTES),
+            self.dropped_bytes,
             self.output.memory_bytes(),
             self.parser.memory_bytes(),
             self.session.memory_bytes(),
@@ -539,16 +570,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Whether there is work left for which nothing would wake the connection.
     fn has_more(&self, read: Read, stop: Stop) -> bool {
-        let may_execute = !self.output.is_full();
+        let may_read = || read == Read::MayHaveMore && self.may_read();
         match stop {
-            Stop::LimitReached | Stop::OutputFull | Stop::Exporting => may_execute,
+            Stop::LimitReached | Stop::OutputFull => !self.output.is_full(self.input.len()) || may_read(),
+            Stop::Exporting => !self.output.is_full(0),
             Stop::Scripting => true,
             Stop::Drained
             | Stop::Blocked
             | Stop::AwaitsShard
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp
-            | Stop::AwaitsMemory { .. } => read == Read::MayHaveMore && self.may_read(),
+            | Stop::AwaitsMemory { .. } => may_read(),
             Stop::Backlogged { .. } | Stop::TenantBacklogged | Stop::Closing => false,
         }
     }

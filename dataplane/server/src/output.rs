@@ -16,7 +16,7 @@ use crate::client::Push;
 pub(crate) use chunks::Chunks;
 pub(crate) use writer::Writer;
 
-/// Number of bytes of unsent replies, held or unread, from which no more requests are executed.
+/// Number of bytes of unsent replies, held or unread, from which no more requests are executed, unless more of these are buffered.
 pub(crate) const OUTPUT_BYTES_AHEAD: usize = 256 << 10;
 
 /// Largest capacity for held replies that stays allocated while there are none.
@@ -185,10 +185,11 @@ impl Output {
         self.pushed_bytes = self.pushed_bytes.saturating_sub(bytes);
     }
 
-    /// Whether replies must be sent before more requests are executed. Pushes don't count: a subscriber that has fallen behind must be
-    /// able to unsubscribe.
-    pub(crate) fn is_full(&self) -> bool {
-        self.len().saturating_sub(self.pushed_bytes) >= OUTPUT_BYTES_AHEAD
+    /// Whether replies must be sent before more requests are executed, of which this many bytes were read. Whichever are smaller, requests
+    /// or replies, are buffered for a client that doesn't read yet. Pushes don't count: a subscriber that has fallen behind must be able to
+    /// unsubscribe.
+    pub(crate) fn is_full(&self, input_bytes: usize) -> bool {
+        self.len().saturating_sub(self.pushed_bytes) >= OUTPUT_BYTES_AHEAD.max(input_bytes)
     }
 
     /// Size of all replies, held or not, in bytes.

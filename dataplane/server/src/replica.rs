@@ -89,7 +89,7 @@ pub(crate) use self::replicas::Replicas;
 pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
 use self::turn::PausedScript;
-pub(crate) use self::turn::{MemoryNeed, ReplyTo, ScriptEnd, ScriptInfo, TRANSACTION_BYTES_MAX, Turn};
+pub(crate) use self::turn::{MemoryNeed, ReplyTo, ScriptEnd, ScriptInfo, Turn};
 pub(crate) use self::vacate::{Change, see_off};
 pub(crate) use self::watch::Watch;
 
@@ -110,6 +110,10 @@ pub(crate) enum Refusal {
     NoCredit,
     #[error("ERR The transaction or script writes more than {max} bytes")]
     TurnFull { max: usize },
+    #[error(
+        "ERR the node has too little memory for the {bytes} bytes of changes of this transaction or script, so nothing was changed: write less at once, or try again"
+    )]
+    NoMemoryForChanges { bytes: usize },
     #[error("ERR The transaction ran for more than {} s. Split it, or use faster commands", UNPAUSED_MAX.as_secs())]
     TooSlow,
     #[error("ERR A key may have at most {max} bytes, nothing was executed")]
@@ -193,6 +197,8 @@ pub(crate) struct Replica {
     budget: Rc<Budget>,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
+    /// Memory of the changes of the running transaction or script, as a part of that of the tenant's connections.
+    undoable_bytes: Share,
     pub(crate) clients: Clients,
     pub(crate) counters: Counters,
     pub(crate) tallies: Tallies,
@@ -365,9 +371,10 @@ impl Replica {
             lease: parts.lease,
             durable_copies: parts.durable_copies,
             zone: parts.zone,
-            scripts: Scripts::new(Arc::clone(&parts.compiler), Rc::clone(&parts.budget)),
+            scripts: Scripts::new(Arc::clone(&parts.compiler), &parts.budget),
             clients: Clients::new(Rc::clone(&parts.budget)),
             uncommitted_bytes: parts.budget.uncommitted_bytes.take_anyway(0),
+            undoable_bytes: parts.budget.memory_bytes.take_anyway(0),
             budget: parts.budget,
             counters: Counters::default(),
             tallies: Tallies::default(),

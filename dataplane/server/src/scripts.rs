@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tenure_engine::{Libraries, StoredScripts};
-use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError};
+use tenure_scripts::{Compiler, Interpreter, Options, Script, ScriptError, SharedMemory};
 
 use self::cache::Cache;
 pub(crate) use self::cache::Kind;
@@ -22,10 +22,17 @@ use crate::commands::info::VERSION;
 use crate::session::SessionError;
 
 /// Stored scripts that are compiled may take the memory of the interpreter divided by this.
-const CACHE_SHARE: usize = 4;
+const CACHE_SHARE: usize = 12;
 
-/// Change of the interpreter's memory from which on the tenant's budget is updated, in bytes.
-const CHARGED_BYTES_MIN: usize = 64 << 10;
+/// Unit in which the interpreter's memory is taken from the tenant's budget, in bytes.
+const CHARGED_BYTES: usize = 64 << 10;
+
+impl SharedMemory for Share {
+    fn account(&self, used_bytes: usize) -> usize {
+        self.set(used_bytes - used_bytes % CHARGED_BYTES);
+        used_bytes + self.available()
+    }
+}
 
 /// Scripts of a shard.
 #[derive(Debug)]
@@ -33,9 +40,8 @@ pub(crate) struct Scripts {
     /// Created for the first script.
     interpreter: RefCell<Option<Rc<Interpreter>>>,
     compiler: Arc<dyn Compiler>,
-    budget: Rc<Budget>,
-    /// Memory that was taken from the budget, in bytes.
-    charged_bytes: Cell<usize>,
+    /// Memory of the interpreter, as a part of that of the tenant's connections.
+    memory: Rc<dyn SharedMemory>,
     cache: RefCell<Cache>,
     functions: RefCell<Functions>,
     /// Revision of the libraries whose functions are compiled. `None` if some may be missing.
@@ -43,12 +49,11 @@ pub(crate) struct Scripts {
 }
 
 impl Scripts {
-    pub(crate) fn new(compiler: Arc<dyn Compiler>, budget: Rc<Budget>) -> Self {
+    pub(crate) fn new(compiler: Arc<dyn Compiler>, budget: &Budget) -> Self {
         Self {
             interpreter: RefCell::default(),
             compiler,
-            budget,
-            charged_bytes: Cell::new(0),
+            memory: Rc::new(budget.memory_bytes.take_anyway(0)),
             cache: RefCell::new(Cache::new()),
             functions: RefCell::default(),
             functions_revision: Cell::new(None),
@@ -60,7 +65,6 @@ impl Scripts {
     pub(crate) fn interpreter(&self, memory_bytes_max: usize) -> Result<Rc<Interpreter>, ScriptError> {
         self.cache.borrow_mut().bytes_max = memory_bytes_max / CACHE_SHARE;
         self.clean_up();
-        let memory_bytes_max = memory_bytes_max.min(self.charged_bytes.get() + self.budget.memory_bytes.available());
         let mut interpreter = self.interpreter.borrow_mut();
         if let Some(interpreter) = &*interpreter {
             interpreter.limit_memory(memory_bytes_max);
@@ -68,6 +72,7 @@ impl Scripts {
         }
         let new = Interpreter::new(Options {
             memory_bytes_max,
+            shared_memory: Some(&self.memory),
             version: VERSION,
             compiler: &self.compiler,
         })?;
@@ -79,21 +84,6 @@ impl Scripts {
         if let Some(interpreter) = &*self.interpreter.borrow() {
             interpreter.collect_garbage();
         }
-        self.charge();
-    }
-
-    /// Takes the interpreter's memory from the tenant's budget.
-    pub(crate) fn charge(&self) {
-        let (before, now) = (self.charged_bytes.get(), self.memory_bytes());
-        if before.abs_diff(now) >= CHARGED_BYTES_MIN {
-            self.budget.memory_bytes.replace(before, now);
-            self.charged_bytes.set(now);
-        }
-    }
-
-    /// Takes further memory from the tenant's budget, unless that would exceed its limit.
-    pub(crate) fn take_memory(&self, bytes: usize) -> Option<Share> {
-        self.budget.memory_bytes.take(bytes)
     }
 
     /// Returns the text of a stored or local script, by its SHA-1 in hexadecimal digits, in either case.
@@ -157,7 +147,7 @@ impl Scripts {
         self.cache.borrow_mut().clear();
         if self.function_count() == 0 {
             self.interpreter.take();
-            self.charge();
+            self.memory.account(0);
         }
     }
 
@@ -213,12 +203,6 @@ impl Scripts {
     /// Returns the number of functions that are compiled.
     pub(crate) fn function_count(&self) -> usize {
         self.functions.borrow().len()
-    }
-}
-
-impl Drop for Scripts {
-    fn drop(&mut self) {
-        self.budget.memory_bytes.replace(self.charged_bytes.get(), 0);
     }
 }
 

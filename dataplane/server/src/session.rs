@@ -34,7 +34,7 @@ use crate::replica::{Blocked, BlockedRequest, Watch};
 pub(crate) const DEFAULT_USER: &str = "default";
 
 /// Approximate memory of a watched key in the table of its shard, in bytes.
-const WATCHED_KEY_BYTES: usize = 128;
+pub(crate) const WATCHED_KEY_BYTES: usize = 128;
 
 /// The state of a connection between its requests.
 #[derive(Debug)]

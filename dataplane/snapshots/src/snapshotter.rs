@@ -57,7 +57,8 @@ pub struct SnapshotterOptions {
     pub process: NonZeroU64,
     /// Maximum memory for the data of shards. Default 4 GiB. A larger shard gets no snapshot, and the failure is reported to the control
     /// plane. Shards of different tenants are loaded concurrently if twice their memory limits fit. The machine needs this memory, and for
-    /// each of up to four shards about 200 MiB more and space for a copy of the longest value in a hash, sorted set, list or set. Since 0.1.
+    /// each of up to four shards about 200 MiB more, and space for its largest transaction and for a copy of the longest value in a hash,
+    /// sorted set, list or set. Since 0.1.
     pub memory_bytes_max: u64,
     /// Minimum size of the log after the newest snapshot at which the next one is created. Default 64 MiB, which takes only a moment to
     /// replay. For larger shards, the limit is the size of the newest snapshot. Since 0.1.

@@ -15,7 +15,7 @@ use crate::repo::Repo;
 /// Amount of work.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Time for all tests together, after they are built. Those of fixed length take about 4 minutes on two cores.
+    /// Time for all tests together, after they are built. Those of fixed length take about 6 minutes on two cores.
     #[arg(long, value_name = "NUMBER", default_value_t = 240, value_parser = clap::value_parser!(u64).range(15..=10_000))]
     minutes: u64,
 }
@@ -42,10 +42,11 @@ enum Part {
 }
 
 /// All parts, with their shares of the time. A part without a share takes as long as it needs.
-const PARTS: [(Part, u32); 10] = [
+const PARTS: [(Part, u32); 11] = [
     (Part::Model, 0),
     (Part::Test("-p tenure --test all beside_busy_processes"), 0),
     (Part::Test("-p tenure --test all planned_changes_stay"), 0),
+    (Part::Test("-p tenure --test all a_million_commands"), 0),
     (Part::Histories, 5),
     (Part::Simulation, 4),
     (Part::Fuzzers, 4),
@@ -128,7 +129,7 @@ mod tests {
     fn the_parts_together_take_the_whole_budget() {
         for budget in [10, 25, 235] {
             let take = |left: u64, index| left - minutes_of(index, Duration::from_mins(left));
-            assert_eq!((3..PARTS.len()).fold(budget, take), 0, "{budget} minutes");
+            assert_eq!((4..PARTS.len()).fold(budget, take), 0, "{budget} minutes");
         }
     }
 }

@@ -145,7 +145,7 @@ impl Image {
                 self.note_change::<V>(key, undo);
             }
             if is_empty && let Some(emptied) = self.keyspace.remove(position, key) {
-                self.note_emptied(emptied);
+                self.note_emptied(position, emptied);
             }
             return applied;
         }

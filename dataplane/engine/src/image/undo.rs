@@ -10,32 +10,31 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use tenure_types::WallTime;
 
 use super::{Discarded, Image, LARGE_BYTES, Removed};
 use crate::collections::memory::class_bytes;
-use crate::keyspace::{Entry, Keyspace, Position};
+use crate::keyspace::{Entry, Keyspace, Position, PositionMap};
 use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
 use crate::{CommandError, DatabaseNumber, EventClasses, Libraries, ValueRef};
 
-/// Bytes that may be copied before elements of a large value are removed. The server ends a call that has copied as much.
-const COPIED_BYTES_MAX: usize = 32 << 20;
+/// Memory of a note that restores a key, besides the key and its value, in bytes. The table that finds it may be half empty.
+const SAVED_KEY_BYTES: usize = size_of::<(DatabaseNumber, Note)>() + 2 * size_of::<(Position, usize)>();
 
-/// Memory that notes may take in addition to that of the data at the beginning, in bytes.
-const EXCESS_BYTES_MAX: usize = 128 << 20;
+/// Number of notes from which on freeing them takes long.
+const MANY_NOTES: usize = 4096;
 
 /// Notes since [`Image::begin_undoable`].
 #[derive(Debug)]
 pub(super) struct Undo {
     /// Notes with the databases that they change, the oldest first.
     notes: Vec<(DatabaseNumber, Note)>,
-    /// Keys of each database that a note restores whole.
-    saved: BTreeMap<DatabaseNumber, BTreeSet<Box<[u8]>>>,
+    /// Indexes of the notes that restore a key whole. Of two keys with the same position one is missing, and gets another note.
+    saved: PositionMap<usize>,
     /// Whether a note restores all keys.
     all_saved: bool,
     /// Bytes that were copied into notes.
@@ -44,6 +43,8 @@ pub(super) struct Undo {
     moved_bytes: usize,
     /// Memory of the data at the beginning, in bytes.
     data_bytes: usize,
+    /// Memory that the notes may take beyond that, in bytes.
+    excess_bytes_max: usize,
     /// Length of the effects at the beginning, and the database that they had selected.
     pub(super) effects: (usize, DatabaseNumber),
     /// Number of keys that were noted as written at the beginning, and whether all were.
@@ -107,17 +108,19 @@ impl<V: ApplyChange> Part for PartOf<V> {
 
 impl Image {
     /// Makes changes undoable until [`Image::settle`] or [`Image::roll_back`]. Does nothing if they are already.
-    pub fn begin_undoable(&mut self) {
+    /// `excess_bytes_max`: the memory that the notes may take in addition to that of the present data, see [`Image::check_undo`].
+    pub fn begin_undoable(&mut self, excess_bytes_max: usize) {
         if self.undo.is_some() {
             return;
         }
         self.undo = Some(Box::new(Undo {
             notes: Vec::new(),
-            saved: BTreeMap::new(),
+            saved: PositionMap::default(),
             all_saved: false,
             copied_bytes: 0,
             moved_bytes: 0,
             data_bytes: self.memory_bytes(),
+            excess_bytes_max,
             effects: (self.effects.len(), self.effects_database),
             written: (self.written.keys.len(), self.written.all),
             event_classes: self.event_classes,
@@ -128,7 +131,7 @@ impl Image {
     /// Keeps the changes.
     pub fn settle(&mut self) {
         if let Some(undo) = self.undo.take()
-            && undo.notes.iter().any(|(_, note)| note.is_large())
+            && (undo.notes.len() >= MANY_NOTES || undo.notes.iter().any(|(_, note)| note.is_large()))
         {
             (self.discard)(Discarded(Removed::Notes(undo)));
         }
@@ -167,12 +170,7 @@ impl Image {
     /// Fails if the notes take far more memory than the data had at the beginning. Removed values no longer count as data, so commands that
     /// copy and remove a value again and again could fill any amount of memory.
     pub fn check_undo(&self) -> Result<(), CommandError> {
-        let Some(undo) = &self.undo else { return Ok(()) };
-        let bytes_max = undo.data_bytes + EXCESS_BYTES_MAX;
-        if undo.copied_bytes + undo.moved_bytes > bytes_max {
-            return Err(CommandError::UndoTooLarge { bytes_max });
-        }
-        Ok(())
+        self.undo.as_ref().map_or(Ok(()), |undo| undo.admit(0))
     }
 
     /// Refuses to remove elements of a value if too many bytes would have to be copied to undo that. A command calls it before it removes
@@ -182,32 +180,26 @@ impl Image {
         T: TryFrom<ValueRef<'a>>,
         L: Iterator<Item = usize>,
     {
-        let is_saved = |undo: &Undo| undo.is_saved(self.selected(), key);
+        let is_saved = |undo: &Undo| undo.is_saved(self.keyspace.position(key), key);
         let Some(undo) = self.undo.as_deref().filter(|undo| !is_saved(undo)) else {
             return Ok(());
         };
-        let mut left = COPIED_BYTES_MAX.saturating_sub(undo.copied_bytes);
-        for length in self.stored(key).map(lengths).into_iter().flatten() {
-            let copied = size_of::<(Box<[u8]>, u64)>() + class_bytes(length);
-            left = left.checked_sub(copied).ok_or(CommandError::UndoTooLarge {
-                bytes_max: COPIED_BYTES_MAX,
-            })?;
-        }
-        Ok(())
+        let lengths = self.stored(key).map(lengths).into_iter().flatten();
+        let copied = |length| size_of::<(Box<[u8]>, u64)>() + class_bytes(length);
+        undo.admit(lengths.map(copied).sum())
     }
 
     /// Saves a key before it is removed or replaced.
     pub(super) fn save(&mut self, position: Position, key: &[u8]) {
-        let database = position.database();
-        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(database, key)) else {
+        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
             return;
         };
         match self.keyspace.get(position, key) {
-            None => undo.note_missing(database, key),
-            Some(entry) if entry.is_small() => undo.copy_entry(database, entry),
+            None => undo.note_missing(position, key),
+            Some(entry) if entry.is_small() => undo.copy_entry(position, entry),
             Some(_) => {
                 if let Some(entry) = self.keyspace.change(position, key, Entry::take_out) {
-                    undo.note_entry(database, entry);
+                    undo.note_entry(position, entry);
                 }
             }
         }
@@ -215,13 +207,12 @@ impl Image {
 
     /// Saves a key before part of its value changes. Returns whether the value is large, so that the change has to be noted.
     pub(super) fn save_part(&mut self, position: Position, key: &[u8]) -> bool {
-        let database = position.database();
-        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(database, key)) else {
+        let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
             return false;
         };
         match self.keyspace.get(position, key) {
-            None => undo.note_missing(database, key),
-            Some(entry) if entry.is_small() => undo.copy_entry(database, entry),
+            None => undo.note_missing(position, key),
+            Some(entry) if entry.is_small() => undo.copy_entry(position, entry),
             Some(_) => return true,
         }
         false
@@ -249,11 +240,10 @@ impl Image {
     }
 
     /// Notes an entry that was removed since its value has become empty. The elements are in earlier notes.
-    pub(super) fn note_emptied(&mut self, emptied: Entry) {
-        let database = self.selected();
+    pub(super) fn note_emptied(&mut self, position: Position, emptied: Entry) {
         let undo = self.undo.as_mut();
-        if let Some(undo) = undo.filter(|undo| !undo.is_saved(database, emptied.key())) {
-            undo.note_entry(database, emptied);
+        if let Some(undo) = undo.filter(|undo| !undo.is_saved(position, emptied.key())) {
+            undo.note_entry(position, emptied);
         }
     }
 
@@ -279,7 +269,7 @@ impl Image {
         {
             let (database, to_database) = (from.0.database(), to.0.database());
             // From now on `to` has the value that belongs to `from`, so its changes need notes.
-            undo.saved.entry(to_database).or_default().remove(to.1);
+            undo.saved.remove(&to.0);
             let (from, to) = (undo.copy(from.1), undo.copy(to.1));
             let note = Note::Renamed { from, to, to_database };
             undo.notes.push((database, note));
@@ -305,7 +295,7 @@ impl Image {
             undo.moved_bytes += size_of::<Note>();
             undo.notes.push((one, Note::Swapped(other)));
             // The saved keys are in the other database now.
-            undo.saved.clear();
+            undo.saved = PositionMap::default();
         }
     }
 
@@ -329,32 +319,43 @@ impl Image {
 }
 
 impl Undo {
+    /// Fails if the notes would be too large with this many more bytes.
+    fn admit(&self, bytes: usize) -> Result<(), CommandError> {
+        let bytes_max = self.data_bytes.saturating_add(self.excess_bytes_max);
+        if self.copied_bytes + self.moved_bytes + bytes > bytes_max {
+            return Err(CommandError::UndoTooLarge { bytes_max });
+        }
+        Ok(())
+    }
+
     /// Whether a note restores all of a key.
-    fn is_saved(&self, database: DatabaseNumber, key: &[u8]) -> bool {
-        self.all_saved || self.saved.get(&database).is_some_and(|keys| keys.contains(key))
+    fn is_saved(&self, position: Position, key: &[u8]) -> bool {
+        let note = self.saved.get(&position).and_then(|index| self.notes.get(*index));
+        self.all_saved
+            || matches!(note, Some((_, Note::Entry(entry))) if entry.key() == key)
+            || matches!(note, Some((_, Note::Missing(missing))) if **missing == *key)
     }
 
     /// Adds a note that restores all of a key.
-    fn save(&mut self, database: DatabaseNumber, key: &[u8], note: Note) {
-        self.moved_bytes += 2 * size_of::<Note>() + key.len();
-        self.saved.entry(database).or_default().insert(key.into());
-        self.notes.push((database, note));
+    fn save(&mut self, position: Position, note: Note) {
+        self.moved_bytes += SAVED_KEY_BYTES;
+        self.saved.insert(position, self.notes.len());
+        self.notes.push((position.database(), note));
     }
 
-    fn note_entry(&mut self, database: DatabaseNumber, entry: Entry) {
-        let key: Box<[u8]> = entry.key().into();
+    fn note_entry(&mut self, position: Position, entry: Entry) {
         self.moved_bytes += entry.memory_bytes();
-        self.save(database, &key, Note::Entry(entry));
+        self.save(position, Note::Entry(entry));
     }
 
-    fn copy_entry(&mut self, database: DatabaseNumber, entry: &Entry) {
+    fn copy_entry(&mut self, position: Position, entry: &Entry) {
         self.copied_bytes += entry.memory_bytes();
-        self.save(database, entry.key(), Note::Entry(entry.clone()));
+        self.save(position, Note::Entry(entry.clone()));
     }
 
-    fn note_missing(&mut self, database: DatabaseNumber, key: &[u8]) {
+    fn note_missing(&mut self, position: Position, key: &[u8]) {
         self.copied_bytes += key.len();
-        self.save(database, key, Note::Missing(key.into()));
+        self.save(position, Note::Missing(key.into()));
     }
 
     fn copy(&mut self, key: &[u8]) -> Box<[u8]> {

@@ -20,11 +20,11 @@ use crate::eviction::Method;
 use crate::types::Change;
 use crate::{Applied, CommandError, DatabaseNumber, Effect, Entry};
 
-/// Maximum margin if the policy evicts nothing, in bytes. A transaction that begins below the limit fits into it.
+/// Maximum margin if the policy evicts nothing, in bytes. An ordinary transaction that begins below the limit fits into it.
 const MARGIN_BYTES: usize = 16 << 20;
 
 /// Margin if the policy evicts, in bytes, unless the limit or a request is large. Such a shard is always full, so the margin has to hold
-/// all that one request, transaction or script writes.
+/// all that one request, transaction or script adds: two of the largest requests, or a million small keys.
 const EVICTING_MARGIN_BYTES: usize = 128 << 20;
 
 /// Memory above the ceiling that a new value may take until the one that it replaces is freed, in bytes.
@@ -103,7 +103,7 @@ impl Image {
         let margin = match self.eviction_method() {
             Method::Never => MARGIN_BYTES,
             Method::Samples(_) | Method::Queues(_) => {
-                let requests = self.options.request_bytes_max.saturating_mul(2);
+                let requests = self.options.request_bytes_max.saturating_mul(5) / 2;
                 EVICTING_MARGIN_BYTES.max(limit / 4).max(requests)
             }
         };
@@ -185,7 +185,7 @@ impl Image {
             return false;
         }
         let outer = self.undo.take();
-        self.begin_undoable();
+        self.begin_undoable(usize::MAX);
         for effect in effects {
             let _ = self.apply(effect);
         }

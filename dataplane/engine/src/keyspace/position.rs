@@ -1,5 +1,6 @@
 //! Positions of keys.
 
+use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::RangeInclusive;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -72,5 +73,29 @@ impl Position {
     /// Creates the position with this number.
     pub const fn new(number: u64) -> Self {
         Self(number)
+    }
+}
+
+/// Table by position.
+pub type PositionMap<V> = hashbrown::HashMap<Position, V, BuildHasherDefault<PositionHasher>>;
+
+/// Hasher that only rotates its input, because positions are already hashes. The map uses the lowest and the highest bits most, and those of
+/// a position are the database and the slot.
+#[derive(Debug, Default)]
+pub struct PositionHasher(u64);
+
+impl Hasher for PositionHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
+        }
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = number.rotate_right(11);
     }
 }

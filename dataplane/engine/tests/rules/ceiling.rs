@@ -135,7 +135,7 @@ fn a_value_can_be_replaced_although_the_old_and_the_new_one_do_not_fit_together(
 fn a_refusal_within_undoable_changes_leaves_them_undoable() {
     let mut shard = limited();
     shard.run(&format!("SADD large{}", many(0..1000, |member| format!("m{member}"))));
-    shard.primary.begin_undoable();
+    shard.primary.begin_undoable(usize::MAX);
     let added = |number: usize| many(number * 1000..(number + 1) * 1000, |member| format!("new{member}"));
     assert!(until_refused(&mut shard, |number| format!("SADD large{}", added(number))) > 0);
     shard.primary.roll_back();

@@ -694,7 +694,7 @@ fn what_takes_long_to_free_is_given_away_and_the_rest_is_not() {
     assert_eq!(DISCARDED.get(), 2);
     // The value is kept until the changes are settled.
     set(&mut image, b"large", &large);
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     image.write(Effect::Remove { key: b"large" }).unwrap();
     assert_eq!(DISCARDED.get(), 2);
     image.settle();

@@ -153,7 +153,7 @@ pub(crate) fn roll_back_any(some_command: fn(&mut Random) -> String) {
     for _ in 0..200 {
         // Compares the primary with the replica, which never sees what is rolled back.
         shard.run(&some_command(&mut random));
-        shard.primary.begin_undoable();
+        shard.primary.begin_undoable(usize::MAX);
         (0..6).for_each(|_| drop(shard.run_alone(&some_command(&mut random))));
         shard.primary.roll_back();
         assert_eq!(shard.primary.digest(), shard.replica.digest());

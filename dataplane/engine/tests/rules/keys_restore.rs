@@ -300,13 +300,13 @@ fn the_number_of_strings_in_a_payload_is_limited() {
     let hash = |pairs: u32| {
         let mut value = [&b"\x04\x80"[..], &pairs.to_be_bytes()].concat();
         for pair in 0..pairs {
-            value.extend_from_slice(format!("\x06{pair:06}\0").as_bytes());
+            value.extend_from_slice(format!("\x06{pair:06x}\0").as_bytes());
         }
         sealed(&value, 10)
     };
     let mut shard = Shard::new();
-    let refused = "(error) ERR DUMP payload holds more than 1048576 strings";
-    assert_eq!(restore(&mut shard, "k 0", &hash((1 << 19) + 1)), refused);
+    let refused = "(error) ERR DUMP payload holds more than 2097152 strings";
+    assert_eq!(restore(&mut shard, "k 0", &hash((1 << 20) + 1)), refused);
     assert_eq!(restore(&mut shard, "k 0", &hash(1000)), "OK");
 }
 

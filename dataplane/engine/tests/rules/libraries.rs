@@ -125,7 +125,7 @@ fn the_revision_tells_whether_libraries_are_the_same() {
         revisions.push(image.libraries().revision());
     }
     let last = *revisions.last().unwrap();
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     image.write(Effect::RemoveLibrary { name: b"b" }).unwrap();
     revisions.push(image.libraries().revision());
     image.roll_back();

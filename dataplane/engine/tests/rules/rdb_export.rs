@@ -44,7 +44,7 @@ fn the_file_has_the_data_of_the_moment_at_which_the_export_began() {
     shard.primary.begin_export(Content::All, &[], UNLIMITED);
     let change = |shard: &mut Shard| {
         shard.run(&format!("SELECT {}", random.below(3)));
-        shard.primary.begin_undoable();
+        shard.primary.begin_undoable(usize::MAX);
         for _ in 0..100 {
             let (key, other) = (random.below(6_000), random.below(6_000));
             let lines = [

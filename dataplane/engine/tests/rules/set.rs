@@ -114,11 +114,18 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
             .write(Effect::change(b"s", SetChange::Add { members }))
             .unwrap();
     }
+    shard.run_alone("SETRANGE other 5000000 x").unwrap();
+    shard.run_alone("COPY other kept DB 1").unwrap();
     let before = shard.primary.digest();
-    shard.primary.begin_undoable();
-    let too_large = Err(CommandError::UndoTooLarge { bytes_max: 32 << 20 });
+    let bytes_max = shard.primary.memory_bytes();
+    shard.primary.begin_undoable(0);
+    // The notes may take as much memory as the data had. Three removed values take a part of that.
+    for line in ["COPY other copy", "SWAPDB 1 2", "DEL copy"].repeat(3) {
+        shard.run_alone(line).unwrap();
+    }
+    let too_large = Err(CommandError::UndoTooLarge { bytes_max });
     assert_eq!(shard.run_alone("SPOP s 399"), too_large);
-    assert_eq!(shard.primary.undo_bytes(), 0);
+    assert!(shard.primary.undo_bytes() < 100);
     shard.run_alone("SPOP s 10").unwrap();
     assert!(shard.primary.undo_bytes() > 1_000_000);
     for line in ["SINTERSTORE s s s", "ZUNIONSTORE s 1 s"] {

@@ -68,10 +68,17 @@ fn what_would_be_copied_to_be_undone_is_counted_and_bounded_before() {
             .write(Effect::change(b"z", SortedSetChange::Add { elements }))
             .unwrap();
     }
-    shard.primary.begin_undoable();
-    let too_large = Err(CommandError::UndoTooLarge { bytes_max: 32 << 20 });
+    shard.run_alone("SETRANGE other 5000000 x").unwrap();
+    shard.run_alone("COPY other kept DB 1").unwrap();
+    let bytes_max = shard.primary.memory_bytes();
+    shard.primary.begin_undoable(0);
+    // The notes may take as much memory as the data had. Three removed values take a part of that.
+    for line in ["COPY other copy", "SWAPDB 1 2", "DEL copy"].repeat(3) {
+        shard.run_alone(line).unwrap();
+    }
+    let too_large = Err(CommandError::UndoTooLarge { bytes_max });
     assert_eq!(shard.run_alone("ZREMRANGEBYRANK z 0 -2"), too_large);
-    assert_eq!(shard.primary.undo_bytes(), 0);
+    assert!(shard.primary.undo_bytes() < 100);
     shard.run_alone("ZREMRANGEBYRANK z 0 9").unwrap();
     assert!(shard.primary.undo_bytes() > 1_000_000);
     for line in ["ZINTERSTORE z 2 z z", "ZRANGESTORE z z 0 99", "ZREMRANGEBYRANK z 0 -1"] {

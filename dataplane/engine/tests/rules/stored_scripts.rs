@@ -52,7 +52,7 @@ fn a_node_that_has_loaded_a_snapshot_removes_the_same_scripts() {
 fn an_undo_restores_the_scripts_in_their_order() {
     let mut image = with(&["c", "a", "b"]);
     let before = (names(&image), image.digest(), image.memory_bytes());
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     store(&mut image, "b");
     store(&mut image, "d");
     image.write(Effect::ClearScripts).unwrap();

@@ -64,7 +64,7 @@ fn any_changes_of_a_stream_can_be_rolled_back() {
     for _ in 0..400 {
         shard.run(&any_change(&mut random));
         let before = (file_of(&shard.primary), shard.primary.digest());
-        shard.primary.begin_undoable();
+        shard.primary.begin_undoable(usize::MAX);
         let lines: Vec<_> = (0..8).map(|_| any_change(&mut random)).collect();
         lines.iter().for_each(|line| drop(shard.run_alone(line)));
         shard.primary.roll_back();

@@ -30,12 +30,12 @@ fn pack(lua: &Lua, values: MultiValue) -> Result<LuaString> {
     }
     let mut packer = Packer {
         interrupts: Interrupts::new(lua),
-        out: Output::default(),
+        out: Output::new(lua),
     };
     for value in values {
         packer.value(&value, 0)?;
     }
-    lua.create_string(packer.out.0)
+    lua.create_string(packer.out.bytes)
 }
 
 struct Packer {

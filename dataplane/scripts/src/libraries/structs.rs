@@ -27,9 +27,9 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
 fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaString> {
     let format = format.as_bytes();
     let mut format = Format::new(&format, "pack");
-    let mut out = Output::default();
+    let mut out = Output::new(lua);
     let mut arguments = 1;
-    while let Some(Element { letter, size, padding }) = format.next(out.0.len())? {
+    while let Some(Element { letter, size, padding }) = format.next(out.bytes.len())? {
         out.push(&[0; INTEGER_BYTES_MAX][..padding])?;
         if letter == b'x' {
             out.push(&[0])?;
@@ -70,7 +70,7 @@ fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaS
         }
         out.push(&bytes[..size])?;
     }
-    lua.create_string(out.0)
+    lua.create_string(out.bytes)
 }
 
 /// Returns the values, and the position behind them. Positions start at 1.

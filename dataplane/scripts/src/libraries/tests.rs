@@ -209,19 +209,6 @@ fn nesting_is_limited() {
 }
 
 #[test]
-fn the_length_of_results_is_limited() {
-    let lua = lua();
-    for result in [
-        "cjson.encode(list)",
-        "cmsgpack.pack(list)",
-        "struct.pack('sssss', unpack(list))",
-    ] {
-        let script = format!("local s = string.rep(' ', 2 ^ 24) local list = {{s, s, s, s, s}} return {result}");
-        assert_eq!(run(&lua, &script), "result is longer than 67108864 bytes");
-    }
-}
-
-#[test]
 fn the_interpreter_limits_the_memory_of_a_function() {
     let lua = lua();
     lua.set_memory_limit(lua.used_memory() + (4 << 20)).unwrap();

@@ -17,8 +17,11 @@ use crate::budget::Share;
 /// Size of unsent output, in bytes, from which the next push closes a connection. The hard limit of Redis for subscribers.
 pub(crate) const UNREAD_BYTES_MAX: usize = 32 << 20;
 
-/// The same for the link of another replica. It carries all channels, and one script may publish 48 MiB.
-pub(crate) const LINK_UNREAD_BYTES_MAX: usize = 2 * UNREAD_BYTES_MAX;
+/// Returns the same for the link of another replica, given the memory of all connections. It carries all channels, and all messages of a
+/// transaction arrive at once.
+pub(crate) fn link_unread_bytes_max(all_bytes_max: usize) -> usize {
+    all_bytes_max / 2
+}
 
 /// The same for a monitor. All monitors together must leave most of the memory to other connections.
 const MONITOR_UNREAD_BYTES_MAX: usize = 8 << 20;
@@ -212,7 +215,7 @@ impl Clients {
         let bytes = 2 * size_of::<Push>() + push.bytes.len();
         for client in to.filter(|client| client.must_end().is_none()) {
             let unread_bytes_max = match &*client.info.borrow() {
-                info if info.is_link => LINK_UNREAD_BYTES_MAX,
+                info if info.is_link => link_unread_bytes_max(all_bytes_max),
                 info if info.is_monitor => MONITOR_UNREAD_BYTES_MAX,
                 _ => UNREAD_BYTES_MAX,
             };

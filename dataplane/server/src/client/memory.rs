@@ -10,13 +10,13 @@ use super::{Client, Clients, End};
 use crate::budget::MEMORY_BYTES_GUARANTEED;
 use crate::output::OUTPUT_BYTES_AHEAD;
 
-/// Size of unread replies that every connection may have, in bytes, whatever others use: the largest size with which it
-/// may start another request, and a short reply.
+/// Size of unread replies that every connection may have, in bytes, whatever others use: the size with which it
+/// can always start another request, and a short reply.
 const OUTPUT_BYTES_MIN: usize = OUTPUT_BYTES_AHEAD + (64 << 10);
 
 /// Maximum size of the unread replies of all connections together, in bytes. The other quarter of their memory is for
 /// requests and short replies, so that these don't close a client that reads a long reply.
-pub(crate) fn replies_bytes_max(all_bytes_max: usize) -> usize {
+fn replies_bytes_max(all_bytes_max: usize) -> usize {
     all_bytes_max / 4 * 3
 }
 
@@ -40,6 +40,11 @@ impl Clients {
         let of_replica = replies_bytes_max(all_bytes_max).saturating_sub(others);
         let of_node = own.saturating_add(replies_bytes_max(self.budget.memory_bytes.available()));
         of_replica.min(of_node)
+    }
+
+    /// Maximum space for which a long reply waits, in bytes. Short replies to others always take some, and the node may be too small for more.
+    pub(crate) fn awaited_bytes_max(&self, all_bytes_max: usize) -> usize {
+        replies_bytes_max(all_bytes_max.min(self.budget.memory_bytes.max())) / 8 * 7
     }
 
     /// Counts a reply or push that the connection has not taken yet.

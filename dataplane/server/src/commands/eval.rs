@@ -15,9 +15,6 @@ use crate::layout::limit;
 use crate::scripts::Kind;
 use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
 
-/// Part of the memory for connections that the interpreter of a shard may use.
-const MEMORY_SHARE: usize = 4;
-
 pub(super) const EVAL: SessionCommand = SessionCommand::new(
     specs::EVAL
         .with(Flags::RUNS_SCRIPT)
@@ -85,10 +82,10 @@ pub(super) fn interpreter(call: &SessionCall<'_, '_>) -> Result<Entered, Session
     if !cluster.tenant_spec.scripts {
         return Err(SessionError::ScriptsOff);
     }
-    let clients_bytes = limit(cluster.spec.clients_memory_bytes());
+    let bytes_max = limit(cluster.spec.transaction_bytes_max());
     Ok(Entered {
         _inside: Inside::enter(cluster.tenant, TenantCode::Scripts),
-        interpreter: call.replica.scripts.interpreter(clients_bytes / MEMORY_SHARE)?,
+        interpreter: call.replica.scripts.interpreter(bytes_max)?,
     })
 }
 

@@ -6,7 +6,6 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::layout::limit;
 use crate::replica::{MemoryNeed, Refusal, Turn};
 use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then, Transaction};
 
@@ -18,6 +17,10 @@ const STORED_PER_BYTE_MAX: usize = 32;
 
 /// Memory that tables may take besides, in bytes.
 const STRUCTURES_BYTES: usize = 512 << 10;
+
+/// Memory of the queue above which a transaction has an undo log, in bytes. It may take so long that it is stopped, and without an undo
+/// log that would cost the owner its shard.
+const LARGE_BYTES: usize = 4 << 20;
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::EXEC
@@ -42,12 +45,13 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     // A reply says that nobody has changed the watched keys. That needs the lease, even if nothing was queued.
     let can_run = can_run_all(transaction, watch.is_some(), call.turn);
     let mut queue = transaction.queue().iter();
-    if has_plugins(transaction) && queue.any(|queued| queued.command.spec().flags.has(Flags::RUNS_SCRIPT)) {
+    if transaction.has_plugins() && queue.any(|queued| queued.command.spec().flags.has(Flags::RUNS_SCRIPT)) {
         call.session.transaction = None;
         return Err(SessionError::ScriptAndPlugin);
     }
     let (need, writes) = (memory_need(transaction), transaction.may_write());
-    if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(need, writes)) {
+    let queued_bytes = transaction.memory_bytes();
+    if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(need, writes, queued_bytes)) {
         call.session.transaction = None;
         return Err(SessionError::TransactionRefused { because });
     }
@@ -60,21 +64,17 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.reply.null_array();
         return Ok(Then::GoOn);
     }
-    let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
-    let output_bytes_max = call.replica.clients.output_bytes_max(call.client, all_bytes_max);
-    let may_outgrow_output =
-        writes && transaction.estimated_reply_bytes(call.turn.image().keyspace()) > output_bytes_max;
     let may_reach_ceiling = need != MemoryNeed::None
-        && transaction.memory_bytes().saturating_mul(STORED_PER_BYTE_MAX) + STRUCTURES_BYTES
-            > call.turn.image().room_bytes();
-    if (may_fill_turn(transaction) || may_outgrow_output || may_reach_ceiling) && !has_plugins(transaction) {
+        && queued_bytes.saturating_mul(STORED_PER_BYTE_MAX) + STRUCTURES_BYTES > call.turn.image().room_bytes();
+    let is_large = writes && queued_bytes > LARGE_BYTES;
+    if (is_large || may_reach_ceiling || may_fill_turn(transaction)) && !transaction.has_plugins() {
         call.turn.begin_undoable();
     }
     call.reply.array(transaction.len());
     Ok(Then::RunQueue)
 }
 
-/// Whether a command can exceed the size limit of a turn after others have run. The size of the queue is limited, so
+/// Whether a command can exceed the size limit of a turn after others have run. That limit grows with the queue, so
 /// only commands that write more than they were sent can do that: those that amplify, those on all keys, which
 /// delete expired ones, and very many that write all digits of a number. All other transactions need no undo log.
 fn may_fill_turn(transaction: &Transaction) -> bool {
@@ -84,12 +84,6 @@ fn may_fill_turn(transaction: &Transaction) -> bool {
     };
     count(Flags::AMPLIFIES) + count(Flags::ALL_KEYS) + count(Flags::RUNS_SCRIPT) > 0
         || count(Flags::WRITES_DIGITS) > LONG_NUMBERS_MAX
-}
-
-/// Whether the transaction calls a plugin. It can't be undone then, because each call of a plugin has an undo log of its own.
-fn has_plugins(transaction: &Transaction) -> bool {
-    let mut queue = transaction.queue().iter();
-    queue.any(|queued| matches!(queued.command, Registered::Plugin(_)))
 }
 
 /// Checks all queued commands before the first one runs. Otherwise a shard that has lost its lease since they were

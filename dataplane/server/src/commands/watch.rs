@@ -2,11 +2,9 @@
 
 use tenure_engine::command::{Flags, specs};
 
+use crate::layout::limit;
 use crate::replica::Watch;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
-
-/// Maximum number of keys that a connection can watch. Redis has no limit. Each needs as much memory as a small key.
-const KEYS_MAX: usize = 1 << 16;
+use crate::session::{SessionCall, SessionCommand, SessionError, Then, WATCHED_KEY_BYTES};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::WATCH.with(Flags::NOT_QUEUED).doc(
@@ -20,10 +18,11 @@ fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if call.session.transaction.is_some() {
         return Err(SessionError::WatchInsideMulti);
     }
+    let keys_max = limit(call.replica.cluster().spec.transaction_bytes_max()) / WATCHED_KEY_BYTES;
     let watch = call.session.watch.get_or_insert_with(|| Watch::on(call.replica));
     for key in call.args.from(1).iter() {
-        if watch.len() >= KEYS_MAX {
-            return Err(SessionError::TooManyWatched { keys_max: KEYS_MAX });
+        if watch.len() >= keys_max {
+            return Err(SessionError::TooManyWatched { keys_max });
         }
         call.turn.watch(key, watch)?;
     }
@@ -33,19 +32,17 @@ fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
 
 #[cfg(test)]
 mod tests {
-    use super::KEYS_MAX;
-    use crate::commands::harness::Server;
+    use crate::commands::harness::{Server, layout};
 
     #[test]
-    fn the_number_of_watched_keys_is_limited() {
-        let mut server = Server::new();
-        let keys: String = (0..KEYS_MAX).map(|key| format!(" {key}")).collect();
+    fn watched_keys_may_take_as_much_memory_as_a_transaction() {
+        let mut cluster = layout();
+        cluster.spec.clients_memory_bytes_max = Some(1 << 20);
+        let mut server = Server::of(cluster);
+        let keys: String = (0..6144).map(|key| format!(" {key}")).collect();
         server.check(&[
             (&format!("WATCH{keys}"), "OK"),
-            (
-                "WATCH one-more",
-                "(error) ERR a connection can watch at most 65536 keys",
-            ),
+            ("WATCH one-more", "(error) ERR a connection can watch at most 6144 keys"),
             ("UNWATCH", "OK"),
             ("WATCH one-more", "OK"),
         ]);

@@ -119,14 +119,14 @@ impl<'c> Run<'c> {
             if self.session.is_exporting() {
                 break Stop::Exporting;
             }
-            if self.output.is_full() {
+            let rest = input.get(input_bytes..).unwrap_or_default();
+            if self.output.is_full(rest.len()) {
                 break Stop::OutputFull;
             }
             if requests == REQUESTS_PER_POLL || (requests > 0 && turn.looked_at().elapsed_since(now) >= RUN_TIME_MAX) {
                 break Stop::LimitReached;
             }
             requests += 1;
-            let rest = input.get(input_bytes..).unwrap_or_default();
             parser.set_authenticated(self.session.user.is_some());
             match parser.parse(rest) {
                 Ok(Parsed::Incomplete { missing }) => {

@@ -347,7 +347,7 @@ async fn with_little_credit_reads_fail_only_outside_of_transactions_that_write()
     for (writes, expected) in [(true, "(integer) 0"), (false, "(error) TRYAGAIN")] {
         let (world, names) = with_little_credit().await;
         let mut turn = world.replica.begin_turn();
-        turn.begin_transaction(super::MemoryNeed::None, writes).unwrap();
+        turn.begin_transaction(super::MemoryNeed::None, writes, 0).unwrap();
         let (replies, _) = world.commands_in(turn, &[format!("EXISTS {names}")]);
         assert_eq!(replies, [expected], "writes: {writes}");
     }
@@ -581,7 +581,9 @@ async fn after_an_outage_all_records_are_resent_even_if_one_append_is_never_answ
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_transaction_that_exceeds_the_size_limit_is_refused_its_remaining_writes() {
-    let world = World::serving().await;
+    let mut setup = world::Setup::default();
+    setup.spec.clients_memory_bytes_max = Some(12 << 20);
+    let world = World::serving_with(setup).await;
     let value = "v".repeat(4 << 20);
     let replies = world.transaction(&[
         format!("SET a {value}"),

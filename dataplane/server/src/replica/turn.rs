@@ -24,6 +24,7 @@ use super::role::Role;
 use super::{Loading, Refusal, Replica, State, Watch};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
+use crate::layout::limit;
 use crate::pubsub::Origin;
 use crate::statistics::Stopwatch;
 
@@ -41,30 +42,22 @@ const KEY_BYTES_MAX: usize = rdb::Read::KEY_BYTES_MAX;
 /// one would repeat the search each time.
 const EXPIRED_AT_ONCE: usize = 8;
 
-/// Maximum size that the encoding adds to the arguments of a command: a few bytes for each of a million scores, members or fields.
-const ENCODING_BYTES_MAX: usize = 64 << 20;
+/// Maximum size that the encoding adds to the arguments of a command: a few bytes for each of two million scores, members or fields.
+const ENCODING_BYTES_MAX: u64 = 128 << 20;
+
+/// Unit in which the changes of a transaction or script are counted, in bytes, so that small ones never touch the counters that all threads
+/// share.
+const COUNTED_BYTES: usize = 256 << 10;
 
 /// Maximum size of the effects that writes create in one turn. Before a transaction others may have written, and keys may have been
-/// evicted. The last command of the transaction writes its arguments and the names of expired keys again, or the raw and the
-/// decompressed parts of a RESTORE payload.
-const WRITTEN_BYTES_MAX: u64 =
-    (2 * TURN_BYTES_MAX + SCRIPT_BYTES_MAX + ENCODING_BYTES_MAX) as u64 + 2 * ClusterSpec::REQUEST_BYTES_MAX;
+/// evicted. Its last command writes its arguments and the names of expired keys again, or the raw and the decompressed parts of a RESTORE
+/// payload.
+const WRITTEN_BYTES_MAX: u64 = 4 * TURN_BYTES_MAX as u64
+    + 2 * ClusterSpec::TRANSACTION_BYTES_MAX
+    + 2 * ClusterSpec::REQUEST_BYTES_MAX
+    + ENCODING_BYTES_MAX;
 
-const _: () = assert!(WRITTEN_BYTES_MAX < FULL_TURN_BYTES as u64);
 const _: () = assert!(FULL_TURN_BYTES as u64 + WRITTEN_BYTES_MAX <= slices::TURN_BYTES_MAX);
-
-/// Maximum size of a queued transaction. It runs without a pause, here and on each replica, and other shards of the thread have to
-/// wait.
-pub(crate) const TRANSACTION_BYTES_MAX: usize = 4 << 20;
-
-/// Size of its own effects at which a transaction may write no more. The queued arguments, and the names of their keys again if these had
-/// expired, stay below it. Only commands that write more than they were sent can reach it.
-const OPEN_BYTES_MAX: usize = 2 * (TURN_BYTES_MAX + TRANSACTION_BYTES_MAX);
-
-/// Size of its own effects at which a script may write no more. It pauses, so it may write more than a transaction.
-const SCRIPT_BYTES_MAX: usize = 48 << 20;
-
-const _: () = assert!(OPEN_BYTES_MAX <= SCRIPT_BYTES_MAX);
 
 /// Turn of a shard. Must be dropped before an await.
 pub(crate) struct Turn<'r> {
@@ -101,8 +94,8 @@ struct OpenTransaction {
     writes: bool,
     /// Whether the memory was full at its start. No command that needs memory may then be the first one to write.
     is_full: bool,
-    /// Size of its own effects at which it may write no more.
-    written_bytes_max: usize,
+    /// Size of its own effects at which it may write no more. Its undo data may exceed the data by as much.
+    bytes_max: usize,
     /// Size of the effects at its start.
     effects_before: usize,
     /// Size of the data that RESTORE had unpacked at its start.
@@ -229,8 +222,13 @@ impl<'r> Turn<'r> {
     }
 
     /// Starts a transaction. Evicts keys for all of it now, so that its commands don't fail for lack of memory later, unless they need far
-    /// more than announced. `writes`: whether one of its commands writes.
-    pub(crate) fn begin_transaction(&mut self, need: MemoryNeed, writes: bool) -> Result<(), Refusal> {
+    /// more than announced. `writes`: whether one of its commands writes. `queued_bytes`: the memory of its commands.
+    pub(crate) fn begin_transaction(
+        &mut self,
+        need: MemoryNeed,
+        writes: bool,
+        queued_bytes: usize,
+    ) -> Result<(), Refusal> {
         let is_full = match need {
             MemoryNeed::None => false,
             MemoryNeed::Possible => self.can_run(Flags::WRITE).is_ok() && self.make_room().is_err(),
@@ -239,12 +237,24 @@ impl<'r> Turn<'r> {
         self.transaction = Some(OpenTransaction {
             writes,
             is_full,
-            written_bytes_max: OPEN_BYTES_MAX,
+            bytes_max: self.written_bytes_max(queued_bytes),
             effects_before: self.state.image.effects_bytes(),
             unpacked_before: self.state.image.unpacked_bytes(),
             is_undoable: false,
         });
         Ok(())
+    }
+
+    /// Returns the size of its effects at which a transaction or script may write no more. Queued arguments, and the names of their keys
+    /// again if these had expired, stay below it. Only commands that write more than they were sent can reach it.
+    fn written_bytes_max(&self, queued_bytes: usize) -> usize {
+        let of_cluster = limit(self.replica.cluster().spec.transaction_bytes_max());
+        2 * TURN_BYTES_MAX + queued_bytes + of_cluster.max(queued_bytes)
+    }
+
+    /// Whether the running transaction or script can be rolled back.
+    pub(crate) fn is_undoable(&self) -> bool {
+        self.transaction.is_some_and(|transaction| transaction.is_undoable)
     }
 
     /// Whether the running transaction or script has changed data.
@@ -271,13 +281,13 @@ impl<'r> Turn<'r> {
     pub(crate) fn begin_undoable(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.is_undoable = true;
-            self.state.image.begin_undoable();
+            self.state.image.begin_undoable(transaction.bytes_max);
         }
     }
 
     /// Rolls back the changes of the transaction. Returns false if it has no undo data.
     pub(crate) fn roll_back(&mut self) -> bool {
-        if !self.transaction.is_some_and(|transaction| transaction.is_undoable) {
+        if !self.is_undoable() {
             return false;
         }
         self.state.image.roll_back();
@@ -296,6 +306,7 @@ impl<'r> Turn<'r> {
             .is_some_and(|transaction| transaction.is_undoable)
         {
             self.state.image.settle();
+            self.replica.undoable_bytes.set(0);
         }
     }
 
@@ -364,7 +375,7 @@ impl<'r> Turn<'r> {
         reply: &mut dyn Reply,
     ) -> Result<Option<Wait>, Refusal> {
         self.check_log_space(args.bytes())?;
-        self.begin_transaction(MemoryNeed::None, false)?;
+        self.begin_transaction(MemoryNeed::None, false, args.bytes())?;
         let outcome = self.attempt(command, args, reply, true);
         self.end_transaction();
         outcome
@@ -469,11 +480,22 @@ impl<'r> Turn<'r> {
         } else {
             0
         };
-        let max = transaction.written_bytes_max;
+        let max = transaction.bytes_max;
         if written_bytes.max(other_bytes) >= max {
             return Err(Refusal::TurnFull { max });
         }
-        Ok(image.check_undo()?)
+        image.check_undo()?;
+        self.count_changes()
+    }
+
+    /// Takes the memory of undoable changes from that of the tenant's connections. Fails if the node has too little.
+    pub(crate) fn count_changes(&self) -> Result<(), Refusal> {
+        let bytes = self.state.image.undoable_bytes();
+        self.replica.undoable_bytes.set(bytes - bytes % COUNTED_BYTES);
+        if bytes >= COUNTED_BYTES && self.replica.undoable_bytes.is_over() {
+            return Err(Refusal::NoMemoryForChanges { bytes });
+        }
+        Ok(())
     }
 
     /// Evicts keys while the memory limit is exceeded. The effects take about one record at most.

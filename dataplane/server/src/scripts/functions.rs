@@ -140,6 +140,7 @@ mod tests {
         let (memory_bytes_max, version) = (16 << 20, "7.2.4");
         Interpreter::new(Options {
             memory_bytes_max,
+            shared_memory: None,
             version,
             compiler: &crate::testing::compiler(),
         })
@@ -187,7 +188,7 @@ mod tests {
     #[test]
     fn a_library_that_exceeds_a_limit_is_an_error_and_is_loaded_later() {
         let (interpreter, mut functions, image) = (interpreter(), Functions::default(), image(&[("a", "f")]));
-        interpreter.limit_memory(1 << 20);
+        interpreter.limit_memory(1 << 19);
         let failed = functions.update(&interpreter, image.libraries());
         assert!(
             matches!(failed, Err(SessionError::LibraryNotLoaded { .. })),

@@ -17,11 +17,11 @@ use super::{
     Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, SessionError, Table, Then,
     Transaction,
 };
-use crate::client::{Client, MonitorLine, replies_bytes_max};
+use crate::client::{Client, MonitorLine};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
-use crate::replica::{BlockedRequest, Outcome, Paused, Refusal, Replica, ReplyTo, TRANSACTION_BYTES_MAX, Turn};
+use crate::replica::{BlockedRequest, Outcome, Paused, Refusal, Replica, ReplyTo, Turn};
 use crate::statistics::{Excerpt, Execution};
 
 /// Maximum size of a reply that a command writes after its change, in bytes. INCRBYFLOAT returns up to 5 KB.
@@ -170,7 +170,9 @@ impl Dispatch<'_, '_> {
             Ok(None) => {}
             Err(rejection) => {
                 if let Some(bytes_max) = rejection.exceeded_reply_bytes() {
-                    let needed_bytes = bytes_max.saturating_mul(2).min(awaited_bytes_max(all_bytes_max));
+                    let needed_bytes = bytes_max
+                        .saturating_mul(2)
+                        .min(clients.awaited_bytes_max(all_bytes_max));
                     request.reply_bytes_min.set(needed_bytes);
                     if free_bytes < needed_bytes {
                         self.postpone(request, None);
@@ -307,7 +309,7 @@ impl Dispatch<'_, '_> {
     /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
     /// already, or if the request has waited too long.
     fn await_memory(&self, bytes: usize) -> Option<Then> {
-        let bytes = bytes.min(awaited_bytes_max(self.all_bytes_max()));
+        let bytes = bytes.min(self.replica.clients.awaited_bytes_max(self.all_bytes_max()));
         let available = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
         (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
     }
@@ -320,7 +322,7 @@ impl Dispatch<'_, '_> {
         }
         let transaction = self.session.transaction.as_deref()?;
         let bytes = transaction.estimated_reply_bytes(self.turn.image().keyspace());
-        self.await_memory(bytes)
+        self.await_memory(self.output.len() + bytes)
     }
 
     /// Whether only an owner of this shard can answer: the command accesses data of the shard, and isn't a read that a
@@ -423,8 +425,7 @@ impl Dispatch<'_, '_> {
     }
 
     fn queue(&mut self, command: Registered, slots: KeySlots, args: Args<'_>) -> Result<(), Rejection> {
-        // Limits what the commands write, so that none of them is refused after others have run.
-        let bytes_max = limit(self.routes.cluster().spec.request_bytes_max).min(TRANSACTION_BYTES_MAX);
+        let bytes_max = limit(self.routes.cluster().spec.transaction_bytes_max());
         let Some(transaction) = &mut self.session.transaction else {
             return Ok(());
         };
@@ -584,11 +585,21 @@ impl Dispatch<'_, '_> {
         }
     }
 
+    /// Whether a command of a transaction may find no space for its reply, after others have written.
+    fn may_outgrow_output(&mut self, transaction: &Transaction) -> bool {
+        let bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let free_bytes = bytes_max.saturating_sub(self.output.len() + SHORT_REPLY_BYTES);
+        transaction.may_write() && transaction.estimated_reply_bytes(self.turn.image().keyspace()) > free_bytes
+    }
+
     /// Runs the queued commands after the header that EXEC wrote. An error means that all of them were undone.
     fn run_queue(&mut self) -> Result<Then, Rejection> {
         let Some(transaction) = self.session.transaction.take() else {
             return Ok(Then::GoOn);
         };
+        if !self.turn.is_undoable() && self.may_outgrow_output(&transaction) && !transaction.has_plugins() {
+            self.turn.begin_undoable();
+        }
         let mut outcome = Ok(Then::GoOn);
         let database = self.session.database;
         self.session.runs_queue = true;
@@ -598,7 +609,7 @@ impl Dispatch<'_, '_> {
                 break;
             }
             let start = self.output.len();
-            match self.run_timed(&queued.command, queued.args.as_args()) {
+            match self.run_timed(&queued.command, transaction.args(queued)) {
                 Ok(Then::Close) => outcome = Ok(Then::Close),
                 Ok(_) => {}
                 Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {
@@ -656,11 +667,6 @@ impl Dispatch<'_, '_> {
         }
         then
     }
-}
-
-/// Maximum space for which a long reply waits, in bytes. Short replies to others always take some.
-fn awaited_bytes_max(all_bytes_max: usize) -> usize {
-    replies_bytes_max(all_bytes_max) / 8 * 7
 }
 
 /// Whether a word begins an HTTP request or one of its header lines. Like Redis, the server closes such connections: a

@@ -28,10 +28,6 @@ pub(crate) enum SessionError {
     Publish(#[from] crate::pubsub::TooSlow),
     #[error("NOPERM Scripts and functions are turned off for this tenant. Ask the operator of the platform")]
     ScriptsOff,
-    #[error(
-        "ERR the node has too little memory for the {bytes} bytes of changes of this script, so nothing was changed: write less at once, or try again"
-    )]
-    NoMemoryForChanges { bytes: usize },
     #[error("{because}. The library '{name}' could not be loaded: try again, or delete it")]
     LibraryNotLoaded {
         name: String,

@@ -14,7 +14,6 @@ use tenure_types::TenantCode;
 use tracing::debug;
 
 use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
-use crate::budget::Share;
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
@@ -24,9 +23,6 @@ use crate::statistics::{self, Excerpt};
 
 /// Time after which a script pauses.
 const SLICE: Duration = Duration::from_millis(5);
-
-/// Memory of a paused script's changes that isn't counted, in bytes.
-const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 
 /// Script that a session has begun.
 #[derive(Debug)]
@@ -45,8 +41,6 @@ pub(crate) struct RunningScript {
     took: Duration,
     /// Time that its writes have taken. Replicas apply all of them without a pause.
     writes_took: Duration,
-    /// Memory of its changes while it is paused, taken from that of the tenant's connections.
-    changes: Option<Share>,
 }
 
 impl RunningScript {
@@ -68,7 +62,6 @@ impl RunningScript {
             request: None,
             took: Duration::ZERO,
             writes_took: Duration::ZERO,
-            changes: None,
         })
     }
 
@@ -260,7 +253,6 @@ impl Dispatch<'_, '_> {
             };
             self.turn.pause_script(self.client, &info);
             self.session.script = Some(script);
-            self.replica.scripts.charge();
             return Ok(Then::Pause);
         };
         drop(script);
@@ -311,19 +303,8 @@ impl Dispatch<'_, '_> {
             }
             (_, Some(stopped)) => Err(stopped),
             (Progress::Ended(Ok(answer)), None) => self.write_answer(&answer),
-            (Progress::Paused, None) => Err(self.count_changes(script).err()?),
+            (Progress::Paused, None) => Err(self.turn.count_changes().err()?.into()),
         })
-    }
-
-    /// Takes memory for the changes of a script that pauses. Each shard of a tenant can have such a script.
-    fn count_changes(&mut self, script: &mut RunningScript) -> Result<(), Rejection> {
-        script.changes = None;
-        let bytes = self.turn.image().undoable_bytes();
-        if bytes > UNCOUNTED_BYTES_MAX {
-            let refused = SessionError::NoMemoryForChanges { bytes };
-            script.changes = Some(self.replica.scripts.take_memory(bytes).ok_or(refused)?);
-        }
-        Ok(())
     }
 
     /// Continues the paused script of this client.
@@ -387,6 +368,7 @@ impl Rejection {
             self,
             Self::Refused(
                 Refusal::TurnFull { .. }
+                    | Refusal::NoMemoryForChanges { .. }
                     | Refusal::Command(
                         CommandError::UndoTooLarge { .. }
                             | CommandError::ReplyTooLong { .. }
@@ -396,11 +378,12 @@ impl Rejection {
             ) | Self::Session(
                 SessionError::Script(ScriptError::Stopped(_))
                     | SessionError::ScriptRefused(_)
-                    | SessionError::NoMemoryForChanges { .. }
                     | SessionError::ScriptWritesTooSlow
                     | SessionError::ScriptsOff
                     | SessionError::Refused(
-                        Refusal::TurnFull { .. } | Refusal::Command(CommandError::UndoTooLarge { .. })
+                        Refusal::TurnFull { .. }
+                            | Refusal::NoMemoryForChanges { .. }
+                            | Refusal::Command(CommandError::UndoTooLarge { .. })
                     )
             )
         )

@@ -1,18 +1,25 @@
 //! Commands queued between MULTI and EXEC.
 //! The memory of the queue is limited. An aborted transaction has none.
 
+use std::ops::Range;
+
 use tenure_engine::{Args, Entry, Keyspace, OwnedArgs};
 
 use super::{KeySlots, Registered, Rejection};
 use crate::plugin::{FoundPlugin, Plugins};
 
 /// Memory of a queued argument besides its bytes.
-const ARG_BYTES: usize = size_of::<std::ops::Range<usize>>();
+const ARG_BYTES: usize = size_of::<Range<usize>>();
+
+/// Size of a reply without a value: a status, a number, or a usual error.
+const STATUS_BYTES: usize = 96;
 
 /// Transaction: the commands queued since MULTI.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     queue: Vec<Queued>,
+    /// Arguments of all commands. Buffers for each would take more memory than a small command has.
+    args: OwnedArgs,
     bytes: usize,
     aborted: bool,
 }
@@ -21,7 +28,8 @@ pub(crate) struct Transaction {
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) command: Registered,
-    pub(crate) args: OwnedArgs,
+    /// Indexes of its arguments among those of the transaction.
+    args: Range<usize>,
     /// Slots of its keys.
     pub(crate) slots: KeySlots,
 }
@@ -41,10 +49,21 @@ impl Transaction {
         &self.queue
     }
 
+    /// Returns the arguments of a queued command.
+    pub(crate) fn args(&self, queued: &Queued) -> Args<'_> {
+        self.args.as_args().up_to(queued.args.end).from(queued.args.start)
+    }
+
     /// Whether any of the commands may write.
     pub(crate) fn may_write(&self) -> bool {
         let mut queue = self.queue.iter();
         queue.any(|queued| queued.command.spec().flags.may_write())
+    }
+
+    /// Whether it calls a plugin. It can't be undone then, because each call of a plugin has an undo log of its own.
+    pub(crate) fn has_plugins(&self) -> bool {
+        let mut queue = self.queue.iter();
+        queue.any(|queued| matches!(queued.command, Registered::Plugin(_)))
     }
 
     /// Estimates the maximum size of the replies, in bytes: the size of each key's value, counted once for each
@@ -53,7 +72,7 @@ impl Transaction {
     /// returns it fails.
     pub(crate) fn estimated_reply_bytes(&self, keyspace: &Keyspace) -> usize {
         let value_bytes = |queued: &Queued| {
-            let args = queued.args.as_args();
+            let args = self.args(queued);
             let positions = queued.command.spec().key_positions(args).unwrap_or_default();
             let largest = |key: &[u8]| {
                 let entries = keyspace.databases().filter_map(|database| database.get(key));
@@ -61,7 +80,7 @@ impl Transaction {
             };
             positions.iter().filter_map(|at| largest(&args[*at])).sum::<usize>()
         };
-        self.queue.iter().map(value_bytes).sum()
+        self.queue.iter().map(|queued| STATUS_BYTES + value_bytes(queued)).sum()
     }
 
     /// Whether a command was rejected, so that EXEC fails.
@@ -71,9 +90,10 @@ impl Transaction {
 
     /// Drops the queued commands and makes EXEC fail.
     pub(crate) fn abort(&mut self) {
-        self.aborted = true;
-        self.queue = Vec::new();
-        self.bytes = 0;
+        *self = Self {
+            aborted: true,
+            ..Self::default()
+        };
     }
 
     /// Replaces queued commands of plugins that were updated since. The current command of the same name takes over if
@@ -81,7 +101,7 @@ impl Transaction {
     /// any more, so EXEC fails: a partial execution is never what the client wants.
     pub(super) fn update_plugins(&mut self, plugins: &Plugins) {
         for Queued { command, args, slots } in &mut self.queue {
-            let args = args.as_args();
+            let args = self.args.as_args().up_to(args.end).from(args.start);
             let Registered::Plugin(queued) = &*command else {
                 continue;
             };
@@ -115,7 +135,9 @@ impl Transaction {
         if self.bytes > bytes_max {
             return Err(Rejection::TransactionTooLarge { bytes_max });
         }
-        let args = args.to_owned();
+        let start = self.args.as_args().len();
+        args.iter().for_each(|arg| self.args.push(arg));
+        let args = start..start + args.len();
         self.queue.push(Queued { command, args, slots });
         Ok(())
     }

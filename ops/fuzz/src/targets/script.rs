@@ -56,6 +56,7 @@ thread_local! {
     static INTERPRETER: (Interpreter, Script) = {
         let options = Options {
             memory_bytes_max: MEMORY_BYTES_MAX,
+            shared_memory: None,
             version: "7.2.4",
             compiler: &(Arc::new(ShortCodeOnly) as Arc<dyn Compiler>),
         };

@@ -17,14 +17,14 @@ use tenure_scripts::{CompileError, CompileInProcess, Compiler};
 use crate::confine::confine;
 use crate::failure::{DEFECT, Failure, OrHint};
 
-/// Maximum memory of the process, without its program and its stack. The longest code needs up to 300 MiB.
+/// Maximum memory of the process, without its program and its stack. Enough for any code of 1 MiB, and for longer code that is mostly data.
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
 
 /// Maximum stack of the process. The compiler recurses over the syntax tree, and `((a.a.a).a.a)` adds a level with every second byte.
 const STACK_BYTES_MAX: u64 = 16 << 20;
 
 /// Maximum length of the content of a frame. Bytecode can be ten times as long as its code.
-const FRAME_BYTES_MAX: u32 = 16 << 20;
+const FRAME_BYTES_MAX: u32 = 128 << 20;
 
 /// Message between a node and its compiler: a byte for the kind, the length of the content in 4 bytes, and the content.
 #[derive(Debug, PartialEq, Eq)]

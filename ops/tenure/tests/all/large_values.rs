@@ -9,14 +9,16 @@ use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, cmd};
 use tenure_devcluster::LogNodesOptions;
 use tenure_log::Log;
-use tenure_types::ClusterSpec;
 use tenure_types::{Epoch, Lsn, NodeId};
 
 use crate::support::shard::Shards;
 use crate::support::wait::{TIMEOUT, until, until_true};
 
+/// Limit of a request. The largest possible one would only make the tests slower.
+const REQUEST_BYTES_MAX: u64 = 64 << 20;
+
 /// Size of the largest value that fits into a request together with its key.
-const VALUE_BYTES: u64 = ClusterSpec::REQUEST_BYTES_MAX - (1 << 10);
+const VALUE_BYTES: u64 = REQUEST_BYTES_MAX - (1 << 10);
 
 /// Number of slices in the log when the primary is killed: some of the value, but by far not all.
 const SLICES: u64 = 10;
@@ -43,7 +45,7 @@ fn value(seed: u64) -> Vec<u8> {
 async fn start(log_bytes: u64) -> Shards {
     let adjust_log = |options: &mut LogNodesOptions| options.cap_bytes = log_bytes;
     let shards = Shards::start_on(adjust_log, 1, 2, 1, |options| {
-        options.clusters[0].spec.request_bytes_max = ClusterSpec::REQUEST_BYTES_MAX;
+        options.clusters[0].spec.request_bytes_max = REQUEST_BYTES_MAX;
     })
     .await;
     shards.until_a_write_is_acknowledged().await;

@@ -1,6 +1,6 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
-//! Planned changes give them no error at all.
+//! Planned changes give them no error at all, and neither do large requests.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
 use std::collections::BTreeSet;
@@ -123,6 +123,37 @@ async fn change_as_planned(rounds: usize) {
     })
     .await;
     println!("{last} increments and jobs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn large_transactions_pipelines_and_scripts_run_and_reach_the_replica() {
+    send_large_requests(20_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs an optimized build; `cargo xtask soak` runs it"]
+async fn a_million_commands_in_one_transaction_cost_no_lease() {
+    send_large_requests(1_000_000).await;
+}
+
+/// Runs `large.py` with transactions of this many commands.
+async fn send_large_requests(count: usize) {
+    let Some(libraries) = Libraries::find() else { return };
+    let plane = Plane::start("large_requests", Shape::default()).await;
+    let cluster = plane.create("shop", 1);
+    let (primary, _) = plane.primary("shop").await;
+    let epoch = plane.shard("shop").epoch;
+    let python = libraries.0.join("venv/bin/python");
+    let mut script = libraries.command(&python, "large.py", &cluster.stable_url, plane.control.authority());
+    assert!(script.arg(count.to_string()).status().await.unwrap().success());
+    assert_eq!(plane.shard("shop").epoch, epoch);
+
+    plane
+        .shell
+        .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+    let (_, next) = plane.primary_after("shop", primary).await;
+    let mut direct = cluster.connection_to(next.address.parse().unwrap()).await.unwrap();
+    assert_eq!(cmd("DBSIZE").query_async(&mut direct).await, Ok(count));
 }
 
 /// SIGSTOP: the kernel of the node still answers.
@@ -264,15 +295,20 @@ impl Libraries {
         (clients, all)
     }
 
-    fn start(&self, program: &Path, script: &'static str, url: &str, ca: &Path, all: &Arc<Mutex<All>>) -> Client {
+    /// Returns the command that runs a script of the folder `clients`.
+    fn command(&self, program: &Path, script: &str, url: &str, ca: &Path) -> Command {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
-        let mut process = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args([folder.join(script).as_path(), Path::new(url), ca])
             .env("NODE_PATH", self.0.join("node_modules"))
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
+            .kill_on_drop(true);
+        command
+    }
+
+    fn start(&self, program: &Path, script: &'static str, url: &str, ca: &Path, all: &Arc<Mutex<All>>) -> Client {
+        let mut command = self.command(program, script, url, ca);
+        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let (seen, all) = (Arc::<Mutex<Seen>>::default(), Arc::clone(all));
         let client = Client {

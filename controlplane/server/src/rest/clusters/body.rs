@@ -54,7 +54,7 @@ pub(super) const FIELDS: &[Field] = &[
     Field {
         name: "request_bytes_max",
         optional: true,
-        rule: "size of the largest request in bytes, a whole number from 1048576 (1 MiB) to 67108864 (64 MiB)",
+        rule: "size of the largest request in bytes, a whole number from 1048576 (1 MiB) to 536870912 (512 MiB)",
         is_valid: |value| is_whole(value, REQUEST_BYTES_MIN..=ClusterSpec::REQUEST_BYTES_MAX),
     },
     Field {
@@ -136,10 +136,7 @@ pub(super) const PARTS: &[Part] = &[Part {
 
 /// Returns the specification of a new cluster. Defaults come from the cluster that it is restored from, if there is one.
 pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> Result<ClusterSpec, ApiError> {
-    let default = source.copied().unwrap_or_else(|| ClusterSpec {
-        request_bytes_max: request_bytes_default(requested.memory_bytes),
-        ..ClusterSpec::default()
-    });
+    let default = source.copied().unwrap_or_default();
     // Names every field, so that no setting can be requested without effect.
     let CreateCluster {
         name: _,
@@ -155,17 +152,21 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
         password: _,
     } = requested;
     let memory_bytes = memory_bytes.unwrap_or(default.memory_bytes);
-    if request_bytes_max.is_some_and(|bytes| bytes > memory_bytes) {
-        let rule = format!("at most the memory of a shard, which is {memory_bytes}");
+    // A write is in memory up to four times on its way to the log, and a node reserves nothing for that.
+    let largest = (memory_bytes / 4).max(64 * MIB).min(memory_bytes);
+    if request_bytes_max.is_some_and(|bytes| bytes > largest) {
+        let rule = format!("at most {largest} for a shard with {memory_bytes} bytes of memory");
         return Err(ApiError::invalid_field("/request_bytes_max", rule));
     }
+    let inherited = source.map(|source| source.request_bytes_max.min(largest.max(64 * MIB)));
+    let request_bytes_max = request_bytes_max.or(inherited);
     // A plugin's name is no policy: `allkeys-lru` is used while the plugin cannot run, and after it is detached.
     let policy = |name: &String| name.parse().unwrap_or(EvictionPolicy::AllKeysLru);
     let spec = ClusterSpec {
         shards: shards.unwrap_or(default.shards),
         replicas: replicas.unwrap_or(default.replicas),
         memory_bytes,
-        request_bytes_max: request_bytes_max.unwrap_or(default.request_bytes_max),
+        request_bytes_max: request_bytes_max.unwrap_or_else(|| ClusterSpec::request_bytes_default(memory_bytes)),
         eviction_policy: eviction_policy.as_ref().map_or(default.eviction_policy, policy),
         tls: tls.unwrap_or(default.tls),
         restore_window_seconds: restore_window_seconds.unwrap_or(default.restore_window_seconds),
@@ -199,13 +200,6 @@ pub(super) fn plugin_policy(name: &str) -> Option<(&str, &str)> {
 /// Whether this is the name of an eviction policy, exactly as it is stored.
 fn is_policy(name: &str) -> bool {
     name.parse().is_ok_and(|policy: EvictionPolicy| policy.name() == name)
-}
-
-/// Returns the default limit of a request: a quarter of a shard's memory, because a write is copied several times on its way to the log.
-/// At most 32 MiB: while a larger write is copied, the other shards of the thread wait, which may belong to other tenants.
-fn request_bytes_default(memory_bytes: Option<u64>) -> u64 {
-    let memory_bytes = memory_bytes.unwrap_or(ClusterSpec::default().memory_bytes);
-    (memory_bytes / 4).clamp(8 * MIB, 32 * MIB).min(memory_bytes)
 }
 
 /// Returns the user `default` with the requested password.

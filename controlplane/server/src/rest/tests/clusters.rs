@@ -80,12 +80,13 @@ async fn absent_fields_have_defaults() {
     let spec = json!({"shards": 1, "replicas": 1, "memory_bytes": 268_435_456, "request_bytes_max": 33_554_432,
                "eviction_policy": "noeviction", "tls": true, "restore_window_seconds": 86_400, "connections_max": 10_000});
     assert_eq!(created.body["cluster"]["spec"], spec);
-    // A quarter of the memory, within the limits for small and large values.
+    // A quarter of a small shard and an eighth of a large one, within the limits.
     for (memory_bytes, request_bytes_max) in [
         (1 << 20, 1 << 20),
         (1 << 24, 1 << 23),
         (1 << 26, 1 << 24),
-        (1 << 30, 1 << 25),
+        (1 << 28, 1 << 25),
+        (1 << 30, 1 << 27),
     ] {
         let body = json!({"name": "other", "password": PASSWORD, "memory_bytes": memory_bytes, "replicas": 0});
         let created = platform.post(&format!("{CLUSTERS}?dry_run=true"), &body).await;

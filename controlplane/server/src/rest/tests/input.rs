@@ -53,6 +53,10 @@ async fn an_invalid_value_is_reported_with_its_field() {
         ("/request_bytes_max", json!({"request_bytes_max": 67_108_865})),
         (
             "/request_bytes_max",
+            json!({"request_bytes_max": (1 << 28) + 1, "memory_bytes": 1 << 30}),
+        ),
+        (
+            "/request_bytes_max",
             json!({"request_bytes_max": 8_388_608, "memory_bytes": 8_388_607}),
         ),
         ("/eviction_policy", json!({"eviction_policy": "allkeys-lre"})),

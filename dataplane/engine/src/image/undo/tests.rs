@@ -461,7 +461,7 @@ proptest! {
         let mut image = image();
         write_all(&mut image, &before, 0);
         let (expected, selected) = (seen(&image), image.selected());
-        image.begin_undoable();
+        image.begin_undoable(usize::MAX);
         write_all(&mut image, &within, 100);
         image.roll_back();
         image.select(selected);
@@ -479,7 +479,7 @@ proptest! {
         let (mut image, mut twin) = (image(), image());
         write_all(&mut image, &before, 0);
         write_all(&mut twin, &before, 0);
-        image.begin_undoable();
+        image.begin_undoable(usize::MAX);
         prop_assert_eq!(write_all(&mut image, &within, 100), write_all(&mut twin, &within, 100));
         image.settle();
         prop_assert_eq!(seen(&image).effects, seen(&twin).effects);
@@ -501,7 +501,7 @@ fn without_capacity(line: &str) -> String {
 fn what_was_looked_up_stays_noted() {
     let mut image = image();
     image.forget_lookups();
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     image.peek(b"a").unwrap();
     image.write(Effect::Remove { key: b"a" }).unwrap();
     image.roll_back();
@@ -517,7 +517,7 @@ fn a_large_value_is_moved_into_the_notes_and_never_copied() {
     image.write(Effect::set(b"string", &large)).unwrap();
     image.write(Effect::change(b"hash", HashChange::Set { pairs })).unwrap();
     let before = seen(&image);
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     for key in [b"string".as_slice(), b"hash"] {
         image
             .write(Effect::ExpireAt {
@@ -557,9 +557,7 @@ fn what_goes_of_a_large_list_is_moved_into_the_notes_and_counted() {
         ))
         .unwrap();
     let before = seen(&image);
-    let admit_removal = |image: &Image| image.admit_undo(key, |list: &List| std::iter::once(list.memory_bytes()));
-    image.begin_undoable();
-    assert!(admit_removal(&image).is_err(), "all of it would be copied");
+    image.begin_undoable(usize::MAX);
     image
         .write(Effect::change(key, ListChange::Pop { end, count: 300 }))
         .unwrap();
@@ -567,7 +565,50 @@ fn what_goes_of_a_large_list_is_moved_into_the_notes_and_counted() {
     image
         .write(Effect::change(key, ListChange::Pop { end, count: 100 }))
         .unwrap();
-    assert!(admit_removal(&image).is_ok(), "nothing of it is copied any more");
+    image.roll_back();
+    assert_eq!(seen(&image), before);
+}
+
+#[test]
+fn notes_may_take_as_much_memory_as_the_data_had_and_the_excess() {
+    let (mut image, key, element) = (image(), b"list".as_slice(), vec![b'x'; 100_000]);
+    let (end, elements) = (ListEnd::Right, vec![element.as_slice(); 40]);
+    image
+        .write(Effect::change(key, ListChange::Push { end, elements }))
+        .unwrap();
+    let bytes_max = image.memory_bytes() + 1_000_000;
+    let admit = |image: &Image, count| image.admit_undo(key, |_: &List| std::iter::repeat_n(100_000, count));
+    image.begin_undoable(1_000_000);
+    assert_eq!(admit(&image, 40), Ok(()));
+    image
+        .write(Effect::change(key, ListChange::Pop { end, count: 30 }))
+        .unwrap();
+    assert_eq!(admit(&image, 40), Err(CommandError::UndoTooLarge { bytes_max }));
+    assert_eq!(image.check_undo(), Ok(()));
+}
+
+/// Scripts of job queues remove single jobs from lists of millions.
+#[test]
+fn a_removal_of_equal_elements_copies_only_those_between_the_first_and_the_last() {
+    let (mut image, key) = (image(), b"list".as_slice());
+    let numbers: Vec<_> = (0..50_000_u32).map(|number| (number / 3).to_be_bytes()).collect();
+    let (end, elements) = (ListEnd::Right, numbers.iter().map(|number| &number[..]).collect());
+    image
+        .write(Effect::change(key, ListChange::Push { end, elements }))
+        .unwrap();
+    let before = seen(&image);
+    image.begin_undoable(0);
+    for (index, from, count) in [
+        (0, end, 0),
+        (900, end, 2),
+        (9_000, ListEnd::Left, 1),
+        (49_999, ListEnd::Left, 5),
+    ] {
+        let element = &numbers[index];
+        let change = ListChange::RemoveEqual { from, count, element };
+        image.write(Effect::change(key, change)).unwrap();
+    }
+    assert!(image.undo_bytes() < 1024, "{}", image.undo_bytes());
     image.roll_back();
     assert_eq!(seen(&image), before);
 }
@@ -583,7 +624,7 @@ fn many_changes_of_one_small_value_are_noted_once() {
             },
         ))
         .unwrap();
-    image.begin_undoable();
+    image.begin_undoable(usize::MAX);
     for number in 0..10_000_u32 {
         image
             .write(Effect::change(

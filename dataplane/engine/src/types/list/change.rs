@@ -106,11 +106,11 @@ impl ApplyChange for List {
                 }
             }
             ListChange::RemoveEqual { from, count, element } => {
-                let old = undo.is_some().then(|| self.clone());
-                let count = if *count == 0 { usize::MAX } else { in_memory(*count) };
-                self.remove_equal(element, *from, count);
-                if let Some((undo, old)) = undo.zip(old) {
-                    let (index, new) = (0, self.len());
+                let span = undo.is_some().then(|| self.span_of_equal(element, *from, *count));
+                let old = span.map(|span| (span.start, self.copy(span)));
+                let removed = self.remove_equal(element, *from, at_most(*count));
+                if let Some((undo, (index, old))) = undo.zip(old) {
+                    let new = old.len() - removed;
                     *undo = Replaced { index, new, old };
                 }
             }
@@ -149,7 +149,36 @@ impl ApplyChange for List {
     }
 }
 
+/// Returns the number of elements that [`ListChange::RemoveEqual`] removes at most.
+fn at_most(count: u64) -> usize {
+    if count == 0 { usize::MAX } else { in_memory(count) }
+}
+
 impl List {
+    /// Returns the indexes from the first to the last element that [`ListChange::RemoveEqual`] removes. Its undo copies these.
+    pub(super) fn span_of_equal(&self, element: &[u8], from: ListEnd, count: u64) -> Range<usize> {
+        let span = |elements: &mut dyn Iterator<Item = &[u8]>| {
+            let equal = elements.enumerate().filter(|(_, other)| *other == element);
+            let mut places = equal.map(|(place, _)| place).take(at_most(count));
+            let first = places.next();
+            first.map_or(0..0, |first| first..places.last().unwrap_or(first) + 1)
+        };
+        match from {
+            ListEnd::Left => span(&mut self.iter()),
+            ListEnd::Right => {
+                let Range { start, end } = span(&mut self.iter().rev());
+                self.len() - end..self.len() - start
+            }
+        }
+    }
+
+    fn copy(&self, places: Range<usize>) -> Self {
+        let mut copy = Self::default();
+        self.range(places)
+            .for_each(|element| copy.push(ListEnd::Right, element));
+        copy
+    }
+
     /// Replaces some elements by one, or by none. What is noted is moved, not copied.
     fn replace(&mut self, indices: Range<usize>, new: Option<&[u8]>, undo: Option<&mut Replaced>) {
         let index = indices.start;

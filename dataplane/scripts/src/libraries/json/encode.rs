@@ -9,10 +9,10 @@ pub(super) fn encode(lua: &Lua, options: Options, value: &Value) -> Result<Vec<u
     let mut encoder = Encoder {
         options,
         interrupts: Interrupts::new(lua),
-        out: Output::default(),
+        out: Output::new(lua),
     };
     encoder.value(value, 0)?;
-    Ok(encoder.out.0)
+    Ok(encoder.out.bytes)
 }
 
 struct Encoder {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tenure_engine::EventClasses;
 
-use crate::client::{LINK_UNREAD_BYTES_MAX, UNREAD_BYTES_MAX};
+use crate::client::{UNREAD_BYTES_MAX, link_unread_bytes_max};
 use crate::commands::cluster::view::View;
+use crate::layout::limit;
 use crate::replica::Replica;
 use crate::statistics::{CommandLog, LogKind, Statistics};
 
@@ -154,10 +155,11 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
         Some(_) => (0, port),
         None => (port, 0),
     };
+    let link_bytes_max = link_unread_bytes_max(limit(spec.clients_memory_bytes()));
     let own = [
         (
             "client-output-buffer-limit",
-            format!("normal 0 0 0 slave {LINK_UNREAD_BYTES_MAX} 0 0 pubsub {UNREAD_BYTES_MAX} 0 0"),
+            format!("normal 0 0 0 slave {link_bytes_max} 0 0 pubsub {UNREAD_BYTES_MAX} 0 0"),
         ),
         ("client-query-buffer-limit", spec.request_bytes_max.to_string()),
         ("maxclients", spec.connections_max.to_string()),

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use tenure_types::ClusterSpec;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::super::Connection;
 use crate::client::Client;
 use crate::layout::ClusterLayout;
+use crate::output::OUTPUT_BYTES_AHEAD;
 use crate::statistics::CommandStatistics;
 use crate::testing::{Peer, cluster, request, serve, serve_peer, until};
 use crate::worker::sweep_replica;
@@ -160,31 +161,70 @@ async fn a_command_whose_reply_is_too_long_removes_nothing() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn input_is_not_read_while_the_client_does_not_read_its_replies() {
+async fn a_client_may_send_all_of_a_pipeline_before_it_reads_and_the_smaller_side_is_buffered() {
+    let served = serve(cluster()).await;
+    let requests = 2000;
+    for (request, reply) in [
+        (request("T.BIG 5000"), format!("$5000\r\n{}\r\n", "x".repeat(5000))),
+        (request(&format!("GET {}", "k".repeat(5000))), "$-1\r\n".to_owned()),
+        (
+            request(&format!("ECHO {}", "x".repeat(500))),
+            format!("$500\r\n{}\r\n", "x".repeat(500)),
+        ),
+    ] {
+        let (theirs, connection) = served.connect_in_memory();
+        tokio::task::spawn_local(connection);
+        let mut peer = Peer(theirs);
+        peer.send(request.repeat(requests)).await;
+        until(|| served.newest_client().input_bytes.get() == (requests * request.len()) as u64).await;
+        let bytes_max = 2 * requests * request.len().min(reply.len()) + 2 * OUTPUT_BYTES_AHEAD;
+        assert!(served.replica.clients.memory_bytes() <= bytes_max);
+        peer.expect(reply.repeat(requests)).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn input_is_not_read_while_the_client_reads_its_replies_slowly() {
     let served = serve(cluster()).await;
     let (theirs, connection) = served.connect_in_memory();
     tokio::task::spawn_local(connection);
-    let (mut reading, writing) = tokio::io::split(theirs);
-    let requests = 3000;
-    let writing = tokio::task::spawn_local(async move {
-        Peer(tokio::io::join(tokio::io::empty(), writing))
-            .send(request("T.BIG 1000").repeat(requests))
-            .await;
-    });
-    let shown = || {
-        let client = served.newest_client();
-        let shown = client.info.borrow();
-        (shown.input_bytes, shown.output_bytes)
-    };
-    until(|| shown().1 >= crate::output::OUTPUT_BYTES_AHEAD).await;
-    for _ in 0..1000 {
-        tokio::task::yield_now().await;
-        assert!(shown().0 <= super::super::READ_BYTES_PER_POLL, "{:?}", shown());
-        assert!(shown().1 <= crate::output::OUTPUT_BYTES_AHEAD + 2000, "{:?}", shown());
+    let (mut reading, mut writing) = tokio::io::split(theirs);
+    tokio::time::pause();
+    tokio::task::spawn_local(async move { writing.write_all(&request("T.BIG 1000").repeat(30_000)).await });
+    for _ in 0..20 {
+        reading.read_exact(&mut [0; 1024]).await.unwrap();
+        // The clock is paused, so this lets all other tasks run until they wait.
+        tokio::time::sleep(super::super::STALLED_AFTER / 2).await;
     }
-    let mut replies = vec![0; requests * 1009];
-    reading.read_exact(&mut replies).await.unwrap();
-    writing.await.unwrap();
+    let memory_bytes = served.replica.clients.memory_bytes();
+    assert!(memory_bytes < 2 * OUTPUT_BYTES_AHEAD, "{memory_bytes}");
+}
+
+#[tokio::test(flavor = "local")]
+async fn unread_replies_do_not_leave_a_transaction_half_done() {
+    let served = serve(with_three_mebibytes_for_replies()).await;
+    let mut other = served.connect().await;
+    other.ask("SETRANGE value 899999 x", ":900000\r\n").await;
+    let (theirs, connection) = served.connect_in_memory();
+    tokio::task::spawn_local(connection);
+    let mut peer = Peer(theirs);
+    let lines = "T.BIG 600000,MULTI,SET first 1,GET value,GET value,GET value,EXEC";
+    // EXEC runs as soon as more requests are buffered than replies.
+    let further = request(&format!("EXISTS {}", "k".repeat(700_000)));
+    let pipeline: Vec<_> = lines.split(',').flat_map(request).chain(further).collect();
+    peer.send(pipeline).await;
+    until(|| served.replica.counters.commands_processed.get() > 7).await;
+    other.ask("EXISTS first", ":0\r\n").await;
+    peer.skip_until("-EXECABORT").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_sends_without_end_and_never_reads_is_closed() {
+    let served = serve(with_three_mebibytes_for_replies()).await;
+    let (mut theirs, connection) = served.connect_in_memory_of(64 << 10);
+    tokio::task::spawn_local(connection);
+    let requests = request(&format!("ECHO {}", "x".repeat(500))).repeat(10_000);
+    assert!(theirs.write_all(&requests).await.is_err());
 }
 
 #[tokio::test(flavor = "local")]
@@ -237,12 +277,12 @@ async fn the_largest_connection_is_closed_when_all_exceed_their_memory() {
     // Each way to make a connection use memory. None exceeds a limit of its own.
     let large = format!("SET a {}", "v".repeat(900 << 10));
     let half = [b"*2\r\n$4\r\nECHO\r\n$7000000\r\n".as_slice(), &[b'v'; 6_000_000]].concat();
-    let watched: String = (0..40_000).map(|key| format!(" {{x}}{key}")).collect();
+    let watched: String = (0..20_000).map(|key| format!(" {{x}}{key}")).collect();
     for sent in [
-        [request("MULTI"), request(&large).repeat(5)].concat(),
-        half,
+        [&request("MULTI"), &request(&large).repeat(3), &half[..2_000_000]].concat(),
+        half.clone(),
         [b"*1000000\r\n".as_slice(), &b"$1\r\nx\r\n".repeat(300_000)].concat(),
-        request(&format!("WATCH{watched}")),
+        [&request(&format!("WATCH{watched}")), &half[..2_000_000]].concat(),
     ] {
         let mut peer = served.connect().await;
         // The server may close the connection before everything is sent.
@@ -325,6 +365,23 @@ async fn the_memory_of_a_large_request_is_freed() {
     }
     assert_eq!(connection.input, &b"*1"[..]);
     assert!(!connection.input.try_reclaim(1 << 20));
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_memory_of_a_long_pipeline_is_freed() {
+    let served = serve(cluster()).await;
+    let (theirs, mut connection) = served.connect_in_memory();
+    let pipeline = async move {
+        let (mut peer, value) = (Peer(theirs), "x".repeat(500));
+        peer.send(request(&format!("ECHO {value}")).repeat(4000)).await;
+        peer.send("*1").await;
+        peer.expect(format!("$500\r\n{value}\r\n").repeat(4000)).await;
+    };
+    tokio::select! {
+        () = pipeline => {}
+        () = &mut connection => panic!("the connection has ended"),
+    }
+    assert!(!connection.input.try_reclaim(1 << 19));
 }
 
 /// A shard may have 10,000 of them.

@@ -128,7 +128,7 @@ async fn a_script_that_is_stopped_publishes_nothing() {
     other.ask("SCRIPT KILL", "+OK\r\n").await;
     publisher.skip_until("Nothing was changed.\r\n").await;
     served.advance_clock_on_read(Duration::ZERO);
-    let endless = "local m = ('x'):rep(2^20) while true do redis.call('publish', 'news', m) end";
+    let endless = "local m = ('x'):rep(2^22) while true do redis.call('publish', 'news', m) end";
     publisher.send(eval(endless)).await;
     publisher
         .expect("-ERR The transaction or script writes more than")

@@ -161,9 +161,28 @@ async fn requests_are_refused_when_a_script_runs_for_long() {
     other.expect(busy).await;
 }
 
+fn with_connection_memory(bytes: u64) -> ClusterLayout {
+    let mut cluster = cluster();
+    cluster.spec.clients_memory_bytes_max = Some(bytes);
+    cluster
+}
+
+/// A hundredth of the sizes that a shard of 1 GiB allows, with a hundredth of its limits.
+#[tokio::test(flavor = "local")]
+async fn a_script_can_remove_most_of_the_data() {
+    let (_served, mut peer) = serve_peer(with_connection_memory((640 << 20) / 100)).await;
+    let fill =
+        "for i = 1, 15000 do redis.call('set', 'session:' .. i, i) redis.call('zadd', 'log', i, 'request:' .. i) end";
+    let remove = "local keys = redis.call('keys', 'session:*')
+        for i = 1, #keys, 5000 do redis.call('del', unpack(keys, i, i + 4999)) end
+        return redis.call('zremrangebyscore', 'log', 0, 14999)";
+    peer.send([eval(fill), eval(remove), request("DBSIZE")].concat()).await;
+    peer.expect("$-1\r\n:14999\r\n:1\r\n").await;
+}
+
 #[tokio::test(flavor = "local")]
 async fn a_transaction_with_a_script_that_exceeds_a_limit_changes_nothing() {
-    let served = serve(cluster()).await;
+    let served = serve(with_connection_memory(16 << 20)).await;
     let mut peer = served.connect().await;
     peer.ask("SET a old", "+OK\r\n").await;
     let greedy = "redis.call('set', 'b', 1) local all = {} while true do all[#all + 1] = ('x'):rep(2^20) .. #all end";
@@ -284,12 +303,12 @@ async fn keys_are_evicted_for_scripts_in_transactions() {
 
 #[tokio::test(flavor = "local")]
 async fn a_script_that_needs_too_much_memory_for_undo_or_space_in_the_log_changes_nothing() {
-    let (_served, mut peer) = serve_peer(cluster()).await;
+    let (_served, mut peer) = serve_peer(with_connection_memory(16 << 20)).await;
     peer.ask("SETRANGE big 4000000 x", ":4000001\r\n").await;
     let round = "redis.call('select', 0) redis.call('copy', 'big', 'copy', 'db', 1) redis.call('select', 1) redis.call('flushdb')";
     peer.send(eval(&format!("redis.call('set', 'a', 1) for _ = 1, 60 do {round} end")))
         .await;
-    peer.expect("-ERR the command removes too much at once").await;
+    peer.expect("-ERR the transaction or script changes too much").await;
     peer.skip_until("\r\n").await;
     peer.ask("EXISTS a", ":0\r\n").await;
 
@@ -397,7 +416,7 @@ async fn scripts_of_eval_are_forgotten_after_many_others_but_loaded_ones_stay() 
 
 #[tokio::test(flavor = "local")]
 async fn the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again() {
-    // The shard stores 4 MiB of scripts. The interpreter has as much, and keeps a quarter of that compiled.
+    // The shard stores 4 MiB of scripts. The interpreter keeps a quarter of that compiled.
     let mut cluster = cluster();
     (cluster.spec.clients_memory_bytes_max, cluster.spec.request_bytes_max) = (Some(16 << 20), 1 << 20);
     cluster.spec.memory_bytes = 32 << 20;

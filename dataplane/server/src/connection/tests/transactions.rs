@@ -306,9 +306,21 @@ fn crc64(bytes: &[u8]) -> u64 {
         .fold(0, |crc, byte| (0..8).fold(crc ^ u64::from(*byte), shift))
 }
 
+/// Returns a cluster whose transactions may have 6 MiB, and write 8 MiB more than they have.
+fn with_small_transactions() -> ClusterLayout {
+    let spec = ClusterSpec {
+        clients_memory_bytes_max: Some(8 << 20),
+        ..ClusterSpec::default()
+    };
+    ClusterLayout { spec, ..cluster() }
+}
+
+const WRITES_TOO_MUCH: &str =
+    "-EXECABORT Transaction discarded because of: The transaction or script writes more than ";
+
 #[tokio::test(flavor = "local")]
 async fn a_transaction_that_writes_too_much_is_undone() {
-    let served = serve(cluster()).await;
+    let served = serve(with_small_transactions()).await;
     let (mut peer, mut other) = (served.connect().await, served.connect().await);
     peer.ask("SET {a}0 before", "+OK\r\n").await;
     peer.ask("MULTI", "+OK\r\n").await;
@@ -317,11 +329,8 @@ async fn a_transaction_that_writes_too_much_is_undone() {
         peer.send(restore_large(key)).await;
         peer.expect("+QUEUED\r\n").await;
     }
-    peer.ask(
-        "EXEC",
-        "-EXECABORT Transaction discarded because of: The transaction or script writes more than 10485760 bytes\r\n",
-    )
-    .await;
+    peer.ask("EXEC", WRITES_TOO_MUCH).await;
+    peer.skip_until(" bytes\r\n").await;
     // A client that waits for the undone change is answered, too.
     other.ask("GET {a}0", "$6\r\nbefore\r\n").await;
     other.ask("EXISTS {a}1 {a}2 {a}3 {a}4", ":0\r\n").await;
@@ -335,7 +344,7 @@ async fn a_transaction_that_writes_too_much_is_undone() {
 
 #[tokio::test(flavor = "local")]
 async fn copied_values_do_not_count_towards_the_limit_of_a_transaction() {
-    let (_served, mut peer) = serve_peer(cluster()).await;
+    let (_served, mut peer) = serve_peer(with_small_transactions()).await;
     peer.ask(&format!("SET {{a}}0 {}", "v".repeat(6 << 20)), "+OK\r\n")
         .await;
     peer.ask("MULTI", "+OK\r\n").await;
@@ -357,18 +366,15 @@ fn many_fields() -> Vec<u8> {
 
 #[tokio::test(flavor = "local")]
 async fn a_transaction_that_restores_very_many_short_fields_is_undone() {
-    let (_served, mut peer) = serve_peer(cluster()).await;
+    let (_served, mut peer) = serve_peer(with_small_transactions()).await;
     let hash = many_fields();
     peer.ask("MULTI", "+OK\r\n").await;
     for key in ["{a}1", "{a}2", "{a}3", "{a}4", "{a}5"] {
         peer.send(restore(key, &hash)).await;
         peer.expect("+QUEUED\r\n").await;
     }
-    peer.ask(
-        "EXEC",
-        "-EXECABORT Transaction discarded because of: The transaction or script writes more than 10485760 bytes\r\n",
-    )
-    .await;
+    peer.ask("EXEC", WRITES_TOO_MUCH).await;
+    peer.skip_until(" bytes\r\n").await;
     peer.ask("EXISTS {a}1 {a}2 {a}3 {a}4 {a}5", ":0\r\n").await;
 }
 
@@ -376,8 +382,12 @@ async fn a_transaction_that_restores_very_many_short_fields_is_undone() {
 #[tokio::test(flavor = "local")]
 async fn a_transaction_with_a_plugins_command_is_not_stopped_by_the_limit() {
     let plugins = vec![FakePlugin::new("t2", "1.0.0").layout()];
-    let (_served, mut peer) = serve_peer(ClusterLayout { plugins, ..cluster() }).await;
-    peer.ask(&format!("SET {{a}}0 {}", "v".repeat(12 << 20)), "+OK\r\n")
+    let (_served, mut peer) = serve_peer(ClusterLayout {
+        plugins,
+        ..with_small_transactions()
+    })
+    .await;
+    peer.ask(&format!("SETRANGE {{a}}0 {} v", 12 << 20), ":12582913\r\n")
         .await;
     let hash = many_fields();
     peer.ask("MULTI", "+OK\r\n").await;
@@ -418,22 +428,35 @@ async fn a_transaction_that_reaches_the_ceiling_of_the_memory_changes_nothing() 
 }
 
 #[tokio::test(flavor = "local")]
-async fn the_size_of_a_transaction_is_limited() {
-    let spec = ClusterSpec {
-        request_bytes_max: 2000,
-        ..ClusterSpec::default()
-    };
-    let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
-    let set = format!("SET a {}", "v".repeat(700));
+async fn a_transaction_may_have_three_quarters_of_the_memory_of_connections() {
+    let (_served, mut peer) = serve_peer(with_small_transactions()).await;
+    let set = format!("SET a {}", "v".repeat((1 << 20) - 200));
+    for is_too_large in [false, true] {
+        peer.ask("MULTI", "+OK\r\n").await;
+        for _ in 0..6 {
+            peer.ask(&set, "+QUEUED\r\n").await;
+        }
+        if is_too_large {
+            let refused = "-ERR the queued commands of a transaction can have at most 6291456 bytes\r\n";
+            peer.ask(&set, refused).await;
+            peer.ask("EXEC", ABORTED).await;
+        } else {
+            peer.ask("EXEC", &format!("*6\r\n{}", "+OK\r\n".repeat(6))).await;
+        }
+    }
+}
+
+/// Celery stores a result in this way.
+#[tokio::test(flavor = "local")]
+async fn a_transaction_may_have_two_of_the_largest_requests() {
+    let mut cluster = cluster();
+    cluster.spec.request_bytes_max = 8 << 20;
+    let (_served, mut peer) = serve_peer(cluster).await;
+    let result = "v".repeat((8 << 20) - 100);
     peer.ask("MULTI", "+OK\r\n").await;
-    peer.ask(&set, "+QUEUED\r\n").await;
-    peer.ask(&set, "+QUEUED\r\n").await;
-    peer.ask(
-        &set,
-        "-ERR the queued commands of a transaction can have at most 2000 bytes\r\n",
-    )
-    .await;
-    peer.ask("EXEC", ABORTED).await;
+    peer.ask(&format!("SETEX task 60 {result}"), "+QUEUED\r\n").await;
+    peer.ask(&format!("PUBLISH task {result}"), "+QUEUED\r\n").await;
+    peer.ask("EXEC", "*2\r\n+OK\r\n:0\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]

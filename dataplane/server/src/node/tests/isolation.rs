@@ -91,9 +91,47 @@ async fn scripts_of_one_tenant_use_no_more_than_its_share_of_the_memory() {
     let undo = "for i = 1, 20 do redis.call('setrange', i, 2^20, 'x') redis.call('flushdb') end while true do end";
     red.send(eval(undo)).await;
     red.expect("-ERR the node has too little memory").await;
+    // The same without a pause.
+    let mut red = connect(address(&clusters[0])).await;
+    red.send([request("MULTI"), eval(undo), request("EXEC")].concat()).await;
+    red.skip_until("because of: ").await;
+    red.expect("the node has too little memory").await;
     let mut blue = connect(address(&clusters[1])).await;
     blue.send(eval("return #('x'):rep(2^23)")).await;
     blue.expect(":8388608\r\n").await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn scripts_that_run_at_once_share_the_memory_of_their_tenant() {
+    let (world, clusters) = (World::new(), [named("red", 1), named("pink", 2)]);
+    let node = start(&world, &clusters, |options| options.clients_memory_bytes_max = 16 << 20).await;
+    let mut peers = Vec::new();
+    for cluster in &clusters {
+        let mut peer = connect(address(cluster)).await;
+        let late = "for _ = 1, 1e6 do end local s = ('x'):rep(2^23) while true do end";
+        peer.send(eval(late)).await;
+        peers.push(peer);
+    }
+    let refused = peers
+        .iter_mut()
+        .map(|peer| Box::pin(peer.expect("-ERR the script needs more than")));
+    futures::future::select_all(refused).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn exec_does_not_wait_for_more_memory_than_the_node_has() {
+    let (world, clusters) = (World::new(), neighbours());
+    let node = start(&world, &clusters, |options| options.clients_memory_bytes_max = 16 << 20).await;
+    let mut red = connect(address(&clusters[0])).await;
+    red.ask("SETRANGE large 999999 x", ":1000000\r\n").await;
+    red.ask("MULTI", "+OK\r\n").await;
+    // The estimate of the reply counts the whole value each time.
+    for _ in 0..50 {
+        red.ask("SETBIT large 0 0", "+QUEUED\r\n").await;
+    }
+    red.ask("EXEC", &format!("*50\r\n{}", ":0\r\n".repeat(50))).await;
     node.stop().await;
 }
 

@@ -300,7 +300,7 @@ impl World {
     /// Runs commands as a transaction.
     pub(super) fn transaction(&self, lines: &[String]) -> (Vec<String>, Option<Ticket>) {
         let mut turn = self.replica.begin_turn();
-        turn.begin_transaction(crate::replica::MemoryNeed::Certain, true)
+        turn.begin_transaction(crate::replica::MemoryNeed::Certain, true, 0)
             .unwrap();
         self.commands_in(turn, lines)
     }

@@ -91,7 +91,8 @@ impl Turn<'_> {
         };
         let mut host = plugin.take_host();
         host.begin(args, keys, options);
-        image.begin_undoable();
+        // The host limits the undo data.
+        image.begin_undoable(usize::MAX);
         host.swap(image, to.output);
         let clock = &self.replica.clock;
         let (host, outcome) = plugin.call(command.number(), host, || clock.boot());

@@ -17,7 +17,7 @@ use tenure_engine::{Lookups, OwnedArgs};
 use tenure_ownership::{Standing, Ticket};
 use tenure_types::BootTime;
 
-use super::{MemoryNeed, OpenTransaction, SCRIPT_BYTES_MAX, Turn};
+use super::{MemoryNeed, OpenTransaction, Turn};
 use crate::client::Client;
 use crate::replica::{Refusal, Replica, State};
 
@@ -64,11 +64,8 @@ impl Turn<'_> {
     /// Prepares for the commands of a script outside of a transaction. Its changes can be rolled back until it ends. `writes`: whether it may
     /// write.
     pub(crate) fn begin_script(&mut self, need: MemoryNeed, writes: bool) -> Result<(), Refusal> {
-        self.begin_transaction(need, writes)?;
+        self.begin_transaction(need, writes, 0)?;
         self.begin_undoable();
-        if let Some(transaction) = &mut self.transaction {
-            transaction.written_bytes_max = SCRIPT_BYTES_MAX;
-        }
         Ok(())
     }
 
@@ -219,6 +216,7 @@ impl Replica {
         let mut state = self.state.borrow_mut();
         if let Some(mut paused) = state.script.take() {
             state.image.roll_back();
+            self.undoable_bytes.set(0);
             paused.client.wake();
             paused.waiting.wake();
         }

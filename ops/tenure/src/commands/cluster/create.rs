@@ -38,8 +38,8 @@ pub(super) struct ClusterSettings {
     /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is also the minimum then.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     memory: Option<u64>,
-    /// Maximum size of a request, and of a value, up to 64MiB. Default a quarter of the memory, but from 8MiB to 32MiB,
-    /// or the value of the source cluster.
+    /// Maximum size of a request, and of a value, up to 512MiB. Default 32MiB, an eighth of the memory if that is
+    /// more, and less below 128MiB of memory; or the value of the source cluster.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     request_max: Option<u64>,
     /// Eviction policy for when the memory is full: noeviction; allkeys- or volatile- with lru, lfu, random, s3fifo,

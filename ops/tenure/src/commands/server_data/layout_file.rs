@@ -33,7 +33,7 @@ pub(super) const EXAMPLE: &str = r#"Example layout (keep it private, because it 
   memory_bytes = 268435456            # for the keys of one shard
   eviction_policy = "noeviction"      # when the memory is full
   connections_max = 10000             # maximum per replica
-  request_bytes_max = 33554432        # maximum size of a request, and of a value; at most 67108864
+  request_bytes_max = 33554432        # maximum size of a request, and of a value; at most 536870912
   clients_memory_bytes_max = 268435456  # for all connections to one replica: requests, transactions and replies
 
   [cluster.tls]                       # or plaintext = true above, for development

@@ -5,7 +5,6 @@ use crate::command::{Call, Command, specs};
 use crate::commands::Ranks;
 use crate::event::Event;
 use crate::number::integer;
-use crate::types::Value;
 use crate::{CommandError, Effect, List, ListChange, ListEnd};
 
 pub(super) const LINSERT: Command = Command::new(
@@ -67,11 +66,13 @@ fn lrem(call: &mut Call<'_>) -> Result<(), CommandError> {
     let count = integer(&call.args[2])?;
     let list = call.image.get::<&List>(key)?;
     let removed = if list.is_some_and(|list| list.iter().any(|other| other == element)) {
-        // To undo the change, the whole list is copied.
-        call.image
-            .admit_undo(key, |list: &List| std::iter::once(list.memory_bytes()))?;
         let from = if count < 0 { ListEnd::Right } else { ListEnd::Left };
         let count = count.unsigned_abs();
+        call.image.admit_undo(key, |list: &List| {
+            // The copy is a list, so it takes no allocation for each element.
+            let copied = list.range(list.span_of_equal(element, from, count));
+            std::iter::once(copied.map(|element| element.len() + 2).sum())
+        })?;
         let change = ListChange::RemoveEqual { from, count, element };
         call.image.write(Effect::change(key, change))?.removed
     } else {
