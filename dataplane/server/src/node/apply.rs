@@ -170,6 +170,8 @@ impl DataNode {
             .filter(|(stream, replica)| !is_wanted(stream, replica));
         let unwanted: Vec<_> = unwanted.map(|(stream, replica)| (*stream, replica.clone())).collect();
         for (stream, replica) in unwanted {
+            // Before the order: the worker drops this handle at once, but another one of the same socket only later.
+            let listener = replica.listener.upgrade();
             let (_done, done) = oneshot::channel();
             let remove = |orders: &mpsc::Sender<Order>| {
                 let _orders = orders.clone();
@@ -182,7 +184,7 @@ impl DataNode {
             info!(cluster = %replica.identity.cluster.name, %stream, "removing a shard");
             inventory.replicas.remove(&stream);
             // The worker may be busy for long, and another tenant may be given the port.
-            if let Some(listener) = replica.listener.upgrade() {
+            if let Some(listener) = listener {
                 listener::close(&listener);
             }
             inventory.removals.insert(stream, done);

@@ -133,9 +133,12 @@ fn named(name: &str, stream: u32) -> ClusterLayout {
     cluster
 }
 
+/// Returns an address at which a node can listen. A socket stays bound to it, so that the kernel gives its port to no other process.
 fn free_address() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.local_addr().unwrap()
+    let socket = Box::leak(Box::new(tokio::net::TcpSocket::new_v4().unwrap()));
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
 
 fn address(cluster: &ClusterLayout) -> SocketAddr {
