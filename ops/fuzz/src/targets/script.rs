@@ -32,6 +32,7 @@ pub(crate) const TARGET: Target = Target {
         err ok double map set big_number verbatim_string %b() %f[%w] %1 (.-) [^%s] %q %99.99f \\u{ \\ud83d",
 };
 
+/// Memory of the interpreter with its garbage.
 const MEMORY_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum length of code. Longer code can overflow the stack of the compiler, which has its own process in a data node.
@@ -55,7 +56,7 @@ const PROBE: &str = "return {('a'):upper(), redis.call('x')[1], rawget(_G, 'a') 
 thread_local! {
     static INTERPRETER: (Interpreter, Script) = {
         let options = Options {
-            memory_bytes_max: MEMORY_BYTES_MAX,
+            memory_bytes_max: MEMORY_BYTES_MAX / 2,
             shared_memory: None,
             version: "7.2.4",
             compiler: &(Arc::new(ShortCodeOnly) as Arc<dyn Compiler>),

@@ -1,4 +1,4 @@
-"""Large transactions, pipelines and scripts of redis-py with its default settings: see stable_url.rs.
+"""Large transactions, pipelines and scripts of redis-py: see stable_url.rs.
 
 The arguments are the URL, the CA, and a number of small commands, which scales all sizes. Fails at the first wrong reply.
 Leaves that many keys.
@@ -9,7 +9,7 @@ import time
 import redis
 
 url, ca, count = sys.argv[1], sys.argv[2], int(sys.argv[3])
-# An unoptimized server may need longer than the 5 s of the default.
+# A script that changes a million keys takes about the 5 s of the default.
 client = redis.Redis.from_url(url, ssl_ca_certs=ca, socket_timeout=60)
 request_bytes_max = int(client.config_get("proto-max-bulk-len")["proto-max-bulk-len"])
 
