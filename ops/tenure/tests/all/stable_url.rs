@@ -139,7 +139,12 @@ async fn a_million_commands_in_one_transaction_cost_no_lease() {
 /// Runs `large.py` with transactions of this many commands.
 async fn send_large_requests(count: usize) {
     let Some(libraries) = Libraries::find() else { return };
-    let plane = Plane::start("large_requests", Shape::default()).await;
+    let shape = Shape {
+        // The default of log nodes.
+        log_cap_bytes: 8 << 30,
+        ..Shape::default()
+    };
+    let plane = Plane::start("large_requests", shape).await;
     let cluster = plane.create("shop", 1);
     let (primary, _) = plane.primary("shop").await;
     let epoch = plane.shard("shop").epoch;
