@@ -412,7 +412,7 @@ fn a_script_can_not_catch_the_lack_of_memory() {
         "coroutine.wrap(fill)()",
         "coroutine.resume(coroutine.create(fill))",
         "pcall(cjson.encode, ('\\0'):rep(2^18))",
-        // These results are built outside of the interpreter.
+        // Packing fails when its buffer in Rust exceeds the script's memory.
         "local s = (' '):rep(2^18) pcall(cmsgpack.pack, {s, s, s, s, s})",
         "local s = (' '):rep(2^18) pcall(struct.pack, 'sssss', s, s, s, s, s)",
     ] {
