@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tenure_types::ClusterSpec;
+use tenure_types::{ClusterMode, ClusterSpec};
 use utoipa::ToSchema;
 
 use crate::{ClusterPlugin, Operation, Restorable, Restore};
@@ -126,6 +126,9 @@ pub struct CreateCluster {
     #[schema(minimum = 1, maximum = 500)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<u16>,
+    /// Kind of Redis server that clients see. Default: `standalone` with one shard, else `cluster`, which several shards need.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ClusterMode>,
     /// Number of replicas of each shard, in addition to its primary, 0 to 5. Default 1.
     #[schema(minimum = 0, maximum = 5)]
     #[serde(default, skip_serializing_if = "Option::is_none")]

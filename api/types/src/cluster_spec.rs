@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::EvictionPolicy;
+use crate::{ClusterMode, EvictionPolicy};
 
 /// Settings of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,9 @@ pub struct ClusterSpec {
     /// Number of shards.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub shards: u16,
+    /// Kind of Redis server that clients see. Absent only for clusters of earlier builds: `standalone` with one shard, else `cluster`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ClusterMode>,
     /// Number of replicas of each shard, in addition to its primary.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub replicas: u8,
@@ -69,6 +72,11 @@ impl ClusterSpec {
 
     /// Upper limit for [`ClusterSpec::transaction_bytes_max`]. Has space for two of the largest requests.
     pub const TRANSACTION_BYTES_MAX: u64 = Self::REQUEST_BYTES_MAX / 2 * 5;
+
+    /// Returns the mode.
+    pub fn mode(&self) -> ClusterMode {
+        self.mode.unwrap_or(ClusterMode::default_for(self.shards.into()))
+    }
 
     /// Returns the default of `request_bytes_max` for a shard with this memory: a quarter of it up to 32 MiB, then an eighth. At least 8 MiB,
     /// unless the shard is smaller.
@@ -137,6 +145,7 @@ impl Default for ClusterSpec {
     fn default() -> Self {
         Self {
             shards: 1,
+            mode: None,
             replicas: 1,
             memory_bytes: 256 << 20,
             request_bytes_max: 32 << 20,
@@ -172,6 +181,17 @@ mod tests {
             serde_json::from_str::<ClusterSpec>(other).unwrap(),
             ClusterSpec::default()
         );
+    }
+
+    #[test]
+    fn without_a_mode_only_a_cluster_with_one_shard_is_standalone() {
+        for (document, mode) in [
+            (r#"{"shards":1}"#, ClusterMode::Standalone),
+            (r#"{"shards":2}"#, ClusterMode::Cluster),
+            (r#"{"shards":1,"mode":"cluster"}"#, ClusterMode::Cluster),
+        ] {
+            assert_eq!(serde_json::from_str::<ClusterSpec>(document).unwrap().mode(), mode);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! Guarantees that numbers of different kinds cannot be mixed up; the rules for each number are methods of its type.
 //! Never reads a clock or a random source. Callers pass a [`Clock`].
 
+mod cluster_mode;
 mod cluster_spec;
 mod epoch;
 mod eviction_policy;
@@ -15,6 +16,7 @@ mod tenant_spec;
 mod time;
 mod user;
 
+pub use cluster_mode::{ClusterMode, ParseClusterModeError};
 pub use cluster_spec::{ClusterSpec, ClusterSpecError};
 pub use epoch::Epoch;
 pub use eviction_policy::{EvictionPolicy, ParseEvictionPolicyError};

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Mode of a redis-server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Mode {
-    /// Without cluster mode, like a Tenure cluster with one shard.
+    /// Without cluster mode, like a standalone cluster of Tenure.
     #[default]
     Alone,
     /// Only node of a cluster. Answers CLUSTER commands.

@@ -247,8 +247,8 @@ impl Flags {
     pub const AMPLIFIES: Self = Self(1 << 21);
     /// May write up to 5 KB more than it was sent: all digits of a floating-point number, as INCRBYFLOAT does.
     pub const WRITES_DIGITS: Self = Self(1 << 22);
-    /// Allowed only in clusters with one shard.
-    pub const ONE_SHARD: Self = Self(1 << 23);
+    /// Not allowed in cluster mode.
+    pub const STANDALONE: Self = Self(1 << 23);
     /// Runs a script, which may write.
     pub const RUNS_SCRIPT: Self = Self(1 << 24);
     /// Publishes a message. Not allowed in scripts that only read.
@@ -259,6 +259,8 @@ impl Flags {
     pub const ALLOW_PAUSED: Self = Self(1 << 27);
     /// Writes to the log on a primary, but runs on a replica, too.
     pub const MAY_REPLICATE: Self = Self(1 << 28);
+    /// Allowed in a standalone cluster, too, unlike the other commands of [`Group::Cluster`].
+    pub const BOTH_MODES: Self = Self(1 << 29);
 
     /// Combines two sets of flags.
     #[must_use]

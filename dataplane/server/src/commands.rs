@@ -62,7 +62,7 @@ fn unlisted() -> impl Iterator<Item = &'static SessionCommand> {
 }
 
 /// All session commands. Subcommands are part of their first word's command.
-const ALL: &[SessionCommand] = &[
+pub(crate) const ALL: &[SessionCommand] = &[
     discard::COMMAND,
     exec::COMMAND,
     multi::COMMAND,

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tenure_plugin_abi::Module;
-use tenure_types::{ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
+use tenure_types::{ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 
 /// Clusters of a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -163,6 +163,14 @@ pub enum LayoutError {
         /// Invalid setting.
         error: ClusterSpecError,
     },
+    /// A standalone cluster has several shards.
+    #[error("cluster {cluster}: it has {shards} shards, so its mode must be cluster")]
+    Standalone {
+        /// Name of the cluster.
+        cluster: String,
+        /// Number of shards.
+        shards: usize,
+    },
     /// A slot belongs to no shard.
     #[error("cluster {cluster}: slot {slot} is in no shard")]
     SlotMissing {
@@ -238,14 +246,14 @@ impl GatewayLayout {
 }
 
 impl ClusterLayout {
-    /// Whether the cluster has one shard. Clients can then use it like a Redis server without cluster mode.
-    pub(crate) fn has_one_shard(&self) -> bool {
-        self.shards.len() == 1
+    /// Returns the kind of Redis server that clients see.
+    pub(crate) fn mode(&self) -> ClusterMode {
+        self.spec.mode.unwrap_or(ClusterMode::default_for(self.shards.len()))
     }
 
-    /// Mode of the server, as INFO and HELLO show it.
-    pub(crate) fn mode(&self) -> &'static str {
-        if self.has_one_shard() { "standalone" } else { "cluster" }
+    /// Whether clients see a Redis server without cluster support.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.mode() == ClusterMode::Standalone
     }
 
     /// Returns the shard of a slot.
@@ -276,6 +284,10 @@ impl ClusterLayout {
             cluster: self.name.clone(),
             error,
         })?;
+        if !self.mode().allows(self.shards.len()) {
+            let (cluster, shards) = (self.name.clone(), self.shards.len());
+            return Err(LayoutError::Standalone { cluster, shards });
+        }
         let mut owned = vec![false; usize::from(tenure_engine::SLOTS)];
         for range in self.shards.iter().flat_map(|shard| &shard.slots) {
             let SlotRange { first, last } = *range;
@@ -401,6 +413,16 @@ mod tests {
             let rank = |node| shard.rank_of(NodeId::new(node), Some(NodeId::new(owner)), is_newer(node));
             assert_eq!([1, 2, 3, 4].map(rank), ranks, "owned by {owner}");
         }
+    }
+
+    #[test]
+    fn a_standalone_cluster_has_one_shard() {
+        let mut cluster = two_shards();
+        cluster.spec.mode = Some(ClusterMode::Standalone);
+        assert!(matches!(
+            cluster.check(),
+            Err(LayoutError::Standalone { shards: 2, .. })
+        ));
     }
 
     #[test]

@@ -55,7 +55,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
             let labels = [
                 ("role", role),
                 ("redis_version", REDIS_VERSION),
-                ("redis_mode", shard.cluster.mode()),
+                ("redis_mode", shard.cluster.mode().name()),
                 ("maxmemory_policy", policy),
             ];
             to.add_with(&labels, 1.0);

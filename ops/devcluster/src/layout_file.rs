@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Serialize;
 use tenure_server::{ClusterLayout, Layout, ServerCertificate, ShardLayout};
-use tenure_types::{EvictionPolicy, User};
+use tenure_types::{ClusterMode, EvictionPolicy, User};
 
 use crate::atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
 
@@ -39,6 +39,7 @@ struct ClusterText {
     name: String,
     tenant: u64,
     seed: String,
+    mode: Option<ClusterMode>,
     memory_bytes: u64,
     eviction_policy: EvictionPolicy,
     connections_max: u64,
@@ -89,6 +90,7 @@ impl ClusterText {
             name: cluster.name.clone(),
             tenant: cluster.tenant.get(),
             seed: format!("{:016x}", cluster.seed),
+            mode: spec.mode,
             memory_bytes: spec.memory_bytes,
             eviction_policy: spec.eviction_policy,
             connections_max: spec.connections_max,

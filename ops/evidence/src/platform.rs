@@ -87,7 +87,16 @@ impl Platform {
         };
         let _: IgnoredAny = shell.json(&["tenant", "create", TENANT]).await?;
         let cluster: ClusterJson = shell
-            .json(&["cluster", "create", CLUSTER, "--replicas", "2", "--wait"])
+            .json(&[
+                "cluster",
+                "create",
+                CLUSTER,
+                "--mode",
+                "cluster",
+                "--replicas",
+                "2",
+                "--wait",
+            ])
             .await?;
         let (access, stream) = cluster.into_access()?;
         Ok(Self {

@@ -24,6 +24,7 @@ fn each_endpoint_has_its_method_path_and_body() {
     let cluster = CreateCluster {
         name: "shop".to_owned(),
         shards: Some(2),
+        mode: None,
         replicas: None,
         memory_bytes: None,
         request_bytes_max: None,
@@ -88,6 +89,7 @@ fn each_endpoint_has_its_method_path_and_body() {
     );
     let restored = CreateCluster {
         shards: None,
+        mode: None,
         restore_window_seconds: Some(3600),
         archive_bytes_max: None,
         restore: Some(Restore {
@@ -271,6 +273,7 @@ fn debug_output_omits_the_body() {
     let cluster = CreateCluster {
         name: "shop".to_owned(),
         shards: None,
+        mode: None,
         replicas: None,
         memory_bytes: None,
         request_bytes_max: None,

@@ -62,6 +62,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
         state: ClusterState::Creating,
         spec: ClusterSpec {
             shards: 3,
+            mode: Some(tenure_types::ClusterMode::Cluster),
             replicas: 1,
             memory_bytes: 1 << 40,
             request_bytes_max: 64 << 20,

@@ -118,11 +118,8 @@ pub(super) fn begin(
         if !may_write && !flags.no_writes {
             return Err(SessionError::ScriptWrites);
         }
-        if flags.no_cluster && !call.replica.cluster().has_one_shard() {
+        if flags.no_cluster && !call.replica.cluster().is_standalone() {
             return Err(SessionError::ScriptNotOnCluster);
-        }
-        if writes {
-            call.turn.can_run(Flags::WRITE)?;
         }
         if !flags.allow_stale {
             call.turn.can_answer(Flags::NONE)?;

@@ -84,7 +84,7 @@ fn answer(call: &mut SessionCall<'_, '_>) {
         Protocol::Resp2 => 2,
         Protocol::Resp3 => 3,
     };
-    let mode = call.replica.cluster().mode();
+    let mode = call.replica.cluster().mode().name();
     let reply = &mut *call.reply;
     reply.map(7);
     // Client libraries check for this name.

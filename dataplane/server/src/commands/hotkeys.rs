@@ -109,6 +109,9 @@ fn options(call: &SessionCall<'_, '_>) -> Result<HotKeysOptions, CommandError> {
         } else if is(option, "sample") {
             options.sample_ratio = number(value, i32::MAX as usize, "SAMPLE ratio must be positive")?;
         } else if is(option, "slots") {
+            if call.replica.cluster().is_standalone() {
+                return Err(invalid("SLOTS parameter cannot be used in non-cluster mode"));
+            }
             let count = number(value, SLOTS.into(), "SLOTS count must be between 1 and 16384")?;
             let own = own_slots(call);
             for _ in 0..count {

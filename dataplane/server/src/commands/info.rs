@@ -131,16 +131,22 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_one_shard_says_that_it_is_a_plain_server_with_cluster_commands() {
-        let mut one = layout();
-        one.shards.truncate(1);
-        let mut server = Server::of(one);
-        let text = server.run("INFO");
-        assert!(
-            text.contains("redis_mode:standalone\r\n") && text.contains("cluster_enabled:1\r\n"),
-            "{text}"
-        );
-        assert!(server.run("HELLO").contains(r#""mode" "standalone""#));
+    fn info_hello_and_config_agree_on_the_mode() {
+        for (mode, number, word) in [("standalone", 0, "no"), ("cluster", 1, "yes")] {
+            let mut one = layout();
+            one.shards.truncate(1);
+            one.spec.mode = mode.parse().ok();
+            let mut server = Server::of(one);
+            let text = server.run("INFO");
+            assert!(text.contains(&format!("redis_mode:{mode}\r\n")), "{text}");
+            assert!(text.contains(&format!("cluster_enabled:{number}\r\n")), "{text}");
+            assert!(server.run("HELLO").contains(&format!(r#""mode" "{mode}""#)));
+            assert!(
+                server
+                    .run("CONFIG GET cluster-enabled")
+                    .contains(&format!(r#""{word}""#))
+            );
+        }
     }
 
     #[test]

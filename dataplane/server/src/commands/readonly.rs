@@ -1,16 +1,22 @@
 //! READONLY and READWRITE: whether a connection reads from a replica, which may be behind its primary.
 
-use tenure_engine::command::specs;
+use tenure_engine::command::{Flags, specs};
 
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const READONLY: SessionCommand = SessionCommand::new(
-    specs::READONLY.doc("Allows reads from a replica, which may lag behind its primary.", "O(1)"),
+    specs::READONLY
+        .with(Flags::BOTH_MODES)
+        .doc("Allows reads from a replica, which may lag behind its primary.", "O(1)"),
     readonly,
 );
 
-pub(super) const READWRITE: SessionCommand =
-    SessionCommand::new(specs::READWRITE.doc("Ends READONLY mode.", "O(1)"), readwrite);
+pub(super) const READWRITE: SessionCommand = SessionCommand::new(
+    specs::READWRITE
+        .with(Flags::BOTH_MODES)
+        .doc("Ends READONLY mode.", "O(1)"),
+    readwrite,
+);
 
 fn readonly(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.session.readonly = true;

@@ -4,7 +4,7 @@
 //! the reason. FAILOVER of Redis pauses clients in the same way. Leaves to the connection which requests wait, and to `life`, `follow`
 //! and `own` when the wait starts.
 //!
-//! Clients that came by the stable address of a cluster with one shard know no redirections. They are disconnected instead, and reach the
+//! Clients that came by the stable address of a standalone cluster know no redirections. They are disconnected instead, and reach the
 //! primary when they connect again. Before a planned change, `vacate` has sent them away.
 
 use std::cell::{Cell, RefCell};
@@ -116,7 +116,7 @@ impl Replica {
             // The error that others get says what is wrong with the primary.
             Standing::Loading | Standing::Broken => is_elsewhere(),
         };
-        is_left && self.cluster().has_one_shard()
+        is_left && self.cluster().is_standalone()
     }
 
     /// Whether the replica owns the shard, and answers forwarded clients now or after a short wait.

@@ -93,7 +93,7 @@ impl Replica {
 
     /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
     pub(crate) fn accept_forwarded(&self) -> bool {
-        let serves = self.serves_soon() || !self.cluster().has_one_shard();
+        let serves = self.serves_soon() || !self.cluster().is_standalone();
         let accepts = serves && self.vacating.change.borrow().is_none();
         if accepts {
             self.vacating.accepted_at.set(Some(Instant::now()));
@@ -149,7 +149,7 @@ impl Replica {
 
     /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
-        self.end_untold(|client| client.is_forwarded() && self.cluster().has_one_shard());
+        self.end_untold(|client| client.is_forwarded() && self.cluster().is_standalone());
     }
 
     /// Runs no further request of these clients, except of those that close their connections themselves.

@@ -357,23 +357,18 @@ impl Dispatch<'_, '_> {
             let command = command.name();
             return Err(Rejection::Subscribed { command });
         }
-        if spec.flags.has(Flags::ONE_SHARD)
-            && let shards @ 2.. = self.routes.cluster().shards.len()
-        {
-            let command = spec.name.to_ascii_uppercase();
-            return Err(SessionError::SeveralShards { command, shards }.into());
-        }
         let transaction = self.session.transaction.as_deref();
         if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
             return Err(Rejection::NotInTransaction);
         }
         let mut slots = KeySlots::of(&spec, args);
-        self.routes
-            .check(slots, &spec, self.turn.standing(), self.session.readonly)?;
+        self.check_route(slots, &spec, self.session.readonly)?;
         if let Some(transaction) = transaction.filter(|_| spec.flags.has(Flags::RUNS_QUEUE)) {
             slots = self.admit_exec(transaction)?;
         }
-        if matches!(slots, KeySlots::Several(_)) || spec.flags.has(Flags::ONE_SHARD) {
+        if matches!(slots, KeySlots::Several(_))
+            || spec.flags.has(Flags::STANDALONE) && self.routes.cluster().is_standalone()
+        {
             self.replica.note_crossed_slots();
         }
         match command {
@@ -396,8 +391,7 @@ impl Dispatch<'_, '_> {
             .fold(KeySlots::None, KeySlots::and);
         self.routes.check_together(all)?;
         for queued in queue {
-            let (spec, readonly) = (queued.command.spec(), self.session.readonly);
-            self.routes.check(queued.slots, &spec, self.turn.standing(), readonly)?;
+            self.check_route(queued.slots, &queued.command.spec(), self.session.readonly)?;
         }
         Ok(all)
     }
@@ -440,7 +434,8 @@ impl Dispatch<'_, '_> {
         let (began, before) = (self.turn.looked_at(), self.output.len());
         let spec = command.spec();
         self.has_run_write |= spec.flags.may_write();
-        let mut outcome = self.run(command, args);
+        let allowed = self.routes.check_mode(&spec).map_err(Rejection::from);
+        let mut outcome = allowed.and_then(|()| self.run(command, args));
         let (runs_queue, runs_script) = (
             matches!(outcome, Ok(Then::RunQueue)),
             matches!(outcome, Ok(Then::RunScript)),

@@ -110,8 +110,10 @@ pub(crate) enum SessionError {
     )]
     HelloBeforeAuth,
     /// The shards of a cluster can't swap databases at the same moment.
-    #[error("ERR {command} is allowed only in clusters with one shard, and this one has {shards}")]
-    SeveralShards { command: String, shards: usize },
+    #[error("ERR {command} is not allowed in cluster mode")]
+    NeedsStandalone { command: String },
+    #[error("ERR This instance has cluster support disabled")]
+    NeedsClusterMode,
     /// `what` is `Client names` or an attribute of CLIENT SETINFO.
     #[error("ERR {what} cannot contain spaces, newlines or special characters.")]
     NotPrintable { what: &'static str },

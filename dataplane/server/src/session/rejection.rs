@@ -47,6 +47,9 @@ pub(crate) enum Rejection {
     CrossSlot,
     #[error("MOVED {} {}:{}", slot.get(), address.ip(), address.port())]
     Moved { slot: Slot, address: SocketAddr },
+    /// MOVED as Valkey sends it without cluster mode.
+    #[error("REDIRECT {}:{}", address.ip(), address.port())]
+    Redirect { address: SocketAddr },
     #[error("CLUSTERDOWN Hash slot not served")]
     SlotNotServed,
     /// EXEC itself was rejected.
@@ -81,7 +84,10 @@ impl Rejection {
 
     /// Whether the error is about slots, such as MOVED. EXEC returns it unchanged.
     pub(super) fn is_redirection(&self) -> bool {
-        matches!(self, Self::CrossSlot | Self::Moved { .. } | Self::SlotNotServed)
+        matches!(
+            self,
+            Self::CrossSlot | Self::Moved { .. } | Self::Redirect { .. } | Self::SlotNotServed
+        )
     }
 
     /// Returns the limit in bytes that the reply exceeded, if the request failed because its reply was too long. `None`
@@ -132,6 +138,7 @@ impl Rejection {
             | Self::TransactionTooLarge { .. }
             | Self::CrossSlot
             | Self::Moved { .. }
+            | Self::Redirect { .. }
             | Self::SlotNotServed
             | Self::Exec { .. }
             | Self::Refused(_)

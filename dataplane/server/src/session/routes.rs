@@ -1,18 +1,18 @@
-//! Routing of requests to shards.
+//! Routing of requests to shards, and the differences between the modes of a cluster.
 //!
 //! Guarantees that a command runs only on the shard that has the slot of its keys, and that a replica executes it only if
-//! the client has allowed that. In a cluster with several shards, all keys of a request must be in one slot, as in Redis
-//! Cluster. A cluster with one shard is like a Redis server without cluster mode: any keys may meet. Each turn uses the
-//! layout as it is when the turn begins.
+//! the client has allowed that. In cluster mode, all keys of a request must be in one slot, however many shards there are.
+//! In a standalone cluster any keys may meet, and clients of the URL get no redirection. Each turn uses the layout as it
+//! is when the turn begins.
 
 use std::sync::Arc;
 
-use tenure_engine::command::{Begin, BorrowedSpec, Find, Flags, KeySpec};
+use tenure_engine::command::{Begin, BorrowedSpec, Find, Flags, Group, KeySpec};
 use tenure_engine::{Args, Slot, key_slot, prefix_slot};
 use tenure_ownership::Standing;
-use tenure_types::NodeId;
+use tenure_types::{ClusterMode, NodeId};
 
-use super::Rejection;
+use super::{Dispatch, Rejection, SessionError};
 use crate::layout::{ClusterLayout, ShardLayout};
 use crate::replica::Replica;
 
@@ -52,16 +52,30 @@ impl Routes {
         self.own().is_some_and(|own| own.has(slot.get()))
     }
 
+    /// Checks whether the mode of the cluster has this command. As in Redis, that is done when it runs, not when it is queued.
+    pub(super) fn check_mode(&self, spec: &BorrowedSpec<'_>) -> Result<(), SessionError> {
+        match self.cluster.mode() {
+            ClusterMode::Standalone if spec.group == Group::Cluster && !spec.flags.has(Flags::BOTH_MODES) => {
+                Err(SessionError::NeedsClusterMode)
+            }
+            ClusterMode::Cluster if spec.flags.has(Flags::STANDALONE) => {
+                let command = spec.name.to_ascii_uppercase();
+                Err(SessionError::NeedsStandalone { command })
+            }
+            ClusterMode::Standalone | ClusterMode::Cluster => Ok(()),
+        }
+    }
+
     /// Checks whether keys in these slots may meet in one request or transaction.
     pub(super) fn check_together(&self, slots: KeySlots) -> Result<(), Rejection> {
         match slots {
-            KeySlots::Several(_) if !self.cluster.has_one_shard() => Err(Rejection::CrossSlot),
+            KeySlots::Several(_) if !self.cluster.is_standalone() => Err(Rejection::CrossSlot),
             KeySlots::None | KeySlots::One(_) | KeySlots::Several(_) => Ok(()),
         }
     }
 
     /// Checks whether a command with keys in these slots may run here. Returns a redirection if not.
-    pub(super) fn check(
+    fn check(
         &self,
         slots: KeySlots,
         spec: &BorrowedSpec<'_>,
@@ -89,6 +103,8 @@ impl Routes {
             {
                 Ok(())
             }
+            // A script is redirected when it tries to write.
+            Standing::Replica if reads_replicas && spec.flags.has(Flags::RUNS_SCRIPT) => Ok(()),
             // The layout still names this node as the primary. A redirection would lead back here.
             Standing::Replica if !is_primary_elsewhere => Err(Rejection::SlotNotServed),
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Replica => {
@@ -99,6 +115,31 @@ impl Routes {
 
     fn own(&self) -> Option<&ShardLayout> {
         self.cluster.shards.get(self.own?)
+    }
+}
+
+impl Dispatch<'_, '_> {
+    /// Checks whether a command with keys in these slots may run here. If not, returns a redirection in a form that the client knows.
+    /// `reads_replicas`: whether a replica may answer a read.
+    pub(super) fn check_route(
+        &self,
+        slots: KeySlots,
+        spec: &BorrowedSpec<'_>,
+        reads_replicas: bool,
+    ) -> Result<(), Rejection> {
+        let checked = self.routes.check(slots, spec, self.turn.standing(), reads_replicas);
+        checked.map_err(|rejection| match rejection {
+            _ if !self.routes.cluster.is_standalone() => rejection,
+            // It would have been disconnected if another node were the primary. The error says why there is none.
+            _ if self.client.is_forwarded() => {
+                let refusal = self.turn.can_run(Flags::WRITE).err();
+                refusal.map_or(Rejection::SlotNotServed, Rejection::from)
+            }
+            Rejection::Moved { address, .. } if self.client.info.borrow().follows_redirects => {
+                Rejection::Redirect { address }
+            }
+            _ => rejection,
+        })
     }
 }
 

@@ -167,10 +167,13 @@ impl ScriptHost<'_, '_, '_> {
             return Err(CallError::ReadOnly);
         }
         let slots = self.dispatch.admit(&command, args);
-        let slots = slots.map_err(|rejection| match rejection.is_redirection() {
-            true => CallError::NotLocal,
-            false => CallError::Rejected(rejection),
+        let slots = slots.map_err(|rejection| match rejection {
+            // This is a replica, so the script has changed nothing. The primary can run it again.
+            Rejection::Moved { slot, .. } if self.dispatch.routes.has(slot) => CallError::Rejected(rejection),
+            Rejection::Moved { .. } | Rejection::CrossSlot | Rejection::SlotNotServed => CallError::NotLocal,
+            _ => CallError::Rejected(rejection),
         })?;
+        self.dispatch.routes.check_mode(&spec).map_err(Rejection::from)?;
         self.slots = self.slots.and(slots);
         if let KeySlots::Several(_) = self.slots {
             if !self.may_cross_slots && self.dispatch.routes.check_together(self.slots).is_err() {
@@ -232,13 +235,18 @@ impl Dispatch<'_, '_> {
         let _inside = Inside::enter(self.routes.cluster().tenant, TenantCode::Scripts);
         let in_transaction = self.session.runs_queue;
         if script.request.is_none() {
+            script.slots = KeySlots::of(&command.spec(), args);
+            if script.writes && script.script.flags.is_strict {
+                // It has declared that it writes.
+                self.check_route(script.slots, &command.spec(), false)?;
+                self.turn.can_run(Flags::WRITE).map_err(SessionError::from)?;
+            }
             if !in_transaction {
                 self.turn.begin_script(script.memory_need(), script.writes)?;
             }
             if script.script.flags.allow_oom {
                 self.turn.allow_full_memory();
             }
-            script.slots = KeySlots::of(&command.spec(), args);
         }
         // Replicas apply records between two turns, and other commands of a transaction follow in this one.
         let may_pause = !in_transaction && self.turn.standing() == Standing::Primary;
@@ -362,30 +370,34 @@ impl Dispatch<'_, '_> {
 }
 
 impl Rejection {
-    /// Whether the transaction or script in which this error occurs is rolled back: it has exceeded a limit of the platform.
+    /// Whether the transaction or script in which this error occurs is rolled back: it has exceeded a limit of the platform,
+    /// or must run on the primary.
     pub(super) fn undoes_all(&self) -> bool {
         matches!(
             self,
-            Self::Refused(
-                Refusal::TurnFull { .. }
-                    | Refusal::NoMemoryForChanges { .. }
-                    | Refusal::Command(
-                        CommandError::UndoTooLarge { .. }
-                            | CommandError::ReplyTooLong { .. }
-                            | CommandError::ResultTooLarge { .. }
-                            | CommandError::NoLogSpace
-                    )
-            ) | Self::Session(
-                SessionError::Script(ScriptError::Stopped(_))
-                    | SessionError::ScriptRefused(_)
-                    | SessionError::ScriptWritesTooSlow
-                    | SessionError::ScriptsOff
-                    | SessionError::Refused(
-                        Refusal::TurnFull { .. }
-                            | Refusal::NoMemoryForChanges { .. }
-                            | Refusal::Command(CommandError::UndoTooLarge { .. })
-                    )
-            )
+            Self::Moved { .. }
+                | Self::Redirect { .. }
+                | Self::Refused(
+                    Refusal::TurnFull { .. }
+                        | Refusal::NoMemoryForChanges { .. }
+                        | Refusal::Command(
+                            CommandError::UndoTooLarge { .. }
+                                | CommandError::ReplyTooLong { .. }
+                                | CommandError::ResultTooLarge { .. }
+                                | CommandError::NoLogSpace
+                        )
+                )
+                | Self::Session(
+                    SessionError::Script(ScriptError::Stopped(_))
+                        | SessionError::ScriptRefused(_)
+                        | SessionError::ScriptWritesTooSlow
+                        | SessionError::ScriptsOff
+                        | SessionError::Refused(
+                            Refusal::TurnFull { .. }
+                                | Refusal::NoMemoryForChanges { .. }
+                                | Refusal::Command(CommandError::UndoTooLarge { .. })
+                        )
+                )
         )
     }
 }

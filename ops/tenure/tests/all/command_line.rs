@@ -41,6 +41,7 @@ fn an_invalid_command_line_is_exit_code_2_and_a_hint() {
         &["dev", "--memory", "much"],
         &["dev", "--shards", "-1"],
         &["dev", "--shards", "0"],
+        &["dev", "--shards", "2", "--mode", "standalone"],
         &["dev", "--replicas", "3"],
         &["dev", "--base-port", "65500"],
         &["log", "bootstrap", "--out", "a"],

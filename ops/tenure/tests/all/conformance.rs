@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use tenure_compat::{Fuzzer, Mode, Purpose, Reference, Report, Script, Target, compare, seeds};
 
 use tenure_devcluster::{LogNodesOptions, Process, Profile};
+use tenure_types::ClusterMode;
 
 use crate::support::redis_server::program;
 use crate::support::shard::Shards;
@@ -24,23 +25,22 @@ const DIFFERENCES_MAX: usize = 10;
 
 #[tokio::test]
 async fn a_shard_answers_as_redis_does() {
-    let shards = Shards::start_plain().await;
-    let (_, address) = shards.addresses()[0];
-
-    let compared = tokio::task::spawn_blocking(move || {
-        let [cluster, alone] = [Mode::Cluster, Mode::Alone].map(|mode| Reference::start_in(mode).unwrap());
-        let mut report = Report::default();
-        for script in Script::all().unwrap() {
-            let reference = match script.mode() {
-                Mode::Cluster => &cluster,
-                Mode::Alone => &alone,
-            };
-            report.add(compare(&script, &Target::open(address), reference.target()).unwrap());
-        }
-        report
-    });
-    let report = compared.await.unwrap();
-    assert!(report.is_clean(), "{report}");
+    for (ours, theirs) in [
+        (ClusterMode::Standalone, Mode::Alone),
+        (ClusterMode::Cluster, Mode::Cluster),
+    ] {
+        let shards = Shards::start_plain(ours).await;
+        let target = Target::open(shards.addresses()[0].1);
+        let compared = tokio::task::spawn_blocking(move || {
+            let (reference, mut report) = (Reference::start_in(theirs).unwrap(), Report::default());
+            for script in Script::all().unwrap().iter().filter(|script| script.mode() == theirs) {
+                report.add(compare(script, &target, reference.target()).unwrap());
+            }
+            report
+        });
+        let report = compared.await.unwrap();
+        assert!(report.is_clean(), "{report}");
+    }
 }
 
 /// `TENURE_SEED=7 cargo test -p tenure --test all random_commands` repeats a sequence. See [`seeds`] for longer runs.
@@ -75,6 +75,7 @@ async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {
         };
         let shards = Shards::start_on(adjust_log, 1, 1, 0, |options| {
             options.profile = Profile::Conservative;
+            options.clusters[0].spec.mode = Some(ClusterMode::Standalone);
             options.clusters[0].tls = false;
             options.clusters[0].password = None;
         })
@@ -116,7 +117,7 @@ fn log_folder() -> TempDir {
 
 #[tokio::test]
 async fn redis_exporter_shows_every_family_that_it_shows_for_redis() {
-    let shards = Shards::start_plain().await;
+    let shards = Shards::start_plain(ClusterMode::Standalone).await;
     let (_, address) = shards.addresses()[0];
     let reference = tokio::task::spawn_blocking(Reference::start).await.unwrap().unwrap();
 

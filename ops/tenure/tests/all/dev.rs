@@ -56,6 +56,7 @@ async fn dev_json_has_the_documented_keys_and_is_private() {
     let port = |node: u16, round: u16| dev.base_port + 100 + node + 3 * round;
     let on = |node: u16, round: u16| json!({"node": format!("data-{node}"), "addr": format!("127.0.0.1:{}", port(node, round))});
     let cluster = &found["clusters"][0];
+    assert_eq!(cluster["mode"], "cluster");
     assert_eq!(cluster["endpoints"].as_array().unwrap().len(), 4);
     let [first, second] = &cluster["shards"].as_array().unwrap()[..] else {
         panic!("{cluster}");

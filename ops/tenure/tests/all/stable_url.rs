@@ -37,7 +37,7 @@ async fn clients_without_cluster_support_go_on_after_every_change_of_the_primary
         ..Shape::default()
     };
     let mut plane = Plane::start("stable_url", shape).await;
-    let url = plane.create("shop", 1).stable_url;
+    let url = plane.create_standalone("shop", 1).stable_url;
     let (clients, _) = libraries.start_all(&url, &plane).await;
 
     let (first, _) = plane.primary("shop").await;
@@ -88,7 +88,7 @@ async fn planned_changes_stay_invisible_twenty_times() {
 async fn change_as_planned(rounds: usize) {
     let Some(libraries) = Libraries::find() else { return };
     let mut plane = Plane::start("planned_changes", Shape::default()).await;
-    let url = plane.create("shop", 1).stable_url;
+    let url = plane.create_standalone("shop", 1).stable_url;
     let (clients, all) = libraries.start_all(&url, &plane).await;
     let hosts: Vec<_> = plane
         .shard("shop")
@@ -145,7 +145,7 @@ async fn send_large_requests(count: usize) {
         ..Shape::default()
     };
     let plane = Plane::start("large_requests", shape).await;
-    let cluster = plane.create("shop", 1);
+    let cluster = plane.create_standalone("shop", 1);
     let (primary, _) = plane.primary("shop").await;
     let epoch = plane.shard("shop").epoch;
     let python = libraries.0.join("venv/bin/python");
@@ -165,7 +165,7 @@ async fn send_large_requests(count: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_primary_drops_the_clients_behind_a_frozen_node() {
     let plane = Plane::start("frozen_forwarder", Shape::default()).await;
-    let cluster = plane.create("shop", 0);
+    let cluster = plane.create_standalone("shop", 0);
     let (primary, replica) = plane.primary("shop").await;
     let direct = cluster.connection_to(replica.address.parse().unwrap()).await.unwrap();
     let blocked = async || {

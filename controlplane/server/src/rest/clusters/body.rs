@@ -4,7 +4,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tenure_admin::CreateCluster;
 use tenure_control_model::{ApiKey, PluginVersion};
-use tenure_types::{ClusterSpec, EvictionPolicy, User};
+use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy, User};
 
 use crate::rest::body::{Field, Part, is_whole};
 use crate::rest::problem::{ApiError, Code};
@@ -38,6 +38,12 @@ pub(super) const FIELDS: &[Field] = &[
         optional: true,
         rule: "a whole number from 1 to 500",
         is_valid: |value| is_whole(value, 1..=SHARDS_MAX),
+    },
+    Field {
+        name: "mode",
+        optional: true,
+        rule: "standalone or cluster",
+        is_valid: |value| value.as_str().is_some_and(|name| name.parse::<ClusterMode>().is_ok()),
     },
     Field {
         name: "replicas",
@@ -141,6 +147,7 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
     let CreateCluster {
         name: _,
         shards,
+        mode,
         replicas,
         memory_bytes,
         request_bytes_max,
@@ -151,6 +158,12 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
         restore: _,
         password: _,
     } = requested;
+    let shards = shards.unwrap_or(default.shards);
+    if mode.is_some_and(|mode| !mode.allows(shards.into())) {
+        let rule = format!("cluster for {shards} shards: a standalone cluster has one shard");
+        return Err(ApiError::invalid_field("/mode", rule));
+    }
+    let mode = mode.or(source.map(ClusterSpec::mode));
     let memory_bytes = memory_bytes.unwrap_or(default.memory_bytes);
     // A write is in memory up to four times on its way to the log, and a node reserves nothing for that.
     let largest = (memory_bytes / 4).max(64 * MIB).min(memory_bytes);
@@ -163,7 +176,9 @@ pub(super) fn spec(requested: &CreateCluster, source: Option<&ClusterSpec>) -> R
     // A plugin's name is no policy: `allkeys-lru` is used while the plugin cannot run, and after it is detached.
     let policy = |name: &String| name.parse().unwrap_or(EvictionPolicy::AllKeysLru);
     let spec = ClusterSpec {
-        shards: shards.unwrap_or(default.shards),
+        shards,
+        // Always stored, so that it stays when the number of shards changes.
+        mode: Some(mode.unwrap_or(ClusterMode::default_for(shards.into()))),
         replicas: replicas.unwrap_or(default.replicas),
         memory_bytes,
         request_bytes_max: request_bytes_max.unwrap_or_else(|| ClusterSpec::request_bytes_default(memory_bytes)),

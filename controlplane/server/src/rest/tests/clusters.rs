@@ -72,12 +72,35 @@ async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
 }
 
 #[tokio::test]
+async fn several_shards_need_cluster_mode_and_one_may_have_it() {
+    let platform = TestPlatform::new().await;
+    platform.tenant("demo").await;
+    let path = format!("{CLUSTERS}?dry_run=true");
+    for (shards, mode, expected) in [
+        (2, None, Some("cluster")),
+        (1, Some("cluster"), Some("cluster")),
+        (2, Some("standalone"), None),
+        (1, Some("sentinel"), None),
+    ] {
+        let body = json!({"name": "shop", "password": PASSWORD, "shards": shards, "mode": mode});
+        let reply = platform.post(&path, &body).await;
+        assert_eq!(
+            reply.body["cluster"]["spec"]["mode"].as_str(),
+            expected,
+            "{}",
+            reply.text
+        );
+        assert_eq!(reply.text.contains("/mode"), expected.is_none(), "{}", reply.text);
+    }
+}
+
+#[tokio::test]
 async fn absent_fields_have_defaults() {
     let platform = TestPlatform::new().await;
     platform.tenant("demo").await;
     let body = json!({"name": "shop", "password": PASSWORD, "shards": null});
     let created = platform.post(CLUSTERS, &body).await;
-    let spec = json!({"shards": 1, "replicas": 1, "memory_bytes": 268_435_456, "request_bytes_max": 33_554_432,
+    let spec = json!({"shards": 1, "mode": "standalone", "replicas": 1, "memory_bytes": 268_435_456, "request_bytes_max": 33_554_432,
                "eviction_policy": "noeviction", "tls": true, "restore_window_seconds": 86_400, "connections_max": 10_000});
     assert_eq!(created.body["cluster"]["spec"], spec);
     // A quarter of a small shard and an eighth of a large one, within the limits.

@@ -1,12 +1,12 @@
 //! SWAPDB: swaps all keys of two databases.
-//! Leaves to the server: to refuse it in clusters with several shards, which couldn't swap at the same moment.
+//! Leaves to the server: to refuse it in cluster mode, because several shards couldn't swap at the same moment.
 
 use crate::command::{Command, Flags, specs};
 use crate::{CommandError, DatabaseNumber, Effect};
 
 pub(super) const SWAPDB: Command = Command::new(
     specs::SWAPDB
-        .with(Flags::ALL_KEYS.and(Flags::ONE_SHARD))
+        .with(Flags::ALL_KEYS.and(Flags::STANDALONE))
         .doc("Swaps the keys of two databases.", "O(1)"),
     |call| {
         let one = parse(&call.args[1], "first")?;

@@ -1,4 +1,4 @@
-//! CLIENT CAPA, NO-EVICT and NO-TOUCH: accepted, but without effect.
+//! CLIENT CAPA, and NO-EVICT and NO-TOUCH, which are accepted but have no effect.
 //!
 //! NO-EVICT can't protect a connection: if all connections of a shard together use too much memory, the largest one is
 //! closed. Otherwise one tenant could exhaust the node's memory. NO-TOUCH would not change any reply, so accesses
@@ -11,7 +11,7 @@ use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const CAPA: SessionCommand = SessionCommand::new(
     newer::CLIENT_CAPA.doc(
-        "Announces capabilities of the client, which only CLIENT LIST shows.",
+        "Announces capabilities of the client. With REDIRECT, a replica of a standalone cluster sends that instead of MOVED.",
         "O(1)",
     ),
     |call| {

@@ -20,7 +20,6 @@ const FIXED: &[(&str, &str)] = &[
     ("bind", "*"),
     ("busy-reply-threshold", "5000"),
     ("cluster-allow-reads-when-down", "no"),
-    ("cluster-enabled", "yes"),
     ("cluster-node-timeout", "15000"),
     ("cluster-require-full-coverage", "yes"),
     ("databases", "16"),
@@ -156,12 +155,14 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
         None => (port, 0),
     };
     let link_bytes_max = link_unread_bytes_max(limit(spec.clients_memory_bytes()));
+    let cluster_enabled = if view.cluster().is_standalone() { "no" } else { "yes" };
     let own = [
         (
             "client-output-buffer-limit",
             format!("normal 0 0 0 slave {link_bytes_max} 0 0 pubsub {UNREAD_BYTES_MAX} 0 0"),
         ),
         ("client-query-buffer-limit", spec.request_bytes_max.to_string()),
+        ("cluster-enabled", cluster_enabled.to_owned()),
         ("maxclients", spec.connections_max.to_string()),
         ("maxmemory-clients", spec.clients_memory_bytes().to_string()),
         ("maxmemory", spec.memory_bytes.to_string()),

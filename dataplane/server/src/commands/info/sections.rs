@@ -394,10 +394,9 @@ fn hot_keys(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "hotkeys-tracking-active", u8::from(is_active));
 }
 
-fn cluster(_call: &mut SessionCall<'_, '_>, text: &mut String) {
-    // Programs read this before they send CLUSTER commands, which answer in every cluster. Those that want to know whether keys of
-    // different slots may meet read `redis_mode`.
-    line(text, "cluster_enabled", 1);
+fn cluster(call: &mut SessionCall<'_, '_>, text: &mut String) {
+    let is_enabled = !call.replica.cluster().is_standalone();
+    line(text, "cluster_enabled", u8::from(is_enabled));
 }
 
 fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {

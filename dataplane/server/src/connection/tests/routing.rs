@@ -1,6 +1,7 @@
 //! Redirections to other shards and nodes.
 
-use tenure_types::NodeId;
+use tenure_engine::command::{Flags, Group};
+use tenure_types::{ClusterMode, NodeId};
 
 use crate::layout::ClusterLayout;
 use crate::testing::{ELSEWHERE, cluster, serve_peer, two_shards, until};
@@ -41,7 +42,7 @@ async fn all_keys_of_a_transaction_must_be_in_one_slot() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn in_a_cluster_with_one_shard_any_keys_may_meet() {
+async fn in_a_standalone_cluster_any_keys_may_meet() {
     let (served, mut peer) = serve_peer(cluster()).await;
     let crossed_at = || served.replica.report().slots_crossed_at;
     peer.ask("MSET {b}1 1 {b}2 2", "+OK\r\n").await;
@@ -60,25 +61,52 @@ async fn in_a_cluster_with_one_shard_any_keys_may_meet() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_cluster_with_several_shards_has_databases_but_cannot_swap_them() {
-    let (_served, mut peer) = serve_peer(two_shards()).await;
+async fn in_cluster_mode_even_one_shard_keeps_slots_apart_and_cannot_swap_databases() {
+    let mut cluster = cluster();
+    cluster.spec.mode = Some(ClusterMode::Cluster);
+    let (_served, mut peer) = serve_peer(cluster).await;
+    peer.ask("MGET b c", CROSS_SLOT).await;
+    peer.ask("CLUSTER KEYSLOT b", ":3300\r\n").await;
     peer.ask("SELECT 5", "+OK\r\n").await;
     peer.ask("SET b 1", "+OK\r\n").await;
     peer.ask("MOVE b 6", ":1\r\n").await;
-    let refused = "-ERR SWAPDB is allowed only in clusters with one shard, and this one has 2\r\n";
+    let refused = "-ERR SWAPDB is not allowed in cluster mode\r\n";
     peer.ask("SWAPDB 5 6", refused).await;
+    peer.ask("EVAL return(redis.pcall('swapdb',5,6)) 0", refused).await;
     peer.ask("MULTI", "+OK\r\n").await;
-    peer.ask("SWAPDB 5 6", refused).await;
-    peer.ask(
-        "EXEC",
-        "-EXECABORT Transaction discarded because of previous errors.\r\n",
-    )
-    .await;
+    peer.ask("SWAPDB 5 6", "+QUEUED\r\n").await;
+    peer.ask("EXEC", &format!("*1\r\n{refused}")).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_standalone_cluster_has_no_cluster_commands_except_readonly_and_readwrite() {
+    let (_served, mut peer) = serve_peer(cluster()).await;
+    let disabled = "-ERR This instance has cluster support disabled\r\n";
+    let specs = crate::commands::ALL
+        .iter()
+        .flat_map(|command| match command.subcommands {
+            [] => std::slice::from_ref(command),
+            subcommands => subcommands,
+        });
+    let specs = specs.map(|command| &command.spec);
+    for spec in specs.filter(|spec| spec.group == Group::Cluster) {
+        let mut words: Vec<_> = spec.name.split('|').collect();
+        while !spec.arity.allows(words.len()) {
+            words.push("0");
+        }
+        let is_allowed = matches!(spec.name, "readonly" | "readwrite");
+        assert_eq!(spec.flags.has(Flags::BOTH_MODES), is_allowed);
+        peer.ask(&words.join(" "), if is_allowed { "+OK\r\n" } else { disabled })
+            .await;
+    }
+    peer.ask("CLUSTER SLOTS", disabled).await;
+    peer.ask("CLUSTER MEET a 1", disabled).await;
+    peer.ask("EVAL return(redis.pcall('cluster','slots')) 0", disabled)
+        .await;
 }
 
 /// Returns a cluster in which another node is the primary of the first shard.
-fn as_a_replica() -> ClusterLayout {
-    let mut cluster = two_shards();
+fn as_a_replica(mut cluster: ClusterLayout) -> ClusterLayout {
     let shard = &mut cluster.shards[0];
     let mut primary = shard.replicas[0].clone();
     primary.node = NodeId::new(9);
@@ -89,7 +117,7 @@ fn as_a_replica() -> ClusterLayout {
 
 #[tokio::test(flavor = "local")]
 async fn a_replica_answers_only_connections_in_readonly_mode() {
-    let (_served, mut peer) = serve_peer(as_a_replica()).await;
+    let (_served, mut peer) = serve_peer(as_a_replica(two_shards())).await;
     let moved = format!("-MOVED 3300 {ELSEWHERE}\r\n");
     peer.ask("GET b", &moved).await;
     peer.ask("SET b 1", &moved).await;
@@ -100,8 +128,32 @@ async fn a_replica_answers_only_connections_in_readonly_mode() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn in_both_modes_a_replica_runs_a_script_that_reads_and_redirects_one_that_writes() {
+    for cluster in [cluster(), two_shards()] {
+        let (_served, mut peer) = serve_peer(as_a_replica(cluster)).await;
+        let (moved, reads) = (
+            format!("-MOVED 3300 {ELSEWHERE}\r\n"),
+            "EVAL return(redis.call('get','b')) 1 b",
+        );
+        peer.ask(reads, &moved).await;
+        peer.ask("READONLY", "+OK\r\n").await;
+        peer.ask(reads, "$-1\r\n").await;
+        peer.ask("SET b 1", &moved).await;
+        peer.ask("EVAL redis.pcall('set','b',1) 1 b", &moved).await;
+        peer.ask(r##"EVAL "#!lua\nreturn 1" 1 b"##, &moved).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_standalone_replica_sends_redirect_to_clients_that_ask_for_it() {
+    let (_served, mut peer) = serve_peer(as_a_replica(cluster())).await;
+    peer.ask("CLIENT CAPA redirect", "+OK\r\n").await;
+    peer.ask("MSET b 1 c 1", &format!("-REDIRECT {ELSEWHERE}\r\n")).await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn a_replica_refuses_writes_without_keys() {
-    let (served, mut peer) = serve_peer(as_a_replica()).await;
+    let (served, mut peer) = serve_peer(as_a_replica(two_shards())).await;
     let readonly = "-READONLY You can't write against a read only replica.\r\n";
     peer.ask("FLUSHALL", readonly).await;
     peer.ask("MULTI", "+OK\r\n").await;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 use tenure_admin::{Cluster, ClusterChange, CreateCluster, Restore, calls};
+use tenure_types::ClusterMode;
 
 use super::{address, details, password};
 use crate::api_client::{ApiArguments, ApiClient, TenantArgument};
@@ -32,6 +33,11 @@ pub(crate) struct Arguments {
 /// Settings that every new cluster has, whether it starts empty or with data.
 #[derive(Args)]
 pub(super) struct ClusterSettings {
+    /// Kind of Redis server that clients see. standalone: one without cluster support, where any keys can be used together.
+    /// cluster: Redis Cluster, which needs a cluster client. Default standalone with one shard and cluster with several, or the
+    /// mode of the source cluster.
+    #[arg(long, value_name = "MODE")]
+    mode: Option<ClusterMode>,
     /// Replicas of each shard in addition to its primary, 0 to 5. Default 1, or the value of the source cluster.
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u8>,
@@ -119,6 +125,7 @@ pub(super) fn create_cluster(
     let body = CreateCluster {
         name,
         shards,
+        mode: settings.mode,
         replicas: settings.replicas,
         memory_bytes: settings.memory,
         request_bytes_max: settings.request_max,

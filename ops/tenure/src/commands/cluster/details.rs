@@ -72,7 +72,7 @@ pub(super) fn read(
 pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
     let mut text = head(cluster).to_string();
     if let Some(at) = &cluster.slots_crossed_at {
-        let consequence = "the application would need changes before the cluster can have more shards";
+        let consequence = "the application would need changes for cluster mode";
         text += &format!(
             "\nkeys of different slots were last used together at {}: {consequence}\n",
             printable(at)
@@ -98,6 +98,7 @@ fn head(cluster: &Cluster) -> Table {
         table.push(&["operation", operation]);
     }
     table.push(&["created", &cluster.created_at]);
+    table.push(&["mode", spec.mode().name()]);
     table.push(&[
         "shards",
         &format!("{}, replicas per shard: {}", spec.shards, spec.replicas),
@@ -278,6 +279,7 @@ cluster    demo/shop
 id         clu_1
 state      ACTIVE
 created    2026-11-28T21:00:00.000Z
+mode       standalone
 shards     1, replicas per shard: 1
 memory     256MiB per shard
 eviction   noeviction
@@ -306,7 +308,7 @@ shard 0001, slots 0-16383: epoch 3, owner data-1, last contact 120 ms ago, prefe
         cluster.slots_crossed_at = Some("2026-11-28T22:00:00.000Z".to_owned());
         let shown = text(&cluster, &[]);
         let line = "\n\nkeys of different slots were last used together at 2026-11-28T22:00:00.000Z: the application would need \
-                    changes before the cluster can have more shards\n\nCONDITION ";
+                    changes for cluster mode\n\nCONDITION ";
         assert!(shown.contains(line), "{shown}");
     }
 

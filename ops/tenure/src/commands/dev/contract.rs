@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 use tenure_devcluster::{Authority, Fleet, PRIVATE, replace};
 use tenure_server::{ClusterLayout, ReplicaLayout, ShardLayout};
-use tenure_types::NodeId;
+use tenure_types::{ClusterMode, NodeId};
 
 use super::folder::Folder;
 use super::platform::{DEMO, Platform};
@@ -97,6 +97,7 @@ struct ProcessJson {
 struct ClusterJson {
     name: String,
     tenant: &'static str,
+    mode: ClusterMode,
     url: String,
     endpoints: Vec<SocketAddr>,
     user: &'static str,
@@ -181,6 +182,7 @@ impl ClusterJson {
         Self {
             name: cluster.name.clone(),
             tenant: DEMO,
+            mode: saved.shape.mode,
             url: with_password(&platform.url, &saved.password),
             endpoints: replicas.map(|replica| replica.address).collect(),
             user: "default",

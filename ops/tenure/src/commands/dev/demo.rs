@@ -49,6 +49,7 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
     let cluster = CreateCluster {
         name: DEMO.to_owned(),
         shards: Some(shape.shards),
+        mode: Some(shape.mode),
         replicas: u8::try_from(shape.replicas).ok(),
         memory_bytes: u64::try_from(shape.shard_memory_bytes()).ok(),
         request_bytes_max: None,

@@ -11,6 +11,7 @@ use clap::Args;
 use rand::RngExt;
 use serde::Deserialize;
 use tenure_devcluster::{CLIENT_PORTS, PRIVATE, Placement, replace};
+use tenure_types::ClusterMode;
 
 use super::folder::Folder;
 use super::memory_size;
@@ -46,6 +47,7 @@ const DEFAULTS: Shape = Shape {
     log_groups: 1,
     data_nodes: 3,
     shards: 1,
+    mode: ClusterMode::Standalone,
     replicas: 1,
     memory_bytes: NonZeroU64::new(256 << 20).unwrap(),
     tls: true,
@@ -69,6 +71,9 @@ pub(crate) struct Flags {
     /// Number of shards of the cluster. Default 1.
     #[arg(long, value_name = "NUMBER")]
     shards: Option<u16>,
+    /// Kind of Redis server that clients see: standalone or cluster. Default standalone with one shard, and cluster with several.
+    #[arg(long, value_name = "MODE")]
+    mode: Option<ClusterMode>,
     /// Replicas of each shard, in addition to its primary. Default 1.
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u16>,
@@ -96,6 +101,7 @@ pub(super) struct Shape {
     pub(super) log_groups: u16,
     pub(super) data_nodes: u16,
     pub(super) shards: u16,
+    pub(super) mode: ClusterMode,
     pub(super) replicas: u16,
     pub(super) memory_bytes: NonZeroU64,
     pub(super) tls: bool,
@@ -154,6 +160,7 @@ impl SavedSettings {
                 log_groups: text.log_groups,
                 data_nodes: text.data_nodes,
                 shards: text.shards,
+                mode: text.mode.unwrap_or(ClusterMode::default_for(text.shards.into())),
                 replicas: text.replicas,
                 memory_bytes: text.memory_bytes,
                 tls: text.tls,
@@ -173,6 +180,7 @@ impl SavedSettings {
             log_groups,
             data_nodes,
             shards,
+            mode,
             replicas,
             memory_bytes,
             tls,
@@ -186,6 +194,7 @@ impl SavedSettings {
              log_groups = {log_groups}\n\
              data_nodes = {data_nodes}\n\
              shards = {shards}\n\
+             mode = \"{mode}\"\n\
              replicas = {replicas}\n\
              memory_bytes = {memory_bytes}\n\
              tls = {tls}\n\
@@ -264,6 +273,11 @@ impl Shape {
             "a dev platform has at most {DATA_NODES_MAX} data nodes, not {data_nodes}"
         );
         self.placement().check()?;
+        let shards = self.shards;
+        ensure!(
+            self.mode.allows(shards.into()),
+            "a standalone cluster has one shard, not {shards}"
+        );
         let data_ports = usize::from(self.shards) * (usize::from(self.replicas) + 1);
         let last = usize::from(base_port) + usize::from(DATA_PORTS) + data_ports - 1;
         ensure!(
@@ -277,12 +291,14 @@ impl Shape {
 
 impl Flags {
     fn over(&self, shape: &Shape) -> Shape {
+        let shards = self.shards.unwrap_or(shape.shards);
         Shape {
             base_port: self.base_port.unwrap_or(shape.base_port),
             log_nodes: self.log_nodes.unwrap_or(shape.log_nodes),
             log_groups: self.log_groups.unwrap_or(shape.log_groups),
             data_nodes: self.data_nodes.unwrap_or(shape.data_nodes),
-            shards: self.shards.unwrap_or(shape.shards),
+            shards,
+            mode: self.mode.unwrap_or(ClusterMode::default_for(shards.into())),
             replicas: self.replicas.unwrap_or(shape.replicas),
             memory_bytes: self.memory.unwrap_or(shape.memory_bytes),
             tls: shape.tls && !self.no_tls,
@@ -302,6 +318,7 @@ impl Flags {
         agree("--log-groups", self.log_groups, saved.log_groups)?;
         agree("--data-nodes", self.data_nodes, saved.data_nodes)?;
         agree("--shards", self.shards, saved.shards)?;
+        agree("--mode", self.mode, saved.mode)?;
         agree("--replicas", self.replicas, saved.replicas)?;
         let size = |bytes: NonZeroU64| memory_size::text(bytes.get());
         agree("--memory", self.memory.map(size), size(saved.memory_bytes))?;
@@ -321,6 +338,8 @@ struct Text {
     log_groups: u16,
     data_nodes: u16,
     shards: u16,
+    /// Absent in files of earlier builds.
+    mode: Option<ClusterMode>,
     replicas: u16,
     memory_bytes: NonZeroU64,
     tls: bool,

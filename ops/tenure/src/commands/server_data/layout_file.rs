@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 use tenure_server::{ClusterLayout, Layout, ReplicaLayout, ServerCertificate, ShardLayout};
-use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, TenantId, TenantSpec, User};
+use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy, NodeId, TenantId, TenantSpec, User};
 
 use self::values::{Password, Seed, Slots, Stream};
 use super::config::EXAMPLE_HINT;
@@ -30,6 +30,7 @@ pub(super) const EXAMPLE: &str = r#"Example layout (keep it private, because it 
   users = [                           # "none" instead of a hash: no password is needed
       { name = "default", password_sha256 = "5e884898da28047151d0e56f8dc6292773603d0d6aabbdd62a11ef721d1542d8" },
   ]
+  mode = "cluster"                    # or "standalone", with one shard
   memory_bytes = 268435456            # for the keys of one shard
   eviction_policy = "noeviction"      # when the memory is full
   connections_max = 10000             # maximum per replica
@@ -136,13 +137,15 @@ pub(super) struct ClusterText {
     /// Users who can log in. Default none. Since 0.1.
     #[serde(default)]
     users: Vec<UserText>,
+    /// Kind of Redis server that clients see: `standalone` or `cluster`. Default `standalone` with one shard, else `cluster`. Since 0.1.
+    mode: Option<ClusterMode>,
     /// Memory for the keys of one shard. Default 256 MiB. Since 0.1.
     memory_bytes: Option<u64>,
     /// Eviction policy, by its name in `maxmemory-policy`. Default noeviction. Since 0.1.
     eviction_policy: Option<EvictionPolicy>,
     /// Maximum number of connections to one replica. Default 10,000. Since 0.1.
     connections_max: Option<u64>,
-    /// Maximum size of a request, in bytes. Default 32 MiB. At most 64 MiB, and at most half of `clients_memory_bytes_max`. Since 0.1.
+    /// Maximum size of a request, in bytes. Default 32 MiB. At most 512 MiB, and at most half of `clients_memory_bytes_max`. Since 0.1.
     request_bytes_max: Option<u64>,
     /// Memory for all connections to one replica together. If it is exceeded, the connection that uses most is closed.
     /// Replies that wait to be read can use three quarters of it. Default: the larger of 256 MiB, five of the largest requests, and a
@@ -227,6 +230,7 @@ impl ClusterText {
     fn spec(&self) -> ClusterSpec {
         let default = ClusterSpec::default();
         ClusterSpec {
+            mode: self.mode,
             memory_bytes: self.memory_bytes.unwrap_or(default.memory_bytes),
             eviction_policy: self.eviction_policy.unwrap_or_default(),
             connections_max: self.connections_max.unwrap_or(default.connections_max),

@@ -207,7 +207,13 @@ impl Plane {
         self.control.restart(id).await.unwrap();
     }
 
-    /// Creates a cluster with one shard, and waits until it serves.
+    /// Creates a standalone cluster, and waits until it serves.
+    pub(crate) fn create_standalone(&self, name: &str, replicas: u8) -> Cluster {
+        let flags = ["--mode", "standalone", "--replicas", &replicas.to_string()];
+        self.shell.create(name, &flags)
+    }
+
+    /// Creates a cluster with one shard in cluster mode, and waits until it serves.
     pub(crate) fn create(&self, name: &str, replicas: u8) -> Cluster {
         let replicas = replicas.to_string();
         self.shell.create(name, &["--replicas", &replicas])

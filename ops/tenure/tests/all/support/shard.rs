@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use tenure_devcluster::{ClusterOptions, DataNodes, DataNodesOptions, LogNodes, LogNodesOptions};
 use tenure_log::{Log, Ownership};
 use tenure_log_node::QuorumLog;
+use tenure_types::ClusterMode;
 use tenure_types::{Epoch, Incarnation, NodeId, StreamId};
 
 use super::log_client::log_client;
@@ -41,8 +42,9 @@ impl Shards {
     }
 
     /// Starts one shard without TLS, password and replicas, for a comparison with another server.
-    pub(crate) async fn start_plain() -> Self {
+    pub(crate) async fn start_plain(mode: ClusterMode) -> Self {
         Self::start_adjusted(1, 1, 0, |options| {
+            options.clusters[0].spec.mode = Some(mode);
             options.clusters[0].tls = false;
             options.clusters[0].password = None;
         })
@@ -71,11 +73,13 @@ impl Shards {
         replicas: u16,
         adjust: impl FnOnce(&mut DataNodesOptions),
     ) -> Self {
-        let cluster = ClusterOptions {
+        let mut cluster = ClusterOptions {
             shards,
             replicas,
             ..ClusterOptions::new(0x7e57, Some(PASSWORD.to_owned()))
         };
+        // Without a control plane there is no URL, so clients find the primary as in Redis Cluster.
+        cluster.spec.mode = Some(ClusterMode::Cluster);
         let folder = tempfile::tempdir().unwrap();
         let binary = env!("CARGO_BIN_EXE_tenure");
         let mut log_options = LogNodesOptions::new(binary, folder.path());

@@ -32,6 +32,7 @@ fn the_example_is_valid_and_has_the_default_values() {
     };
     let default = ClusterSpec::default();
     let expected = ClusterSpec {
+        mode: Some(tenure_types::ClusterMode::Cluster),
         restore_window_seconds: 0,
         clients_memory_bytes_max: Some(default.clients_memory_bytes()),
         ..default

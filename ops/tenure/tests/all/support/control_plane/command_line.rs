@@ -108,8 +108,14 @@ impl CommandLine {
         self.make(&["cluster", "fork", from, name, "--replicas", "0"])
     }
 
+    /// Chooses cluster mode unless the command has a mode, because [`Cluster::client`] is a cluster client.
     fn make(&self, command: &[&str]) -> Cluster {
-        let made: serde_json::Value = self.json(&[command, &["--wait"]].concat());
+        let mode: &[_] = if command.contains(&"--mode") {
+            &[]
+        } else {
+            &["--mode", "cluster"]
+        };
+        let made: serde_json::Value = self.json(&[command, mode, &["--wait"]].concat());
         let password = made["password"].as_str().unwrap().to_owned();
         let made: ClusterChange = serde_json::from_value(made).unwrap();
         Cluster::new(&made, password)
