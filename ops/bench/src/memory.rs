@@ -64,7 +64,7 @@ pub(crate) struct BytesPerKey {
     pub(crate) accounted: f64,
 }
 
-/// Measures all types of values on all servers. Other servers run in cluster mode, as Tenure does.
+/// Measures all types of values on all servers. Other servers run in cluster mode.
 pub(crate) async fn compare(peers: &Peers, binary: &Path, within: &Path, quick: bool) -> Result<Vec<BytesPerKey>> {
     let mut kinds = vec![Kind::Tenure, Kind::Redis];
     if peers.valkey.is_some() {

@@ -104,7 +104,7 @@ impl Routes {
                 Ok(())
             }
             // A script is redirected when it tries to write.
-            Standing::Replica if reads_replicas && spec.flags.has(Flags::RUNS_SCRIPT) => Ok(()),
+            Standing::Replica if reads_replicas && is_primary_elsewhere && spec.flags.has(Flags::RUNS_SCRIPT) => Ok(()),
             // The layout still names this node as the primary. A redirection would lead back here.
             Standing::Replica if !is_primary_elsewhere => Err(Rejection::SlotNotServed),
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Replica => {

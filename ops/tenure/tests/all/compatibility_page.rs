@@ -20,7 +20,7 @@ const ARGUMENTS_MAX: usize = 8;
 
 #[tokio::test]
 async fn the_page_has_the_commands_of_a_shard_and_the_results_of_the_tests() {
-    let shards = Shards::start_plain(tenure_types::ClusterMode::Standalone).await;
+    let shards = Shards::start_plain(tenure_types::ClusterMode::Cluster).await;
     let (_, address) = shards.addresses()[0];
     let commands = tokio::task::spawn_blocking(move || command_sections(address));
     let sections = commands

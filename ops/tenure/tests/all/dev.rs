@@ -20,7 +20,7 @@ fn example() -> Value {
            "metrics": ["https://…/metrics"],
            "processes": [{"role": "log", "name": "log-1", "pid": 1, "ports": {"grpc": 7411}}],
            "clusters": [{"name": "demo", "tenant": "demo", "url": "rediss://default:…@localhost:7472/0",
-                         "endpoints": ["127.0.0.1:7501", "127.0.0.1:7502"],
+                         "mode": "standalone", "endpoints": ["127.0.0.1:7501", "127.0.0.1:7502"],
                          "user": "default", "password": "…", "tls": true, "ca": "…/ca.pem",
                          "shards": [{"name": "0001", "primary": {"node": "data-1", "addr": "127.0.0.1:7501"},
                                      "replicas": [{"node": "data-2", "addr": "127.0.0.1:7502"}]}]}]})

@@ -199,7 +199,7 @@ async fn requests_of_forwarded_clients_to_a_replica_close_the_connection_without
     served.renew().await;
     let mut direct = served.connect().await;
     direct.ask("GET a", MOVED).await;
-    for request in ["SET a b", "GET a", "DBSIZE", "MULTI"] {
+    for request in ["SET a b", "GET a", "DBSIZE", "EVAL return 0", "MULTI"] {
         let mut peer = connect_forwarded(&served).await;
         if request == "MULTI" {
             peer.ask(request, "+OK\r\n").await;
@@ -224,9 +224,9 @@ async fn a_primary_without_a_lease_disconnects_forwarded_clients_and_tells_other
 }
 
 #[tokio::test(flavor = "local")]
-async fn forwarded_clients_of_a_cluster_with_several_shards_are_redirected() {
-    let mut layout = crate::testing::two_shards();
-    layout.shards[0].replicas = on_two_nodes().shards.remove(0).replicas;
+async fn in_cluster_mode_forwarded_clients_are_redirected() {
+    let mut layout = on_two_nodes();
+    layout.spec.mode = Some(tenure_types::ClusterMode::Cluster);
     let served = serve(layout).await;
     let mut peer = connect_forwarded(&served).await;
     served.fence_for(OTHER, Epoch::new(1)).await;

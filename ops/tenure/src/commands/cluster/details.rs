@@ -2,6 +2,7 @@
 //! The JSON output is always a [`ClusterChange`].
 
 use tenure_admin::{Cluster, ClusterChange, Operation, Shard, calls};
+use tenure_types::ClusterMode;
 
 use crate::api_client::ApiClient;
 use crate::commands::plugin;
@@ -71,7 +72,7 @@ pub(super) fn read(
 /// Formats a cluster and its shards.
 pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
     let mut text = head(cluster).to_string();
-    if let Some(at) = &cluster.slots_crossed_at {
+    if let (Some(at), ClusterMode::Standalone) = (&cluster.slots_crossed_at, cluster.spec.mode()) {
         let consequence = "the application would need changes for cluster mode";
         text += &format!(
             "\nkeys of different slots were last used together at {}: {consequence}\n",
