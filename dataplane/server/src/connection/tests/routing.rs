@@ -140,7 +140,7 @@ async fn in_both_modes_a_replica_runs_a_script_that_reads_and_redirects_one_that
         peer.ask(reads, "$-1\r\n").await;
         peer.ask("SET b 1", &moved).await;
         peer.ask("EVAL redis.pcall('set','b',1) 1 b", &moved).await;
-        peer.ask(r##"EVAL "#!lua\nreturn 1" 1 b"##, &moved).await;
+        peer.ask("EVAL #!lua\nreturn(1) 1 b", &moved).await;
     }
 }
 

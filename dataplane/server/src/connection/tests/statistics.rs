@@ -151,7 +151,9 @@ async fn hot_keys_share_the_cost_of_their_commands_while_they_are_tracked() {
 
 #[tokio::test(flavor = "local")]
 async fn hot_keys_can_be_limited_to_slots_and_to_a_sample() {
-    let (served, mut peer) = serve_peer(cluster()).await;
+    let mut cluster = cluster();
+    cluster.spec.mode = Some(tenure_types::ClusterMode::Cluster);
+    let (served, mut peer) = serve_peer(cluster).await;
     // The slot of `a`.
     peer.ask("HOTKEYS START METRICS 1 NET SAMPLE 10 SLOTS 1 15495", "+OK\r\n")
         .await;
