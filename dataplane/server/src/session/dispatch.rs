@@ -13,10 +13,7 @@ use tenure_engine::{Args, CommandError, Position, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
 use tracing::debug;
 
-use super::{
-    Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, SessionError, Table, Then,
-    Transaction,
-};
+use super::{Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
 use crate::client::{Client, MonitorLine};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
