@@ -128,18 +128,20 @@ impl Dispatch<'_, '_> {
         reads_replicas: bool,
     ) -> Result<(), Rejection> {
         let checked = self.routes.check(slots, spec, self.turn.standing(), reads_replicas);
-        checked.map_err(|rejection| match rejection {
-            _ if !self.routes.cluster.is_standalone() => rejection,
+        if checked.is_ok() || !self.routes.cluster.is_standalone() {
+            return checked;
+        }
+        if self.client.is_forwarded() {
             // It would have been disconnected if another node were the primary. The error says why there is none.
-            _ if self.client.is_forwarded() => {
-                let refusal = self.turn.can_run(Flags::WRITE).err();
-                refusal.map_or(Rejection::SlotNotServed, Rejection::from)
-            }
-            Rejection::Moved { address, .. } if self.client.info.borrow().follows_redirects => {
-                Rejection::Redirect { address }
-            }
-            _ => rejection,
-        })
+            self.turn.can_run(Flags::WRITE)?;
+            return Err(Rejection::SlotNotServed);
+        }
+        if let Err(Rejection::Moved { address, .. }) = checked
+            && self.client.info.borrow().follows_redirects
+        {
+            return Err(Rejection::Redirect { address });
+        }
+        checked
     }
 }
 

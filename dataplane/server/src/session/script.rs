@@ -167,11 +167,14 @@ impl ScriptHost<'_, '_, '_> {
             return Err(CallError::ReadOnly);
         }
         let slots = self.dispatch.admit(&command, args);
-        let slots = slots.map_err(|rejection| match rejection {
-            // This is a replica, so the script has changed nothing. The primary can run it again.
-            Rejection::Moved { slot, .. } if self.dispatch.routes.has(slot) => CallError::Rejected(rejection),
-            Rejection::Moved { .. } | Rejection::CrossSlot | Rejection::SlotNotServed => CallError::NotLocal,
-            _ => CallError::Rejected(rejection),
+        let slots = slots.map_err(|rejection| {
+            // Then this is a replica, so the script has changed nothing. The primary can run it again.
+            let needs_primary = matches!(rejection, Rejection::Redirect { .. })
+                || matches!(rejection, Rejection::Moved { slot, .. } if self.dispatch.routes.has(slot));
+            match rejection.is_redirection() && !needs_primary {
+                true => CallError::NotLocal,
+                false => CallError::Rejected(rejection),
+            }
         })?;
         self.dispatch.routes.check_mode(&spec).map_err(Rejection::from)?;
         self.slots = self.slots.and(slots);
