@@ -132,7 +132,7 @@ impl Dispatch<'_, '_> {
             return checked;
         }
         if self.client.is_forwarded() {
-            // It would have been disconnected if another node were the primary. The error says why there is none.
+            // Forwarded clients are disconnected when another node is the primary. So there is none, and the error says why.
             self.turn.can_run(Flags::WRITE)?;
             return Err(Rejection::SlotNotServed);
         }

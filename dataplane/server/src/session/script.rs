@@ -240,7 +240,7 @@ impl Dispatch<'_, '_> {
         if script.request.is_none() {
             script.slots = KeySlots::of(&command.spec(), args);
             if script.writes && script.script.flags.is_strict {
-                // It has declared that it writes.
+                // The header of the script declares writes, so a replica redirects it before it runs.
                 self.check_route(script.slots, &command.spec(), false)?;
                 self.turn.can_run(Flags::WRITE).map_err(SessionError::from)?;
             }
