@@ -5,6 +5,7 @@
 //! Leaves to the server: when a turn begins and ends, when there is time to delete expired keys, and which writes are not committed yet.
 
 mod apply;
+mod changed;
 mod compute;
 mod evict;
 mod expire;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
+pub use self::changed::{ChangedKey, ChangedKeys};
 pub(crate) use self::expire::Clock;
 use self::undo::Undo;
 pub(crate) use self::write::Events;
@@ -109,6 +111,8 @@ pub struct Image {
     now: WallTime,
     lookups: Lookups,
     written: Lookups,
+    /// See [`Image::record_changed_keys`].
+    changed: Option<ChangedKeys>,
     /// Whether this command has treated a stored field or key as missing because it is expired.
     has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
@@ -172,6 +176,7 @@ impl Image {
             now,
             lookups: Lookups::default(),
             written: Lookups::default(),
+            changed: None,
             has_hidden: Cell::new(false),
             used: None,
             effects: Vec::new(),

@@ -43,7 +43,7 @@ pub use dump::DumpError;
 pub use effect::{Applied, Effect, EffectError, Effects};
 pub use error::CommandError;
 pub use event::EventClasses;
-pub use image::{Discarded, Image, ImageOptions, Lookups, Mode, Stats};
+pub use image::{ChangedKey, ChangedKeys, Discarded, Image, ImageOptions, Lookups, Mode, Stats};
 pub use keyspace::{Database, DatabaseNumber, Entry, Keyspace, Position, PositionMap};
 pub use libraries::{Libraries, LibraryError, LibraryHeader};
 pub use message::{Message, MessageKind, Messages};

@@ -322,6 +322,16 @@ impl Pipeline {
         self.ticket
     }
 
+    /// Returns the newest ticket for which a reply can wait, or `None` if all are released. `open_bytes`: the size of the open turn.
+    pub fn newest_ticket(&self, open_bytes: usize) -> Option<Ticket> {
+        let newest = if open_bytes > 0 {
+            self.ticket
+        } else {
+            self.ticket.previous()
+        };
+        (!newest.is_released(self.released)).then_some(newest)
+    }
+
     /// Returns the ticket after which a reply that depends on these keys may leave, or `None` if it may leave at once.
     #[inline]
     pub fn hazard(&self, lookups: &Lookups) -> Option<Ticket> {

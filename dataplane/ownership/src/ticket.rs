@@ -17,6 +17,13 @@ impl Ticket {
         }
     }
 
+    pub(crate) fn previous(self) -> Self {
+        Self {
+            turn: self.turn.saturating_sub(1),
+            ..self
+        }
+    }
+
     /// Returns the ticket before the first one of the next role.
     pub fn next_role(self) -> Self {
         Self {

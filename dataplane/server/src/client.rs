@@ -6,6 +6,7 @@ mod departure;
 mod inbox;
 mod memory;
 mod monitors;
+mod tracker;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOU
 use self::inbox::Inbox;
 pub(crate) use self::inbox::{Push, UNREAD_BYTES_MAX, link_unread_bytes_max};
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
+pub(crate) use self::tracker::{PREFIX_BYTES, Tracker, TrackingMode};
 use crate::budget::{Budget, Connected};
 use crate::command_name::CommandName;
 use crate::forwarded::ForwarderId;
@@ -84,6 +86,8 @@ pub(crate) struct ClientInfo {
     pub(crate) follows_redirects: bool,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) notifications: Option<Notifications>,
+    /// Set by CLIENT TRACKING ON.
+    pub(crate) tracker: Option<Box<Tracker>>,
     /// Whether it has sent MONITOR.
     pub(crate) is_monitor: bool,
     /// Whether it waits for keys, or for the end of a pause.
@@ -300,6 +304,12 @@ impl Clients {
                 self.wake_awaiting_memory();
             }
         }
+    }
+
+    /// Returns the client with this ID, if it has logged in and is no link of another replica.
+    pub(crate) fn get(&self, id: u64) -> Option<Rc<Client>> {
+        let is_user = |client: &Rc<Client>| client.is_admitted() && !client.info.borrow().is_link;
+        self.all.borrow().get(&id).cloned().filter(is_user)
     }
 
     /// Returns all clients, ordered by ID.

@@ -37,7 +37,7 @@ pub(crate) use buffers::Buffers;
 use ended::Ended;
 use run::{Run, Stop};
 
-use crate::client::{Client, Departure, End};
+use crate::client::{Client, Departure, End, Tracker};
 use crate::layout::limit;
 use crate::linger::linger;
 use crate::output::Output;
@@ -245,7 +245,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn take_pushes(&mut self) {
-        let pushes = self.client.take_pushes();
+        let pushes = self.session.take_pushes(&self.client);
         if pushes.is_empty() {
             return;
         }
@@ -518,6 +518,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.session.unblock(&self.replica.blocked);
         self.session.subscriber = None;
         self.replica.clients.remove_monitor(&self.client);
+        self.replica.tracking.disable(&self.client);
     }
 
     /// Shuts the socket down, which sends `close_notify` over TLS. Tried only once: a client that doesn't read could
@@ -555,6 +556,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.parser.memory_bytes(),
             self.session.memory_bytes(),
             self.client.inbox_bytes(),
+            self.client
+                .info
+                .borrow()
+                .tracker
+                .as_deref()
+                .map_or(0, Tracker::memory_bytes),
             if self.unflushed { UNFLUSHED_BYTES_MAX } else { 0 },
             if self.session.is_exporting() {
                 self.replica.export_reserved_bytes()
@@ -631,6 +638,7 @@ impl<S> Drop for Connection<S> {
         self.replica.set_awaits_unpause(&self.client, false);
         self.client.held_since.set(None);
         self.client.departure.set(Departure::Left);
+        self.replica.tracking.disable(&self.client);
         self.replica.clients.remove(self.client.id);
     }
 }

@@ -45,6 +45,7 @@ mod statistics;
 mod testing;
 mod tls;
 mod topology;
+mod tracking;
 mod worker;
 
 pub use cluster_name::ClusterName;

@@ -89,6 +89,16 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         to.add(shard.patterns as f64)
     }),
     gauge(
+        "redis_tracking_clients",
+        "Clients that track keys for their caches.",
+        |shard, to| to.add(shard.tracking.clients as f64),
+    ),
+    gauge(
+        "redis_tracking_total_keys",
+        "Keys that are tracked for the caches of clients.",
+        |shard, to| to.add(shard.tracking.keys as f64),
+    ),
+    gauge(
         "redis_config_maxclients",
         "Maximum number of client connections.",
         |shard, to| to.add(shard.cluster.spec.connections_max as f64),
@@ -289,6 +299,24 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "tenure_pubsub_broken_links",
         "Other replicas of the cluster whose messages do not reach the subscribers of this one.",
         |shard, to| to.add(shard.broken_links as f64),
+    ),
+    gauge(
+        "tenure_tracking_memory_bytes",
+        "Memory of the keys that are tracked for the caches of clients.",
+        |shard, to| to.add(shard.tracking.memory_bytes as f64),
+    ),
+    counter(
+        "tenure_tracking_evicted_keys_total",
+        "Tracked keys that were invalidated because their table was full.",
+        |shard, to| to.add(shard.tracking.counted.evicted_keys as f64),
+    ),
+    counter(
+        "tenure_invalidations_total",
+        "Keys and whole caches that were invalidated, once for each client.",
+        |shard, to| {
+            to.add_with(&[("scope", "key")], shard.tracking.counted.invalidated_keys as f64);
+            to.add_with(&[("scope", "cache")], shard.tracking.counted.invalidated_caches as f64);
+        },
     ),
     counter(
         "tenure_append_resends_total",

@@ -13,6 +13,7 @@ mod commit;
 mod export;
 mod follow;
 mod initial_data;
+mod invalidate;
 mod life;
 mod loading;
 mod loss;
@@ -74,6 +75,7 @@ use crate::scripts::Scripts;
 use crate::snapshots::Snapshots;
 use crate::statistics::{CommandStatistics, Statistics};
 use crate::topology::Topology;
+use crate::tracking::Tracking;
 
 pub(crate) use self::blocked::{Blocked, BlockedRequest, Outcome};
 #[cfg(test)]
@@ -207,6 +209,7 @@ pub(crate) struct Replica {
     pub(crate) blocked: Blocked,
     pub(crate) channels: Rc<Channels>,
     pub(crate) links: Links,
+    pub(crate) tracking: Tracking,
     pub(crate) scripts: Scripts,
     /// Last reply of TIME, in microseconds since 1970.
     pub(crate) told_micros: Cell<u64>,
@@ -375,6 +378,7 @@ impl Replica {
             clients: Clients::new(Rc::clone(&parts.budget)),
             uncommitted_bytes: parts.budget.uncommitted_bytes.take_anyway(0),
             undoable_bytes: parts.budget.memory_bytes.take_anyway(0),
+            tracking: Tracking::new(parts.budget.memory_bytes.take_anyway(0), drop_in_background),
             budget: parts.budget,
             counters: Counters::default(),
             tallies: Tallies::default(),
@@ -645,6 +649,7 @@ impl Replica {
             channels: self.channels.len(Topic::Channel),
             patterns: self.channels.len(Topic::Pattern),
             broken_links: self.links.broken.get(),
+            tracking: self.tracking.measure(),
             volatile_keys: state.image.keyspace().volatile(),
             stats: state.image.stats(),
             owner: state.role.pipeline().map(|pipeline| pipeline.measure(open_bytes, now)),
@@ -666,6 +671,7 @@ impl Replica {
         let State { image, evictor, .. } = &mut *self.state.borrow_mut();
         image.set_limits(Some(limit(spec.memory_bytes)), spec.eviction_policy);
         image.set_request_bytes_max(limit(spec.request_bytes_max));
+        self.tracking.set_all_bytes_max(limit(spec.clients_memory_bytes()));
         let policy = self.plugins.eviction_policy();
         let is_same = match (&*evictor, &policy) {
             (Some(evictor), Some(policy)) => evictor.asks(policy),
@@ -712,7 +718,8 @@ impl Replica {
 
     /// Changes the role. Clients stay connected, as in Redis, unless they came by a stable address that now leads to another node. Other
     /// connections end only if they have replies that can never leave. Data that was visible stays visible unless the log has permanently
-    /// lost it: a new image is shown only once it has caught up with the old one. Transactions that watch a key are aborted.
+    /// lost it: a new image is shown only once it has caught up with the old one. Transactions that watch a key are aborted, and caches
+    /// of clients are invalidated.
     fn change_role(&self, role: Role) {
         self.abandon_script();
         let owns = role.pipeline().is_some();
@@ -741,6 +748,8 @@ impl Replica {
         }
         self.epoch_end.set(None);
         self.watches.borrow().touch_all();
+        self.send_invalidations(&self.state.borrow());
+        self.invalidate_caches_of_last_role();
         self.blocked.fail_all(UNBLOCKED);
         // Evaluate the last status again: the replica may already be the owner, or may be able to take over the shard now.
         self.observed.send_modify(|_| {});

@@ -18,14 +18,14 @@ use tenure_types::User;
 
 pub(crate) use command::{SessionCall, SessionCommand, SessionRun, Then};
 pub(crate) use dispatch::Dispatch;
-pub(crate) use error::{Reason, SessionError};
+pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;
 pub(crate) use routes::{KeySlots, Routes};
 pub(crate) use script::RunningScript;
 pub(crate) use table::{Found, Registered, Table};
 pub(crate) use transaction::Transaction;
 
-use crate::client::ClientInfo;
+use crate::client::{Client, ClientInfo, Push};
 use crate::layout::ClusterLayout;
 use crate::pubsub::{Subscriber, Topic};
 use crate::replica::{Blocked, BlockedRequest, Watch};
@@ -135,6 +135,18 @@ impl Session {
     /// The request that waits for keys.
     pub(crate) fn blocked(&self) -> Option<&Rc<BlockedRequest>> {
         self.blocked.as_ref()
+    }
+
+    /// Returns the pushes of its client that can follow the replies so far.
+    #[inline]
+    pub(crate) fn take_pushes(&self, client: &Client) -> Vec<Push> {
+        // They may invalidate the reply to a blocked request, so that comes first.
+        if self.blocked.as_ref().is_some_and(|request| request.is_served()) {
+            return Vec::new();
+        }
+        let pushes = client.take_pushes();
+        // They would end up within the file, after which the connection ends.
+        if self.is_exporting() { Vec::new() } else { pushes }
     }
 
     /// Drops the request that waits for keys.

@@ -42,10 +42,11 @@ enum Part {
 }
 
 /// All parts, with their shares of the time. A part without a share takes as long as it needs.
-const PARTS: [(Part, u32); 11] = [
+const PARTS: [(Part, u32); 12] = [
     (Part::Model, 0),
     (Part::Test("-p tenure --test all beside_busy_processes"), 0),
     (Part::Test("-p tenure --test all planned_changes_stay"), 0),
+    (Part::Test("-p tenure --test all follow_twenty_failovers"), 0),
     (Part::Test("-p tenure --test all a_million_commands"), 0),
     (Part::Histories, 5),
     (Part::Simulation, 4),

@@ -292,6 +292,7 @@ impl Image {
     }
 
     fn clear_database(&mut self) -> Applied {
+        self.note_flushed();
         let database = self.keyspace.selected();
         let count = database.len();
         if database.memory_bytes() <= SMALL_BYTES_MAX {
@@ -352,6 +353,9 @@ impl Image {
         let position = self.keyspace.position(key);
         if let Some(export) = &mut self.export {
             export.before_change(&self.keyspace, position, key);
+        }
+        if let Some(changed) = &mut self.changed {
+            changed.push(key);
         }
         self.written.keys.push(position);
         position

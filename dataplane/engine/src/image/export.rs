@@ -35,6 +35,7 @@ impl Image {
     /// Notes that all keys of these databases are about to change at once.
     pub(super) fn note_replaced(&mut self, databases: impl IntoIterator<Item = DatabaseNumber>) {
         self.written.all = true;
+        self.note_flushed();
         if let Some(export) = &mut self.export {
             databases
                 .into_iter()

@@ -94,7 +94,11 @@ impl Image {
     /// Writes the removal of an expired or evicted key, or of expired fields.
     pub(super) fn write_removal(&mut self, event: Event, effect: Effect<'_>) -> Applied {
         // Removals are never refused.
-        self.write_as(event, effect).unwrap_or_default()
+        let applied = self.write_as(event, effect).unwrap_or_default();
+        if let Some(changed) = &mut self.changed {
+            changed.mark_automatic();
+        }
+        applied
     }
 
     /// Bytes of memory above which no effect takes the data: the limit and a margin, which is at most the limit again. `None`: no limit.

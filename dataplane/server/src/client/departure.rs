@@ -63,6 +63,8 @@ pub(crate) struct Notifications {
     pub(crate) has_address: bool,
     /// Database at the time of the command, which libraries send at the end of their handshake.
     pub(crate) database: DatabaseNumber,
+    /// Whether tracking was on at that time, without a redirection.
+    pub(crate) is_tracking: bool,
 }
 
 impl Involved {
@@ -79,7 +81,8 @@ impl Involved {
     pub(crate) fn tell(&mut self, number: u64, now: Instant) -> Option<Push> {
         let (client, info) = (&self.client, self.client.info.borrow());
         let wanted = info.notifications.filter(|_| info.resp3)?;
-        let keeps_state = info.subscriptions == [0; 3] && !info.is_monitor && info.database == wanted.database;
+        let is_as_in_handshake = info.database == wanted.database && info.tracker.is_some() == wanted.is_tracking;
+        let keeps_state = info.subscriptions == [0; 3] && !info.is_monitor && is_as_in_handshake;
         if client.is_told() || client.must_end().is_some() || !(keeps_state || info.reconnects_lazily()) {
             return None;
         }

@@ -100,9 +100,9 @@ impl Push {
         )
     }
 
-    /// Creates a maintenance notification: its name, numbers, and for some kinds an address or null.
+    /// Creates a notification in RESP3: its name, numbers, and for some kinds an address or null.
     pub(crate) fn notification(name: &str, numbers: &[u64], address: Option<Option<&str>>) -> Self {
-        let push = Self::encode(0, Version::Resp3, None, |writer| {
+        Self::of_messages(Version::Resp3, None, |writer| {
             writer.array(1 + numbers.len() + usize::from(address.is_some()));
             writer.bulk(name.as_bytes());
             numbers.iter().for_each(|number| writer.integer(number.cast_signed()));
@@ -111,9 +111,20 @@ impl Push {
                 Some(None) => writer.null(),
                 None => {}
             }
-        });
-        let first = Some(b'>');
-        Self { first, ..push }
+        })
+    }
+
+    /// Creates a push of one or more messages in the protocol of its client.
+    pub(crate) fn of_messages(
+        version: Version,
+        ticket: Option<Ticket>,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) -> Self {
+        let first = Some(if version == Version::Resp3 { b'>' } else { b'*' });
+        Self {
+            first,
+            ..Self::encode(0, version, ticket, write)
+        }
     }
 
     fn encode(

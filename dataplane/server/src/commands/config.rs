@@ -1,8 +1,8 @@
 //! CONFIG: the settings that libraries and tools ask for.
 //!
 //! Settings of the cluster have their real values. The others are those of a Redis server that would behave like this
-//! one. Few can be changed: the thresholds of the command logs and of latency spikes, which belong to this replica, and
-//! `notify-keyspace-events`, which is part of the shard's data.
+//! one. Few can be changed: the thresholds of the command logs and of latency spikes and the size of the tracking table, which belong
+//! to this replica, and `notify-keyspace-events`, which is part of the shard's data.
 
 mod settings;
 
@@ -74,7 +74,7 @@ const RESETSTAT: SessionCommand = SessionCommand::new(
 
 const SET: SessionCommand = SessionCommand::new(
     specs::CONFIG_SET.doc(
-        "Changes the keyspace events of the shard, or the thresholds of the command logs on this node.",
+        "Changes the keyspace events of the shard, or the command logs and the tracking table on this node.",
         "O(N) for N settings",
     ),
     set,
@@ -126,7 +126,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         None => {}
     }
     for (own, value) in changes {
-        own.set(&call.replica.statistics, value);
+        own.set(call.replica, value);
     }
     call.reply.ok();
     Ok(Then::GoOn)

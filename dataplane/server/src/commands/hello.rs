@@ -114,11 +114,11 @@ mod tests {
         Server::new().check(&[
             (
                 "HELLO",
-                r#"["server" "redis" "version" "7.2.4" "proto" (integer) 2 "id" (integer) 7 "mode" "cluster" "role" "master" "modules" []]"#,
+                r#"["server" "redis" "version" "7.4.0" "proto" (integer) 2 "id" (integer) 7 "mode" "cluster" "role" "master" "modules" []]"#,
             ),
             (
                 "HELLO 3",
-                r#"{"server" => "redis" "version" => "7.2.4" "proto" => (integer) 3 "id" => (integer) 7 "mode" => "cluster" "role" => "master" "modules" => []}"#,
+                r#"{"server" => "redis" "version" => "7.4.0" "proto" => (integer) 3 "id" => (integer) 7 "mode" => "cluster" "role" => "master" "modules" => []}"#,
             ),
         ]);
     }

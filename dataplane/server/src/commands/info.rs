@@ -14,7 +14,7 @@ use sections::SECTIONS;
 pub(super) use sections::human;
 
 /// Redis version that clients are told: the one whose commands are supported.
-pub(crate) const VERSION: &str = "7.2.4";
+pub(crate) const VERSION: &str = "7.4.0";
 
 pub(super) const INFO: SessionCommand = SessionCommand::new(
     specs::INFO.doc("Returns information and statistics about the shard.", "O(1)"),
@@ -104,7 +104,7 @@ mod tests {
         server.connect(8, "127.0.0.1:50008");
         let text = server.run("INFO");
         for line in [
-            "redis_version:7.2.4",
+            "redis_version:7.4.0",
             "redis_mode:cluster",
             "tcp_port:7001",
             "uptime_in_seconds:90000",

@@ -18,6 +18,7 @@ fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     (info.name, info.notifications) = Default::default();
     drop(info);
     call.replica.clients.remove_monitor(call.client);
+    call.replica.tracking.disable(call.client);
     call.reply.simple("RESET");
     Ok(Then::GoOn)
 }

@@ -94,6 +94,7 @@ impl<'c> Run<'c> {
     /// Ends the wait of a blocked request, if it is over, and then runs the requests in the input.
     pub(super) fn turn(&mut self, parser: &mut RequestParser, input: &[u8]) -> Done {
         let mut turn = self.replica.begin_turn();
+        turn.client = Some(self.client.id);
         let now = turn.now();
         self.client.last_active.set(now);
         let (mut input_bytes, mut missing_bytes) = (0, 0);
@@ -227,8 +228,11 @@ impl<'c> Run<'c> {
         }
         // A message may depend on any earlier request of this client.
         turn.deliver_messages(|| self.output.newest_ticket());
+        if self.client.info.borrow().tracker.is_some() || self.replica.tracking.has_many_pending() {
+            turn.send_invalidations();
+        }
         // Messages to this client precede its next reply.
-        for push in self.client.take_pushes() {
+        for push in self.session.take_pushes(self.client) {
             self.output.push(&push, self.session.protocol, turn.now());
         }
         match then {

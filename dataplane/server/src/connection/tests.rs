@@ -17,4 +17,5 @@ mod routing;
 mod scripts;
 mod slow;
 mod statistics;
+mod tracking;
 mod transactions;

@@ -116,6 +116,11 @@ impl ChangedKeys {
 }
 
 impl BlockedRequest {
+    /// Whether it has run, and its connection has not taken the reply yet.
+    pub(crate) fn is_served(&self) -> bool {
+        matches!(*self.outcome.borrow(), Some(Outcome::Served { .. }))
+    }
+
     /// Returns the outcome, once.
     pub(crate) fn take_outcome(&self) -> Option<Outcome> {
         self.outcome.take()

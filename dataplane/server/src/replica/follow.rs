@@ -224,9 +224,16 @@ impl Replica {
 
     fn replay(&self, lsn: Lsn, record: &Record) -> Result<(), EffectError> {
         let mut state = self.state.borrow_mut();
+        if self.tracking.is_used() {
+            state.image.record_changed_keys();
+        }
         let is_whole = state
             .image
             .replay_record(record.epoch, record.written_at, &record.payload)?;
+        if let Some(changed) = state.image.take_changed_keys() {
+            self.tracking.note_changes(&changed, None);
+            self.send_invalidations(&state);
+        }
         state.written_by = state.written_by.max(record.engine_version);
         state.position = LogPosition {
             tail: Some(lsn),

@@ -13,6 +13,7 @@ use super::ReplicaReport;
 use crate::layout::ClusterLayout;
 use crate::output::Timed;
 use crate::statistics::{CommandTotals, Durations};
+use crate::tracking::MeasuredTracking;
 
 /// Measurements of a replica.
 #[derive(Debug)]
@@ -39,6 +40,7 @@ pub(crate) struct Measured {
     pub(crate) patterns: usize,
     /// Number of replicas whose messages don't arrive.
     pub(crate) broken_links: usize,
+    pub(crate) tracking: MeasuredTracking,
     pub(crate) started_at_millis: u64,
     /// Length of the leases that it requests.
     pub(crate) lease: Duration,

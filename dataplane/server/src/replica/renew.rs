@@ -34,6 +34,7 @@ pub(super) async fn receive_renewals(replica: &Replica) -> Infallible {
         replica.take_renewal(&mut replica.state.borrow_mut());
         // Without an answer the lease may have expired, which sends no other notification.
         replica.news.report_now();
+        replica.invalidate_caches_if_lapsed();
     }
 }
 

@@ -2,6 +2,7 @@
 //! The clock is advanced by hand. The time of tokio is paused, so pauses take no real time.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod caches;
 mod ceiling;
 mod chaos;
 mod failover;

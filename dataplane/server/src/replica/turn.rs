@@ -63,6 +63,8 @@ const _: () = assert!(FULL_TURN_BYTES as u64 + WRITTEN_BYTES_MAX <= slices::TURN
 pub(crate) struct Turn<'r> {
     replica: &'r Replica,
     state: RefMut<'r, State>,
+    /// ID of the client whose commands run. `None`: the owner works on its own behalf.
+    pub(crate) client: Option<u64>,
     standing: Standing,
     now: BootTime,
     /// Time of day at the start. A script that continues in this turn keeps that of its own start.
@@ -126,9 +128,13 @@ impl<'r> Turn<'r> {
         if state.script.is_none() {
             state.image.begin_turn(wall, mode);
         }
+        if let Standing::Primary | Standing::Replica = standing {
+            replica.tracking.note_served();
+        }
         Self {
             replica,
             state,
+            client: None,
             standing,
             now,
             wall,
@@ -437,6 +443,11 @@ impl<'r> Turn<'r> {
         self.replica.deliver(messages.iter(), origin);
     }
 
+    /// Sends the invalidations for the changes so far. Otherwise they are sent at the end of the turn.
+    pub(crate) fn send_invalidations(&self) {
+        self.replica.send_invalidations(&self.state);
+    }
+
     /// Wakes a client once a ticket is released, as [`Replica::wake_when_released`] does outside of a turn.
     pub(crate) fn wake_when_released(&mut self, ticket: Ticket, client: &Rc<Client>) {
         self.state.wake_when_released(ticket, client);
@@ -627,12 +638,18 @@ impl<'r> Turn<'r> {
         let mode = if writes { self.mode } else { self.mode_of_reads };
         self.state.image.set_mode(mode);
         self.state.image.forget_lookups();
+        if self.replica.tracking.is_used() {
+            self.state.image.record_changed_keys();
+        }
     }
 
     /// Notes the keys that were looked up and changed.
     fn note(&mut self) {
         self.is_changing = false;
         let State { image, role, .. } = &mut *self.state;
+        if let Some(changed) = image.take_changed_keys() {
+            self.replica.tracking.note_changes(&changed, self.client);
+        }
         let Some(pipeline) = role.pipeline_mut() else {
             return;
         };
@@ -687,6 +704,7 @@ impl Drop for Turn<'_> {
             self.end_script();
         }
         self.deliver_messages(|| None);
+        self.send_invalidations();
         if self.has_written
             && let Some(pipeline) = self.state.role.pipeline_mut()
         {

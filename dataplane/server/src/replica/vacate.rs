@@ -171,7 +171,11 @@ impl Replica {
             match client.departure.get() {
                 Departure::Leaving | Departure::Told if client.must_end() < Some(End::SentAway) => {
                     if let Some(moving) = involved.tell(number, now) {
+                        // node-redis keeps its cache when it moves, although the next connection doesn't track those keys. It also caches
+                        // no reply to a request that it has sent before an invalidation, and sends none here after MOVING.
+                        self.tracking.invalidate_cache_of(&client, &self.clients);
                         push(moving);
+                        self.tracking.invalidate_cache_of(&client, &self.clients);
                     }
                     if let Some(end) = involved.look_at(now) {
                         client.end(end);

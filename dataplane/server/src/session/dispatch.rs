@@ -15,6 +15,7 @@ use tracing::debug;
 
 use super::{Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
 use crate::client::{Client, MonitorLine};
+use crate::command_name::CommandName;
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
@@ -152,9 +153,12 @@ impl Dispatch<'_, '_> {
         let hold = self.turn.take_hold();
         let mut reply = Chunks::default();
         let mut writer = Writer::new(&mut reply, request.protocol, free_bytes.max(SHORT_REPLY_BYTES));
-        let outcome = self
-            .turn
-            .run_blocked(request.command, request.args.as_args(), &mut writer);
+        let (args, running) = (request.args.as_args(), self.turn.client.replace(request.client.id));
+        let outcome = self.turn.run_blocked(request.command, args, &mut writer);
+        self.turn.client = running;
+        self.replica
+            .tracking
+            .note_command(&request.client, &request.command.spec, args);
         let outcome = outcome.and_then(|wait| Ok(writer.check_length().map(|()| wait)?));
         let hold_of_reply = self.turn.take_hold();
         self.turn.hold_until(hold);
@@ -182,7 +186,6 @@ impl Dispatch<'_, '_> {
                 reply.put_error(&text);
             }
         }
-        let args = request.args.as_args();
         self.record(&Execution {
             client: &request.client,
             has_failed,
@@ -216,7 +219,11 @@ impl Dispatch<'_, '_> {
             // Without a reply: the client has not moved in time, and an error would keep it here.
             return Ok(Then::Close);
         }
-        let command = match self.table.find(name, args.get(1)) {
+        let found = self.table.find(name, args.get(1));
+        if !matches!(found, Found::Command(_)) {
+            self.client.info.borrow_mut().command = CommandName::default();
+        }
+        let command = match found {
             Found::Command(command) => command,
             Found::UnknownSubcommand(command) => {
                 let rejection = Rejection::unknown_subcommand(command.name(), args);
@@ -442,6 +449,9 @@ impl Dispatch<'_, '_> {
         } else if runs_script {
             self.show_to_monitors(&spec, args, &self.client.address);
             outcome = self.run_script(command, args);
+        } else {
+            // The commands of a script count instead of its declared keys.
+            self.replica.tracking.note_command(self.client, &spec, args);
         }
         let reply_bytes = self.output.len().saturating_sub(before);
         let is_quick =
@@ -656,6 +666,8 @@ impl Dispatch<'_, '_> {
         }
         if runs_again {
             self.output.truncate(start);
+        } else if self.session.transaction.is_none() {
+            self.client.info.borrow_mut().end_caching();
         }
         then
     }

@@ -127,12 +127,8 @@ pub(crate) enum SessionError {
     NoSuchUser { name: String },
     #[error("ERR No such client")]
     NoSuchClient,
-    #[error(
-        "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
-    )]
-    NotTracking,
-    #[error("ERR CLIENT TRACKING ON is not supported yet: the server sends no invalidations")]
-    TrackingUnavailable,
+    #[error(transparent)]
+    Tracking(#[from] TrackingError),
     #[error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")]
     UnblockReason,
     #[error("ERR Invalid command specified")]
@@ -189,6 +185,49 @@ pub(crate) enum SessionError {
     /// Redis command that tenants can't use.
     #[error("ERR {command} is not for tenants: {reason}")]
     NotForTenants { command: String, reason: Reason },
+}
+
+/// Error of CLIENT TRACKING or CLIENT CACHING. The texts are those of Redis.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TrackingError {
+    #[error("ERR A client can only redirect to a single other client")]
+    TwoRedirects,
+    #[error("ERR The client ID you want redirect to does not exist")]
+    NoSuchRedirect,
+    #[error("ERR PREFIX option requires BCAST mode to be enabled")]
+    PrefixWithoutBroadcast,
+    #[error(
+        "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode."
+    )]
+    SwitchesBroadcast,
+    #[error("ERR OPTIN and OPTOUT are not compatible with BCAST")]
+    OptWithBroadcast,
+    #[error("ERR You can't specify both OPTIN mode and OPTOUT mode")]
+    OptInAndOut,
+    #[error(
+        "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode."
+    )]
+    SwitchesOpt,
+    #[error(
+        "ERR Prefix '{prefix}' overlaps with an existing prefix '{other}'. Prefixes for a single client must not overlap."
+    )]
+    OverlapsExisting { prefix: String, other: String },
+    #[error(
+        "ERR Prefix '{prefix}' overlaps with another provided prefix '{other}'. Prefixes for a single client must not overlap."
+    )]
+    OverlapsProvided { prefix: String, other: String },
+    #[error("OOM these prefixes need more memory than is left of 'maxmemory-clients', nothing was executed")]
+    NoMemoryForPrefixes,
+    #[error(
+        "ERR all clients of a shard together can track at most {max} prefixes, nothing was executed. Use shorter ones"
+    )]
+    TooManyPrefixes { max: usize },
+    #[error(
+        "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+    )]
+    NotTracking,
+    #[error("ERR CLIENT CACHING {word} is only valid when tracking is enabled in {mode} mode.")]
+    CachingInOtherMode { word: &'static str, mode: &'static str },
 }
 
 /// Reason why tenants can't use a command.

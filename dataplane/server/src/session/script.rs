@@ -192,6 +192,10 @@ impl ScriptHost<'_, '_, '_> {
             .has(Flags::WRITE)
             .then(|| self.dispatch.replica.clock().boot());
         let outcome = self.dispatch.run_for_script(&command, args, reply);
+        self.dispatch
+            .replica
+            .tracking
+            .note_command(self.dispatch.client, &spec, args);
         let took = self.dispatch.turn.lap(write_began.is_none());
         if let Some(began) = write_began {
             self.writes_took += self.dispatch.turn.looked_at().elapsed_since(began);

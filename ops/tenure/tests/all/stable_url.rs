@@ -1,15 +1,17 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
-//! Planned changes give them no error at all, and neither do large requests.
+//! Planned changes give them no error at all, and neither do large requests. Their caches follow the data through all of that.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
 use std::collections::BTreeSet;
 use std::env;
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
+use redis::aio::MultiplexedConnection;
 use redis::{InfoDict, cmd, pipe};
 use tenure_admin::ReplicaRole;
 use tenure_types::NodeId;
@@ -25,6 +27,9 @@ const PROGRESS: usize = 20;
 
 /// Number of workers among which each of three nodes forwards some, except once in 200,000 runs.
 const WORKERS: usize = 30;
+
+/// Number of counters that `cache.py` and `cache.js` read.
+const COUNTERS: usize = 10;
 
 /// Errors that no such client may see: those of Redis Cluster and of replicas, and the report of a lost write.
 const WRONG_ERRORS: [&str; 5] = ["MOVED", "CLUSTERDOWN", "READONLY", "LOADING", "LOST"];
@@ -126,6 +131,86 @@ async fn change_as_planned(rounds: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_caches_of_clients_end_equal_to_the_server_after_failovers() {
+    cache_during_failovers(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "takes minutes; `cargo xtask soak` runs it"]
+async fn the_caches_of_clients_follow_twenty_failovers() {
+    cache_during_failovers(20).await;
+}
+
+/// Fails over this many times as planned, and once by `kill -9`, while half of the cached counters change all the time. The others change
+/// only after each failover.
+async fn cache_during_failovers(rounds: usize) {
+    let Some(libraries) = Libraries::find() else { return };
+    let plane = Plane::start("caches", Shape::default()).await;
+    let cluster = plane.create_standalone("shop", 1);
+    let address = address_of(&cluster.stable_url);
+    let connect = async || until("a connection", async || cluster.connection_to(address).await.ok()).await;
+    let increment = async |connection: &mut MultiplexedConnection, counters: usize| {
+        let mut all = pipe();
+        (0..counters).for_each(|index| _ = all.incr(format!("counter:{index}"), 1));
+        all.query_async::<Vec<u64>>(connection).await.ok()
+    };
+    let increment_all = async || until("a write", async || increment(&mut connect().await, COUNTERS).await).await;
+    increment_all().await;
+    let (python, ca) = (libraries.0.join("venv/bin/python"), plane.control.authority());
+    let clients = [(python.as_path(), "cache.py"), (Path::new("node"), "cache.js")]
+        .map(|(program, script)| libraries.start(program, script, &cluster.stable_url, ca, &Arc::default()));
+    for round in 0..=rounds {
+        let sum = increment_all().await.iter().sum();
+        follow(&clients, sum, connect().await).await;
+        assert_eq!(clients.iter().flat_map(Client::errors).next(), None);
+        let write = async {
+            loop {
+                let mut connection = connect().await;
+                while increment(&mut connection, COUNTERS / 2).await.is_some() {}
+            }
+        };
+        let fail_over = async {
+            let (before, _) = plane.primary("shop").await;
+            if round < rounds {
+                plane
+                    .shell
+                    .succeeds(&["cluster", "failover", "shop", "--shard", "0001"]);
+            } else {
+                plane.data.kill(before).await.unwrap();
+            }
+            plane.primary_after("shop", before).await;
+        };
+        tokio::select! {
+            () = write => {}
+            () = fail_over => {}
+        }
+    }
+    follow(&clients, increment_all().await.iter().sum(), connect().await).await;
+}
+
+/// Waits until the clients have at least this sum of the counters, and get it from their caches.
+async fn follow(clients: &[Client], sum: u64, connection: MultiplexedConnection) {
+    let reads = async || {
+        let info: InfoDict = cmd("INFO").query_async(&mut connection.clone()).await.unwrap();
+        info.get::<u64>("keyspace_hits").unwrap()
+    };
+    for client in clients {
+        let what = format!("{} has the sum {sum}", client.script);
+        until_true(&what, async || client.seen.lock().unwrap().sums.last() >= Some(&sum)).await;
+    }
+    until_true("the clients read only from their caches", async || {
+        let before = reads().await;
+        for client in clients {
+            let sums = || client.seen.lock().unwrap().sums.len();
+            let enough = sums() + PROGRESS;
+            until_true("a client goes on", async || sums() >= enough).await;
+        }
+        reads().await == before
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn large_transactions_pipelines_and_scripts_run_and_reach_the_replica() {
     send_large_requests(20_000).await;
 }
@@ -173,8 +258,7 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
         info.get::<usize>("blocked_clients").unwrap()
     };
     // The nodes share the port, and the kernel chooses one for each client.
-    let (_, port) = cluster.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
-    let (address, mut workers) = (([127, 0, 0, 1], port.parse().unwrap()).into(), JoinSet::new());
+    let (address, mut workers) = (address_of(&cluster.stable_url), JoinSet::new());
     for _ in 0..WORKERS {
         let mut worker = until("a worker connects", async || cluster.connection_to(address).await.ok()).await;
         worker.set_response_timeout(TIMEOUT);
@@ -196,6 +280,11 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
             .unwrap()
             .expect("each job that was popped reaches a worker");
     }
+}
+
+fn address_of(url: &str) -> SocketAddr {
+    let (_, port) = url.trim_end_matches("/0").rsplit_once(':').unwrap();
+    ([127, 0, 0, 1], port.parse().unwrap()).into()
 }
 
 async fn stop_and_restart(plane: &mut Plane, node: NodeId, clients: &[Client]) {
@@ -235,6 +324,8 @@ struct Client {
 struct Seen {
     /// Numbers of acknowledged increments, of jobs and of messages.
     counts: [usize; 3],
+    /// Sums of the counters in its cache.
+    sums: Vec<u64>,
     errors: Vec<String>,
 }
 
@@ -264,6 +355,7 @@ impl Seen {
             Some(("value", Ok(value))) => self.errors.push(format!("LOST: {value} was acknowledged before")),
             Some(("job", Ok(job))) if all.jobs.insert(job) => self.counts[1] += 1,
             Some(("message", _)) => self.counts[2] += 1,
+            Some(("sum", Ok(sum))) => self.sums.push(sum),
             _ => self.errors.push(line),
         }
     }

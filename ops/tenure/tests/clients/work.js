@@ -24,4 +24,4 @@ module.exports = ({ send, wait, subscribe }, name) => {
   });
   subscribe(name, (value) => console.log(`message ${value}`)).catch(report);
 };
-module.exports.report = report;
+Object.assign(module.exports, { repeat, report });

@@ -31,6 +31,7 @@ fn flush(call: &mut Call<'_>, effect: Option<Effect<'_>>) -> Result<(), CommandE
         _ => return Err(CommandError::Syntax),
     }
     call.image.look_at_all();
+    call.image.note_flushed();
     if let Some(effect) = effect {
         call.image.write(effect)?;
     }

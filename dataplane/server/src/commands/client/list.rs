@@ -6,7 +6,8 @@ use tenure_engine::command::specs;
 use tenure_types::BootTime;
 
 use super::filter::{Type, select};
-use crate::client::Client;
+use super::tracking::redirect;
+use crate::client::{Client, TrackingMode};
 use crate::session::{DEFAULT_USER, SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const LIST: SessionCommand = SessionCommand::new(
@@ -33,13 +34,19 @@ pub(super) const INFO: SessionCommand = SessionCommand::new(
 /// Returns the letters of the field `flags`.
 pub(super) fn flags(client: &Client) -> String {
     let info = client.info.borrow();
-    let mut flags = String::new();
+    let (tracker, mut flags) = (info.tracker.as_deref(), String::new());
     for (applies, flag) in [
         (info.is_monitor, 'O'),
         (Type::of(client) == Type::Replica, 'S'),
         (Type::of(client) == Type::PubSub, 'P'),
         (info.queued.is_some(), 'x'),
         (info.is_blocked, 'b'),
+        (tracker.is_some(), 't'),
+        (tracker.is_some_and(|tracker| tracker.is_redirect_broken), 'R'),
+        (
+            tracker.is_some_and(|tracker| tracker.mode == TrackingMode::Broadcast),
+            'B',
+        ),
         (info.readonly, 'r'),
         (client.must_end().is_some(), 'A'),
     ] {
@@ -96,7 +103,7 @@ fn line(client: &Client, now: BootTime) -> String {
         ("events", events.to_owned()),
         ("cmd", command.to_owned()),
         ("user", info.user.clone().unwrap_or_else(|| DEFAULT_USER.to_owned())),
-        ("redir", "-1".to_owned()),
+        ("redir", redirect(info.tracker.as_deref()).to_string()),
         ("resp", resp.to_string()),
         ("lib-name", text(&info.library_name)),
         ("lib-ver", text(&info.library_version)),

@@ -29,8 +29,12 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         }
         _ => return Err(CommandError::Syntax.into()),
     };
-    let database = call.session.database;
-    call.client.info.borrow_mut().notifications = is_on.then_some(Notifications { has_address, database });
+    let mut info = call.client.info.borrow_mut();
+    info.notifications = is_on.then_some(Notifications {
+        has_address,
+        database: call.session.database,
+        is_tracking: info.tracker.as_ref().is_some_and(|tracker| tracker.redirect.is_none()),
+    });
     call.reply.ok();
     Ok(Then::GoOn)
 }

@@ -9,7 +9,7 @@ use crate::client::{UNREAD_BYTES_MAX, link_unread_bytes_max};
 use crate::commands::cluster::view::View;
 use crate::layout::limit;
 use crate::replica::Replica;
-use crate::statistics::{CommandLog, LogKind, Statistics};
+use crate::statistics::{CommandLog, LogKind};
 
 /// Settings that are the same for every cluster. A Redis server with these values would behave like this one.
 const FIXED: &[(&str, &str)] = &[
@@ -58,7 +58,6 @@ const FIXED: &[(&str, &str)] = &[
     ("stream-node-max-entries", "100"),
     ("tcp-keepalive", "300"),
     ("timeout", "0"),
-    ("tracking-table-max-keys", "0"),
     ("zset-max-listpack-entries", "128"),
     ("zset-max-listpack-value", "64"),
     ("zset-max-ziplist-entries", "128"),
@@ -66,7 +65,7 @@ const FIXED: &[(&str, &str)] = &[
 ];
 
 /// Settings of one replica that CONFIG SET changes. The slow log has the names of both Redis and Valkey.
-pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 9] = [
+pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 10] = [
     ("commandlog-execution-slower-than", OwnSetting::Threshold(LogKind::Slow)),
     (
         "commandlog-large-reply-max-len",
@@ -88,6 +87,7 @@ pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 9] = [
     ("latency-monitor-threshold", OwnSetting::SpikeThreshold),
     ("slowlog-log-slower-than", OwnSetting::Threshold(LogKind::Slow)),
     ("slowlog-max-len", OwnSetting::Length(LogKind::Slow)),
+    ("tracking-table-max-keys", OwnSetting::TrackedKeys),
 ];
 
 /// Setting of one replica that its tenant can change.
@@ -99,6 +99,8 @@ pub(super) enum OwnSetting {
     Threshold(LogKind),
     /// Maximum number of entries of a command log.
     Length(LogKind),
+    /// Maximum number of keys that are tracked for the caches of clients. 0: only their memory is limited.
+    TrackedKeys,
 }
 
 impl OwnSetting {
@@ -107,11 +109,12 @@ impl OwnSetting {
             Self::SpikeThreshold => 0..=MILLIS_MAX,
             Self::Threshold(_) => -1..=i64::MAX,
             Self::Length(_) => 0..=CommandLog::LEN_MAX as i64,
+            Self::TrackedKeys => 0..=i64::MAX,
         }
     }
 
-    pub(super) fn set(self, statistics: &Statistics, value: i64) {
-        let unsigned = u64::try_from(value).ok();
+    pub(super) fn set(self, replica: &Replica, value: i64) {
+        let (statistics, unsigned) = (&replica.statistics, u64::try_from(value).ok());
         match self {
             Self::SpikeThreshold => {
                 statistics.spikes.borrow_mut().threshold =
@@ -119,10 +122,12 @@ impl OwnSetting {
             }
             Self::Threshold(kind) => statistics.log(kind).borrow_mut().threshold = unsigned,
             Self::Length(kind) => statistics.log(kind).borrow_mut().keep(value.try_into().unwrap_or(0)),
+            Self::TrackedKeys => replica.tracking.set_keys_max(value.try_into().unwrap_or(0)),
         }
     }
 
-    fn get(self, statistics: &Statistics) -> String {
+    fn get(self, replica: &Replica) -> String {
+        let statistics = &replica.statistics;
         match self {
             Self::SpikeThreshold => statistics
                 .spikes
@@ -138,6 +143,7 @@ impl OwnSetting {
                 .map_or(-1, i128::from)
                 .to_string(),
             Self::Length(kind) => statistics.log(kind).borrow().len_max().to_string(),
+            Self::TrackedKeys => replica.tracking.keys_max().to_string(),
         }
     }
 }
@@ -173,8 +179,6 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
         ("tls-port", tls.to_string()),
     ];
     let fixed = FIXED.iter().map(|(name, value)| (*name, (*value).to_owned()));
-    let of_replica = OWN_SETTINGS
-        .iter()
-        .map(|(name, own)| (*name, own.get(&replica.statistics)));
+    let of_replica = OWN_SETTINGS.iter().map(|(name, own)| (*name, own.get(replica)));
     fixed.chain(own).chain(of_replica).collect()
 }

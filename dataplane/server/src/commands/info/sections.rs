@@ -60,7 +60,6 @@ pub(super) const SECTIONS: &[Section] = &[
             "cluster_connections",
             "client_recent_max_input_buffer",
             "client_recent_max_output_buffer",
-            "tracking_clients",
             "clients_in_timeout_table",
         ],
         ..section("clients", "Clients", Shown::ByDefault, clients)
@@ -110,9 +109,6 @@ pub(super) const SECTIONS: &[Section] = &[
             "active_defrag_misses",
             "active_defrag_key_hits",
             "active_defrag_key_misses",
-            "tracking_total_keys",
-            "tracking_total_items",
-            "tracking_total_prefixes",
             "unexpected_error_replies",
             "dump_payload_sanitizations",
             "io_threaded_reads_processed",
@@ -187,6 +183,7 @@ fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let (keys, keys_on_removal) = call.replica.blocked.keys();
     line(text, "total_blocking_keys", keys);
     line(text, "total_blocking_keys_on_nokey", keys_on_removal);
+    line(text, "tracking_clients", call.replica.tracking.measure().clients);
     line(text, "pubsub_clients", call.replica.channels.subscribers());
     line(text, "maxclients", call.replica.cluster().spec.connections_max);
     let (reason, actions) = match call.replica.paused() {
@@ -309,6 +306,10 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "pubsub_channels", channels.len(Topic::Channel));
     line(text, "pubsub_patterns", channels.len(Topic::Pattern));
     line(text, "pubsubshard_channels", channels.len(Topic::ShardChannel));
+    let tracking = call.replica.tracking.measure();
+    line(text, "tracking_total_keys", tracking.keys);
+    line(text, "tracking_total_items", tracking.items);
+    line(text, "tracking_total_prefixes", tracking.prefixes);
     let slow_subscribers = call.replica.tallies.slow_subscribers.get();
     line(text, "client_output_buffer_limit_disconnections", slow_subscribers);
 }

@@ -76,14 +76,25 @@ async fn a_client_is_served_after_moving_while_new_ones_wait_and_it_closes_the_c
 }
 
 #[tokio::test(flavor = "local")]
+async fn the_cache_of_a_client_is_invalidated_before_and_after_moving() {
+    let served = serve(on_two_nodes()).await;
+    let mut peer = client(&served, &["CLIENT TRACKING ON", ON]).await;
+    order_handover(&served);
+    let all = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
+    peer.expect(all).await;
+    expect_moving(&mut peer, &format!("{TO_URL}{all}")).await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn only_clients_that_would_lose_no_state_get_moving() {
     let served = serve(on_two_nodes()).await;
     let without_address = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none";
-    let cases: [(&[&str], _); 9] = [
+    let cases: [(&[&str], _); 10] = [
         (&[], None),
         (&[ON, "HELLO 2"], None),
         (&[ON, "SUBSCRIBE c"], None),
         (&[ON, "SELECT 1"], None),
+        (&[ON, "CLIENT TRACKING ON"], None),
         (&["SELECT 1", ON], Some(TO_URL)),
         (&[without_address], Some(":1\r\n_\r\n")),
         (&[ON, REDIS_PY], Some(TO_URL)),

@@ -65,6 +65,8 @@ impl Turn<'_> {
     /// write.
     pub(crate) fn begin_script(&mut self, need: MemoryNeed, writes: bool) -> Result<(), Refusal> {
         self.begin_transaction(need, writes, 0)?;
+        // None are sent while the script is paused.
+        self.send_invalidations();
         self.begin_undoable();
         Ok(())
     }
