@@ -93,7 +93,7 @@ pub(crate) struct ClientInfo {
     /// Whether it waits for keys, or for the end of a pause.
     pub(crate) is_blocked: bool,
     /// Number of commands queued since MULTI. `None` outside of a transaction.
-    pub(crate) queued: Option<usize>,
+    pub(crate) queued: Option<u32>,
     pub(crate) watched: usize,
     /// Numbers of subscribed channels, patterns and shard channels.
     pub(crate) subscriptions: [u32; 3],

@@ -180,12 +180,17 @@ impl Session {
         info.resp3 = self.protocol == Protocol::Resp3;
         info.readonly = self.readonly;
         info.database = self.database;
-        info.queued = self.transaction.as_ref().map(|transaction| transaction.len());
+        info.queued = self.transaction.as_ref().map(|transaction| shown(transaction.len()));
         info.watched = self.watch.as_ref().map_or(0, Watch::len);
-        info.subscriptions = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
-            .map(|topic| self.subscriptions(topic).try_into().unwrap_or(u32::MAX));
+        info.subscriptions =
+            [Topic::Channel, Topic::Pattern, Topic::ShardChannel].map(|topic| shown(self.subscriptions(topic)));
         info.is_link = self.subscriptions(Topic::Relay) > 0;
     }
+}
+
+/// Returns a count in the short form that [`ClientInfo`] keeps.
+fn shown(count: usize) -> u32 {
+    count.try_into().unwrap_or(u32::MAX)
 }
 
 fn initial_user(cluster: &ClusterLayout) -> Option<String> {

@@ -428,7 +428,7 @@ impl Dispatch<'_, '_> {
             return Ok(());
         };
         transaction.push(command, args, slots, bytes_max)?;
-        self.client.info.borrow_mut().queued = Some(transaction.len());
+        self.client.info.borrow_mut().queued = Some(super::shown(transaction.len()));
         self.output.put(b"+QUEUED\r\n");
         Ok(())
     }

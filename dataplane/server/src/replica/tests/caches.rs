@@ -58,9 +58,10 @@ impl Cache {
         let mut input = input.freeze();
         while let Some((value, len)) = decode(&input, Version::Resp3).unwrap() {
             input.advance(len);
-            match value {
-                Value::Push(words) => self.invalidate(&words[1]),
-                reply => replies.push(reply),
+            if let Value::Push(words) = &value {
+                self.invalidate(&words[1]);
+            } else {
+                replies.push(value);
             }
         }
         replies
