@@ -22,9 +22,9 @@ pub trait Reply {
     /// Version of the protocol in which the reply is sent.
     fn protocol(&self) -> Protocol;
     /// Writes a status such as `OK`.
-    fn simple(&mut self, text: &str);
+    fn simple(&mut self, text: &[u8]);
     /// Writes an error in place of a reply: its code, a blank and the message.
-    fn error(&mut self, text: &str);
+    fn error(&mut self, text: &[u8]);
     /// Writes an integer.
     fn integer(&mut self, number: i64);
     /// Writes bytes.
@@ -56,7 +56,7 @@ pub trait Reply {
         self.bulk(digits.as_bytes());
     }
     /// Writes text for people. `format` is `txt` or `mkd`.
-    fn verbatim(&mut self, format: &str, text: &str);
+    fn verbatim(&mut self, format: &str, text: &[u8]);
 
     /// Fails if the reply is longer than the client may be sent; the reply is dropped then. A command that removes the data that it returns
     /// calls this before the removal, or the data would be lost.
@@ -66,7 +66,7 @@ pub trait Reply {
 
     /// Writes `OK`.
     fn ok(&mut self) {
-        self.simple("OK");
+        self.simple(b"OK");
     }
 
     /// Writes bytes, or null.

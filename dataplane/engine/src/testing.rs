@@ -121,11 +121,11 @@ impl Reply for TextReply {
     fn protocol(&self) -> Protocol {
         self.protocol
     }
-    fn simple(&mut self, text: &str) {
-        self.put(text);
+    fn simple(&mut self, text: &[u8]) {
+        self.put(&String::from_utf8_lossy(text));
     }
-    fn error(&mut self, text: &str) {
-        self.put(&format!("(error) {text}"));
+    fn error(&mut self, text: &[u8]) {
+        self.put(&format!("(error) {}", String::from_utf8_lossy(text)));
     }
     fn integer(&mut self, number: i64) {
         self.put(&format!("(integer) {number}"));
@@ -161,7 +161,7 @@ impl Reply for TextReply {
     fn boolean(&mut self, yes: bool) {
         self.put(&format!("({yes})"));
     }
-    fn verbatim(&mut self, _format: &str, text: &str) {
-        self.put(text);
+    fn verbatim(&mut self, _format: &str, text: &[u8]) {
+        self.put(&String::from_utf8_lossy(text));
     }
 }

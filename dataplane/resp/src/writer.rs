@@ -40,12 +40,12 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// Writes a simple string, such as `+OK`.
-    pub fn simple(&mut self, text: &str) {
+    pub fn simple(&mut self, text: &[u8]) {
         self.line(b'+', text);
     }
 
     /// Writes an error: its code, a blank and the message.
-    pub fn error(&mut self, text: &str) {
+    pub fn error(&mut self, text: &[u8]) {
         self.line(b'-', text);
     }
 
@@ -115,7 +115,7 @@ impl<'a> ReplyWriter<'a> {
     pub fn decimal(&mut self, digits: &str) {
         match self.version {
             Version::Resp2 => self.bulk(digits.as_bytes()),
-            Version::Resp3 => self.line(b',', digits),
+            Version::Resp3 => self.line(b',', digits.as_bytes()),
         }
     }
 
@@ -133,19 +133,19 @@ impl<'a> ReplyWriter<'a> {
     pub fn big_number(&mut self, digits: &str) {
         match self.version {
             Version::Resp2 => self.bulk(digits.as_bytes()),
-            Version::Resp3 => self.line(b'(', digits),
+            Version::Resp3 => self.line(b'(', digits.as_bytes()),
         }
     }
 
     /// Writes text for people. `format` has three letters, such as `txt`.
-    pub fn verbatim(&mut self, format: &str, text: &str) {
+    pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         match self.version {
-            Version::Resp2 => self.bulk(text.as_bytes()),
+            Version::Resp2 => self.bulk(text),
             Version::Resp3 => {
                 self.head(b'=', format.len() + 1 + text.len());
                 self.out.put_slice(format.as_bytes());
                 self.out.put_u8(b':');
-                self.out.put_slice(text.as_bytes());
+                self.out.put_slice(text);
                 self.out.put_slice(b"\r\n");
             }
         }
@@ -158,10 +158,10 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    fn line(&mut self, kind: u8, text: &str) {
+    fn line(&mut self, kind: u8, text: &[u8]) {
         self.out.put_u8(kind);
         let start = self.out.len();
-        self.out.put_slice(text.as_bytes());
+        self.out.put_slice(text);
         for byte in &mut self.out[start..] {
             if matches!(byte, b'\r' | b'\n') {
                 *byte = b' ';

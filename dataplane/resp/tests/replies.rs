@@ -30,8 +30,8 @@ fn check_same(write: impl Fn(&mut ReplyWriter<'_>), expected: &Value) {
 
 #[test]
 fn types_of_both_versions_are_written_alike() {
-    check_same(|reply| reply.simple("OK"), &Value::Simple("OK".into()));
-    check_same(|reply| reply.error("ERR no"), &Value::Error("ERR no".into()));
+    check_same(|reply| reply.simple(b"OK"), &Value::Simple("OK".into()));
+    check_same(|reply| reply.error(b"ERR no"), &Value::Error("ERR no".into()));
     for number in [0, 1, -1, 10, i64::MAX, i64::MIN] {
         check_same(|reply| reply.integer(number), &Value::Integer(number));
     }
@@ -90,7 +90,7 @@ fn types_that_resp2_lacks_are_written_as_redis_does() {
         &Value::BigNumber("123".into()),
     );
     check(
-        |reply| reply.verbatim("txt", "hi"),
+        |reply| reply.verbatim("txt", b"hi"),
         &bulk("hi"),
         &Value::Verbatim("hi".into()),
     );
@@ -98,8 +98,8 @@ fn types_that_resp2_lacks_are_written_as_redis_does() {
 
 #[test]
 fn line_breaks_in_text_are_replaced() {
-    check_same(|reply| reply.error("ERR a\r\n+OK"), &Value::Error("ERR a  +OK".into()));
-    check_same(|reply| reply.simple("a\nb"), &Value::Simple("a b".into()));
+    check_same(|reply| reply.error(b"ERR a\r\n+OK"), &Value::Error("ERR a  +OK".into()));
+    check_same(|reply| reply.simple(b"a\nb"), &Value::Simple("a b".into()));
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub struct Answer {
 
 impl Answer {
     /// Returns the text of the error, if the result is one.
-    pub fn as_error(&self) -> Option<String> {
+    pub fn as_error(&self) -> Option<Vec<u8>> {
         line(self.value.as_table()?, "err")
     }
 
@@ -43,7 +43,7 @@ impl Answer {
             Value::Number(number) => reply.integer(whole(*number)),
             Value::Boolean(yes) if self.protocol == Protocol::Resp3 => reply.boolean(*yes),
             Value::Boolean(true) => reply.integer(1),
-            Value::Table(_) if depth_left == 0 => reply.error("ERR reached lua stack limit"),
+            Value::Table(_) if depth_left == 0 => reply.error(b"ERR reached lua stack limit"),
             Value::Table(table) => self.put_table(table, depth_left - 1, reply)?,
             _ => reply.null(),
         }
@@ -58,12 +58,12 @@ impl Answer {
             reply.simple(&status);
         } else if let Some(number) = number(table, "double") {
             reply.double(number);
-        } else if let Some(digits) = line(table, "big_number") {
-            reply.big_number(&digits);
+        } else if let Some(digits) = text(table, "big_number") {
+            reply.big_number(&String::from_utf8_lossy(&digits).replace(['\r', '\n'], " "));
         } else if let Value::Table(parts) = table.raw_get("verbatim_string")?
             && let (Some(format), Some(string)) = (text(&parts, "format"), text(&parts, "string"))
         {
-            reply.verbatim(&format!("{format:3.3}"), &string);
+            reply.verbatim(&format!("{:3.3}", format.escape_ascii().to_string()), &string);
         } else if let Value::Table(map) = table.raw_get("map")? {
             reply.map(entries(&map)?);
             map.for_each(|key: Value, value: Value| {
@@ -94,13 +94,18 @@ fn entries(table: &Table) -> mlua::Result<usize> {
 }
 
 /// Returns a field if it is a string.
-fn text(table: &Table, name: &str) -> Option<String> {
-    Some(table.raw_get::<Value>(name).ok()?.as_string()?.to_string_lossy())
+fn text(table: &Table, name: &str) -> Option<Vec<u8>> {
+    Some(table.raw_get::<Value>(name).ok()?.as_string()?.as_bytes().to_vec())
 }
 
-/// Returns a field if it is a string, with blanks for its line ends.
-fn line(table: &Table, name: &str) -> Option<String> {
-    Some(text(table, name)?.replace(['\r', '\n'], " "))
+/// Returns a field if it is a string, as a status or an error. As in Redis, it ends at a zero byte, and has blanks for its line ends.
+pub(crate) fn line(table: &Table, name: &str) -> Option<Vec<u8>> {
+    let bytes = text(table, name)?.into_iter().take_while(|byte| *byte != 0);
+    Some(
+        bytes
+            .map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte })
+            .collect(),
+    )
 }
 
 /// Returns a field if it is a number.
@@ -115,7 +120,7 @@ fn number(table: &Table, name: &str) -> Option<f64> {
 
 /// Returns the integer part of a number. As in Redis, it is the smallest integer if the number is too large.
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
-fn whole(number: f64) -> i64 {
+pub(crate) fn whole(number: f64) -> i64 {
     const TOO_LARGE: f64 = 9_223_372_036_854_775_808.0;
     if (-TOO_LARGE..TOO_LARGE).contains(&number) {
         number as i64

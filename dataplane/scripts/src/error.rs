@@ -8,10 +8,10 @@ use crate::limits::UNPAUSED_MAX;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScriptError {
     /// The script has raised an error.
-    #[error("{text}")]
+    #[error("{}", String::from_utf8_lossy(text))]
     Raised {
         /// Text of the error reply.
-        text: String,
+        text: Vec<u8>,
     },
     /// The script has exceeded a limit.
     #[error(transparent)]

@@ -1,7 +1,7 @@
 //! The interpreter: has scripts compiled, and runs them.
 //!
 //! It is Luau, which runs code for Lua 5.1: see `ops/docs/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
-//! anything. Leaves to `redis.luau` what scripts see, and to `limits` when they pause or stop.
+//! anything. Leaves to `redis.luau` and `standard.luau` what scripts see, and to `limits` when they pause or stop.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the values and errors of Lua are not ours to list"
@@ -10,7 +10,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use mlua::chunk::ChunkMode;
@@ -18,16 +18,28 @@ use mlua::{Error, Function, Lua, LuaOptions, LuaString, MultiValue, StdLib, Tabl
 use sha1::{Digest, Sha1};
 use tenure_engine::{Args, OwnedArgs, Protocol};
 
-use crate::answer::Answer;
+use crate::answer::{self, Answer};
 use crate::compiler::{CODE_BYTES_MAX, CompileError, Compiler};
 use crate::error::{ScriptError, Stopped};
 use crate::header::{self, Flags};
 use crate::host::{Host, Requests};
 use crate::libraries::{bits, json, msgpack, search, structs};
 use crate::limits::{GLOBALS_SOURCE, Limits, SharedMemory, Slice};
+use crate::syntax::HELPERS;
 
-/// Source of the global variables and of `redis`.
-const GLOBALS: &str = include_str!("redis.luau");
+/// Bytecode of our own code, for all interpreters: the global variables with `redis`, and the standard library.
+static BUILT_IN: LazyLock<[Result<Vec<u8>, String>; 2]> = LazyLock::new(|| {
+    // This level copies small functions into their callers. Each call would cost two interrupts.
+    let luau = mlua::chunk::Compiler::new().set_optimization_level(2);
+    [include_str!("redis.luau"), include_str!("standard.luau")]
+        .map(|code| luau.compile(code).map_err(|error| error.to_string()))
+});
+
+/// Name of `standard.luau` as a source.
+const STANDARD_SOURCE: &str = "=tenure_standard";
+
+/// Key of the table in Lua's registry that has the [`HELPERS`].
+const HELPERS_KEY: &str = "helpers";
 
 /// Names of scripts and libraries in errors: that of their source, and what the compiler says that it compiles.
 const SCRIPT: (&str, &str) = ("@user_script", "script (new function)");
@@ -126,13 +138,15 @@ impl Interpreter {
         let limits = Rc::new(Limits::new(options.shared_memory.cloned()));
         limits.limit_memory(&lua, options.memory_bytes_max);
         lua.set_app_data(Rc::clone(&limits));
-        let chunk = lua.load(GLOBALS).set_name(GLOBALS_SOURCE).set_mode(ChunkMode::Text);
-        let parts: Table = chunk.call(natives(&lua, options, &limits)?)?;
-        lua.set_globals(parts.get("globals")?)?;
-        lua.sandbox(true)?;
-        let globals = lua.globals();
-        globals.raw_set("_G", &globals)?;
-        globals.set_readonly(true);
+        // Only our own code has these global variables. With this mode it calls Luau's simplest functions without an interrupt.
+        lua.globals().set_safeenv(true);
+        let [redis, standard] = BUILT_IN.each_ref().map(|code| code.as_deref().map_err(Error::runtime));
+        let standard = load_bytecode(&lua, STANDARD_SOURCE, standard?)?;
+        let natives = natives(&lua, options, &limits)?;
+        let parts: Table = load_bytecode(&lua, GLOBALS_SOURCE, redis?)?.call((natives, standard))?;
+        let (globals, helpers): (Table, _) = (parts.get("globals")?, parts.get::<Table>("helpers")?);
+        lua.set_globals(globals.clone())?;
+        lua.set_named_registry_value(HELPERS_KEY, helpers)?;
         let interrupts = Rc::clone(&limits);
         lua.set_interrupt(move |lua| interrupts.step(lua));
         Ok(Self {
@@ -324,10 +338,10 @@ impl Interpreter {
         let Value::Table(problem) = problem else {
             return self.failed(&problem.as_string().map(LuaString::to_string_lossy).unwrap_or_default());
         };
-        let field = |name| problem.raw_get(name).map(|text: LuaString| text.to_string_lossy());
-        let mut text = format!("{prefix}{}", field("err").unwrap_or_default());
+        let field = |name| answer::line(problem, name).unwrap_or_default();
+        let mut text = [prefix.as_bytes(), &field("err")].concat();
         if let Some(name) = name {
-            text = format!("{text} script: {name}, on @{}.", field("place").unwrap_or_default());
+            text.extend([b" script: ", name.as_bytes(), b", on @", &field("place"), b"."].concat());
         }
         ScriptError::Raised { text }
     }
@@ -337,7 +351,7 @@ impl Interpreter {
         match message {
             LACKS_MEMORY => self.out_of_memory(),
             _ => ScriptError::Raised {
-                text: format!("ERR {message}"),
+                text: format!("ERR {message}").into_bytes(),
             },
         }
     }
@@ -371,8 +385,10 @@ fn compile(
     let (deadline, late) = limits.deadline();
     match compiler.compile(code, deadline) {
         Ok(bytecode) => {
-            let chunk = lua.load(bytecode).set_name(source).set_mode(ChunkMode::Binary);
-            chunk.into_function().map(Ok)
+            let helpers: Table = lua.named_registry_value(HELPERS_KEY)?;
+            let helpers = HELPERS.into_iter().map(|name| helpers.raw_get::<Value>(name));
+            let chunk = load_bytecode(lua, source, &bytecode)?;
+            chunk.call(helpers.collect::<mlua::Result<MultiValue>>()?).map(Ok)
         }
         Err(CompileError::Invalid { message }) => invalid(&message),
         Err(CompileError::TooComplex) => {
@@ -381,6 +397,11 @@ fn compile(
         Err(CompileError::Timeout) => Err(limits.stop(late)),
         Err(CompileError::Unavailable) => Err(limits.stop(Stopped::NoCompiler)),
     }
+}
+
+fn load_bytecode(lua: &Lua, source: &str, bytecode: &[u8]) -> mlua::Result<Function> {
+    let chunk = lua.load(bytecode).set_name(source).set_mode(ChunkMode::Binary);
+    chunk.into_function()
 }
 
 /// Returns the functions and libraries that `redis.luau` needs and that are not written in Lua.
@@ -398,7 +419,8 @@ fn natives(lua: &Lua, options: Options<'_>, limits: &Rc<Limits>) -> mlua::Result
     let sha1hex = |_: &Lua, text: LuaString| Ok(Interpreter::name(&text.as_bytes()));
     natives.set("sha1hex", lua.create_function(sha1hex)?)?;
     let (compiler, of_script) = (Arc::clone(compiler), Rc::clone(limits));
-    let load = move |lua: &Lua, (code, source): (LuaString, String)| {
+    let load = move |lua: &Lua, (code, source): (LuaString, LuaString)| {
+        let source = source.to_string_lossy();
         compile(lua, &*compiler, &of_script, &source, &code.as_bytes())?.map_err(Error::runtime)
     };
     natives.set("compile", lua.create_function(load)?)?;

@@ -1,8 +1,8 @@
 //! Lua for scripts and functions, as Redis has it.
 //!
 //! Scripts see the global variables and libraries of Redis, and reach data only through their [`Host`]. Their memory and
-//! recursion are limited, and they can be interrupted at each call and in each loop. A single operation, such as sorting
-//! a table, runs to its end. A long script pauses, so that its thread can do other work. Dropping a paused script stops it.
+//! recursion are limited, and they can be interrupted at each call and in each loop. A single operation, such as joining
+//! strings, runs to its end. A long script pauses, so that its thread can do other work. Dropping a paused script stops it.
 //!
 //! Leaves to the host: which commands a script may run, and what becomes of its changes if it fails. Leaves to its
 //! [`Compiler`] the process in which code is compiled.

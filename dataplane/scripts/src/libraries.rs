@@ -1,5 +1,5 @@
 //! Libraries that Redis adds to Lua: `bit`, `cjson`, `cmsgpack` and `struct`.
-//! Guarantees that their functions return what they return in Redis 7.0, and that no argument makes one of them panic, recurse without
+//! Guarantees that their functions return what they return in Redis, and that no argument makes one of them panic, recurse without
 //! bound, or allocate much more than it was given and returns. Metamethods are not called.
 //! Differences from Redis: the limits below, the texts of some errors, and the order in which the keys of a table are written.
 //! The interpreter limits the memory and the time that a script may use.
@@ -15,8 +15,9 @@ mod tests;
 
 use std::rc::Rc;
 
-use mlua::{Error, Lua, Result};
+use mlua::{Error, FromLua, Lua, LuaString, Result, Value};
 
+use crate::answer::whole;
 use crate::limits::Limits;
 
 /// Number of values that a function returns, at most. Redis has a similar limit.
@@ -24,6 +25,29 @@ const RESULTS_MAX: usize = 7_900;
 /// Depth to which JSON is read and written and MessagePack is read, at most. In Redis it is 1000 by default, for which the stack of a worker
 /// is too small: a level takes up to 6 KiB in a debug build.
 const DEPTH_MAX: i32 = 128;
+
+/// Argument that is a string, or a number with the 14 digits of Lua 5.1.
+struct Text(LuaString);
+
+impl FromLua for Text {
+    fn from_lua(value: Value, lua: &Lua) -> Result<Self> {
+        match value.as_f64().or(value.as_i64().map(|number| number as f64)) {
+            Some(number) => lua.create_string(tenure_engine::significant(number, 14)),
+            None => LuaString::from_lua(value, lua),
+        }
+        .map(Self)
+    }
+}
+
+/// Argument that is the integer part of any number.
+#[derive(Default)]
+struct Int(i64);
+
+impl FromLua for Int {
+    fn from_lua(value: Value, lua: &Lua) -> Result<Self> {
+        f64::from_lua(value, lua).map(whole).map(Self)
+    }
+}
 
 /// String that a function is about to return. Until then it is outside of the interpreter's memory, so it needs a limit of its own.
 struct Output {

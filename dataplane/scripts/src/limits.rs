@@ -30,8 +30,8 @@ const SLOW_BYTES: usize = 64 << 20;
 /// Garbage that is always left to Luau's own collector, in bytes. That one works in small steps, and falls behind large strings.
 const GARBAGE_BYTES_MIN: usize = 8 << 20;
 
-/// Name of the source that defines the global variables.
-pub(crate) const GLOBALS_SOURCE: &str = "=redis";
+/// Name of `redis.luau` as a source.
+pub(crate) const GLOBALS_SOURCE: &str = "=tenure_redis";
 
 /// Time for which a script may run now.
 #[derive(Debug, Clone, Copy)]

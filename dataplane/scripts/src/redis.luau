@@ -1,13 +1,10 @@
 -- What scripts see: the global variables, and the functions of `redis`.
--- Runs once for each interpreter. Receives the functions and libraries that are written in Rust, and returns functions for the interpreter.
--- Guarantees that no function works for much longer than it takes to read the interpreter's memory, without an interrupt. Luau has one at
--- each call and each iteration in Lua, and at each position where it tries a pattern.
+-- Runs once for each interpreter. Receives the functions and libraries that are written in Rust, and `standard.luau`. Returns functions for
+-- the interpreter. In this file, global variables are those of Luau. Methods of strings are those of scripts, which rules out
+-- interpolated strings.
 
-local natives = ...
-local raw_pcall, raw_xpcall, error, type, rawget, select, tostring = pcall, xpcall, error, type, rawget, select, tostring
-local info, running, yield, collect = debug.info, coroutine.running, coroutine.yield, collectgarbage
-local create, wrap, freeze = coroutine.create, coroutine.wrap, table.freeze
-local find, gsub, match = string.find, string.gsub, string.match
+local natives, standard = ...
+local info, running = debug.info, coroutine.running
 
 -- Maximum number of arguments of a function in Rust. Redis accepts about 8,000.
 local ARGUMENTS_MAX = 32768
@@ -15,13 +12,22 @@ local ARGUMENTS_MAX = 32768
 local FEW_ARGUMENTS = 8
 -- Maximum length of more arguments together, in bytes. They may all be the same long string, which is read each time.
 local ARGUMENT_BYTES_MAX = 2 ^ 27
--- Maximum product of the lengths of a text and a pattern for which any search is quick.
-local QUICK_SEARCH_MAX = 2 ^ 26
 -- Maximum length of the name of a function, in bytes.
 local NAME_BYTES_MAX = 256
 -- Maximum length of the text of an error, in bytes. The rest is dropped.
 local ERROR_BYTES_MAX = 65536
 local LACKS_MEMORY = "not enough memory"
+-- Starts of Luau's errors, and their words in Redis.
+local WORDS = {
+    { "^invalid argument #", "bad argument #" },
+    { "^missing argument (#%d+ to '%w+' %(%w+ expected)", "bad argument %1, got no value" },
+    { "^attempt to compare (%a+) <=? %1$", "attempt to compare two %1 values" },
+    { "^attempt to compare (%a+) <=? ", "attempt to compare %1 with " },
+    { "^invalid ('for' [%a ]+) %(.*", "%1 must be a number" },
+    { "^attempt to modify a readonly", "Attempt to modify a readonly" },
+}
+-- Maximum length of such an error, in bytes.
+local WORDS_BYTES_MAX = 256
 
 -- The first element answers the requests of the running script.
 local host = { false }
@@ -32,27 +38,52 @@ local main = nil
 local registered = nil
 
 -- Errors are tables with the field `err`, the whole text of the error reply.
-local function fail(text)
-    error({ err = "ERR " .. text }, 0)
+local function fail(message)
+    error({ err = "ERR " .. message }, 0)
 end
 
--- Returns the innermost place of the script on the stack.
-local function place()
-    for level = 2, 20 do
-        local source, line = info(level, "sl")
-        if source == "user_script" or source == "user_function" then
-            return `{source}:{line}`
+-- Returns the innermost place on the stack that is in the code of a script, such as `user_script:3`. Looks no further than a protected call
+-- if so told: in Lua 5.1, the error of a built-in function has no place if `pcall` has called it.
+local function place(stops_at_pcall)
+    for level = 1, 20 do
+        local source, line, running_function = info(level, "slf")
+        if not source or (stops_at_pcall and running_function == xpcall) then
+            break
+        elseif source ~= "[C]" and source ~= "tenure_redis" and source ~= "tenure_standard" then
+            return source .. ":" .. line
         end
     end
-    return "user_script:0"
+    return nil
 end
 
--- Returns the text of an error that was raised in Rust, and any other error as it is. Replaces a place in this file by that of the script.
+-- Returns the text of an error that was raised in Rust, and any other error as it is.
 local function text_of(problem)
-    if type(problem) == "string" then
-        return if find(problem, "^redis:%d+: ") then place() .. match(problem, ": .*") else problem
-    end
     return if type(problem) == "userdata" and problem ~= natives.cjson.null then natives.message(problem) else problem
+end
+
+-- Returns an error as Redis would have raised it: with its words, and with a place in the script instead of one in our code.
+-- Must be called by the handler of the error, with the function that has raised it.
+local function reworded(problem, raiser)
+    problem = text_of(problem)
+    if type(problem) ~= "string" then
+        return problem
+    end
+    if raiser ~= error and raiser ~= assert and #problem <= WORDS_BYTES_MAX then
+        local start = string.match(problem, "^[^:]*:%d+: ") or ""
+        for _, words in WORDS do
+            problem = start .. string.gsub(string.sub(problem, #start + 1), words[1], words[2])
+        end
+    end
+    local _, length = string.find(problem, "^tenure_%l+:%d+: ")
+    if not length then
+        return problem
+    end
+    local caller = place(true)
+    return (if caller then caller .. ": " else "") .. string.sub(problem, length + 1)
+end
+
+local function handle(problem)
+    return reworded(problem, info(2, "f"))
 end
 
 -- Returns an error that was caught. Stops the script if its memory is full: it would go on with half of its work done.
@@ -64,7 +95,7 @@ local function catch(problem)
     return problem
 end
 
--- Returns the results of `pcall`, or raises its error again, with the position of the function at this level.
+-- Returns the results of a protected call, or raises its error again, with the position of the function at this level.
 local function returned(level, succeeded, ...)
     if succeeded then
         return ...
@@ -74,12 +105,15 @@ end
 
 -- Raises an error if many arguments are too long together.
 local function check_arguments(...)
+    if select("#", ...) <= FEW_ARGUMENTS then
+        return
+    end
     local bytes = 0
     for _, value in { ... } do
         bytes += if type(value) == "string" then #value else 0
     end
     if select("#", ...) > ARGUMENTS_MAX or bytes > ARGUMENT_BYTES_MAX then
-        error("too many arguments", 3)
+        error("too many arguments")
     end
 end
 
@@ -89,7 +123,7 @@ local function guarded(native)
         if select("#", ...) > FEW_ARGUMENTS then
             check_arguments(...)
         end
-        return returned(3, raw_pcall(native, ...))
+        return returned(1, pcall(native, ...))
     end
 end
 
@@ -110,19 +144,20 @@ end
 -- Fails unless a script runs: while a library is loaded, it can only register functions.
 local function needs_script(name)
     if registered then
-        fail(`Script attempted to access nonexistent global variable '{name}'`)
+        fail("Script attempted to access nonexistent global variable '" .. name .. "'")
     end
 end
 
 local function ask(name, kind, ...)
     if registered or select("#", ...) > ARGUMENTS_MAX then
         needs_script(name)
-        fail(`a script can pass at most {ARGUMENTS_MAX} arguments to a command`)
+        fail("a script can pass at most " .. ARGUMENTS_MAX .. " arguments to a command")
     end
     return host[1](kind, ...)
 end
 
-local sha1hex = guarded(natives.sha1hex)
+local globals, helpers = standard(guarded_library(natives.search), check_arguments, natives.cjson.null)
+local text, sha1hex = helpers.text, guarded(natives.sha1hex)
 
 -- `redis`, and `server` as Valkey also names it. The name appears in messages.
 local function api(prefix)
@@ -156,14 +191,14 @@ local function api(prefix)
     function redis.acl_check_cmd(...)
         local failed, allowed = ask("acl_check_cmd", CHECK, ...)
         if failed then
-            fail(`Invalid command passed to {prefix}.acl_check_cmd()`)
+            fail("Invalid command passed to " .. prefix .. ".acl_check_cmd()")
         end
         return allowed
     end
 
     function redis.log(level, ...)
         if select("#", ...) == 0 then
-            fail(`{prefix}.log() requires two arguments or more.`)
+            fail(prefix .. ".log() requires two arguments or more.")
         end
         level = tonumber(level)
         if not level then
@@ -171,21 +206,24 @@ local function api(prefix)
         elseif level < redis.LOG_DEBUG or level > redis.LOG_WARNING then
             fail("Invalid log level.")
         end
-        ask("log", LOG, level, ...)
+        -- A library may log while it is loaded, but has no host then.
+        if not registered then
+            ask("log", LOG, level, ...)
+        end
     end
 
     function redis.sha1hex(...)
         if select("#", ...) ~= 1 then
             fail("wrong number of arguments")
         end
-        local text = ...
-        return sha1hex(if type(text) == "string" or type(text) == "number" then text else "")
+        local value = text((...))
+        return sha1hex(if type(value) == "string" then value else "")
     end
 
     function redis.setresp(...)
         local version = ...
         if select("#", ...) ~= 1 then
-            fail(`{prefix}.setresp() requires one argument.`)
+            fail(prefix .. ".setresp() requires one argument.")
         elseif version ~= 2 and version ~= 3 then
             fail("RESP version must be 2 or 3.")
         end
@@ -193,11 +231,11 @@ local function api(prefix)
     end
 
     local function single(field, ...)
-        local text = ...
-        if select("#", ...) ~= 1 or type(text) ~= "string" then
+        local value = ...
+        if select("#", ...) ~= 1 or type(value) ~= "string" then
             return { err = "ERR wrong number or type of arguments" }
         end
-        return { [field] = text }
+        return { [field] = value }
     end
 
     function redis.status_reply(...)
@@ -206,9 +244,9 @@ local function api(prefix)
 
     function redis.error_reply(...)
         local reply = single("err", ...)
-        local text = reply.err:gsub("^%-", ""):gsub("[\r\n]+$", "")
+        local line = reply.err:gsub("^%-", ""):gsub("[\r\n]+$", "")
         -- A single word is no error code.
-        reply.err = if text:find(" ", 1, true) then text else "ERR " .. text
+        reply.err = if line:find(" ", 1, true) then line else "ERR " .. line
         return reply
     end
 
@@ -217,7 +255,7 @@ local function api(prefix)
         needs_script("set_repl")
         local flags = ...
         if select("#", ...) ~= 1 then
-            fail(`{prefix}.set_repl() requires one argument.`)
+            fail(prefix .. ".set_repl() requires one argument.")
         elseif type(flags) ~= "number" or flags < redis.REPL_NONE or flags > redis.REPL_ALL then
             fail("Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
         end
@@ -244,16 +282,16 @@ local function api(prefix)
 
     function redis.register_function(...)
         if not registered then
-            fail(`{prefix}.register_function can only be called on FUNCTION LOAD command`)
+            fail(prefix .. ".register_function can only be called on FUNCTION LOAD command")
         end
         local count, first, second = select("#", ...), ...
         local new = { flags = {} }
         if count == 2 then
             new.name, new.callback = first, second
         elseif count ~= 1 then
-            fail(`wrong number of arguments to {prefix}.register_function`)
+            fail("wrong number of arguments to " .. prefix .. ".register_function")
         elseif type(first) ~= "table" then
-            fail(`calling {prefix}.register_function with a single argument is only applicable to Lua table (representing named arguments).`)
+            fail("calling " .. prefix .. ".register_function with a single argument is only applicable to Lua table (representing named arguments).")
         else
             for key, value in next, first do
                 if key == "function_name" then
@@ -262,12 +300,12 @@ local function api(prefix)
                     new.callback = value
                 elseif key == "description" then
                     if type(value) ~= "string" then
-                        fail(`description argument given to {prefix}.register_function must be a string`)
+                        fail("description argument given to " .. prefix .. ".register_function must be a string")
                     end
                     new.description = value
                 elseif key == "flags" then
                     if type(value) ~= "table" then
-                        fail(`flags argument to {prefix}.register_function must be a table representing function flags`)
+                        fail("flags argument to " .. prefix .. ".register_function must be a table representing function flags")
                     end
                     for _, flag in ipairs(value) do
                         if not FLAGS[flag] then
@@ -276,30 +314,30 @@ local function api(prefix)
                         table.insert(new.flags, flag)
                     end
                 else
-                    fail(`unknown argument given to {prefix}.register_function`)
+                    fail("unknown argument given to " .. prefix .. ".register_function")
                 end
             end
         end
         if new.name == nil and count == 1 then
-            fail(`{prefix}.register_function must get a function name argument`)
+            fail(prefix .. ".register_function must get a function name argument")
         elseif type(new.name) ~= "string" then
             fail(
                 if count == 1
-                    then `function_name argument given to {prefix}.register_function must be a string`
-                    else `first argument to {prefix}.register_function must be a string`
+                    then "function_name argument given to " .. prefix .. ".register_function must be a string"
+                    else "first argument to " .. prefix .. ".register_function must be a string"
             )
         elseif new.callback == nil and count == 1 then
-            fail(`{prefix}.register_function must get a callback argument`)
+            fail(prefix .. ".register_function must get a callback argument")
         elseif type(new.callback) ~= "function" then
             fail(
                 if count == 1
-                    then `callback argument given to {prefix}.register_function must be a function`
-                    else `second argument to {prefix}.register_function must be a function`
+                    then "callback argument given to " .. prefix .. ".register_function must be a function"
+                    else "second argument to " .. prefix .. ".register_function must be a function"
             )
         elseif new.name == "" or new.name:find("[^%w_]") then
             fail("Function names can only contain letters, numbers, or underscores(_) and must be at least one character long")
         elseif #new.name > NAME_BYTES_MAX then
-            fail(`the name of a function can have at most {NAME_BYTES_MAX} bytes`)
+            fail("the name of a function can have at most " .. NAME_BYTES_MAX .. " bytes")
         elseif registered[new.name:lower()] then
             fail("Function already exists in the library")
         end
@@ -307,7 +345,7 @@ local function api(prefix)
         table.insert(registered, new)
     end
 
-    return redis
+    return table.freeze(redis)
 end
 
 -- Like `pcall` of Lua, but an error of a command is its text, as in Redis.
@@ -322,219 +360,147 @@ local function caught(succeeded, ...)
     return false, problem
 end
 
-local function pcall(...)
-    return caught(raw_pcall(...))
+function globals.pcall(body, ...)
+    return caught(xpcall(body, handle, ...))
 end
 
-local function xpcall(body, handler, ...)
-    return raw_xpcall(body, function(problem)
-        return handler(catch(problem))
-    end, ...)
+-- Lua 5.1 passes no arguments.
+function globals.xpcall(...)
+    if select("#", ...) < 2 then
+        error("bad argument #2 to 'xpcall' (value expected)")
+    end
+    local body, handler = ...
+    return xpcall(body, function(problem)
+        return handler(catch(reworded(problem, info(2, "f"))))
+    end)
 end
 
-local function loadstring(chunk, name)
-    local succeeded, compiled = raw_pcall(natives.compile, chunk, name or "=loadstring")
+-- Returns the name of loaded code in errors. Unless the name begins with `=` or `@`, it is taken for the code itself.
+local function source_of(name)
+    name = string.match(string.sub(name, 1, 60), "^%Z*")
+    local line = string.match(name, "^[^\r\n]*")
+    if string.find(line, "^[=@]") then
+        return line
+    end
+    line = string.sub(line, 1, 43)
+    return string.format('=[string "%s%s"]', line, if #line < #name then "..." else "")
+end
+
+function globals.loadstring(code, name)
+    code, name = text(code), text(if name == nil then code else name)
+    if type(code) ~= "string" or type(name) ~= "string" then
+        error("bad argument #" .. (if type(code) == "string" then 2 else 1) .. " to 'loadstring' (string expected)")
+    end
+    local succeeded, compiled = pcall(natives.compile, code, source_of(name))
     if succeeded then
         return compiled
     end
     return nil, catch(compiled)
 end
 
-local function load(chunk, name)
-    if type(chunk) == "function" then
-        local parts = {}
-        while true do
-            local part = chunk()
-            if part == nil or part == "" then
-                break
-            end
-            table.insert(parts, part)
-        end
-        chunk = table.concat(parts)
+function globals.load(read, name)
+    if type(read) ~= "function" then
+        error("bad argument #1 to 'load' (function expected, got " .. type(read) .. ")")
     end
-    return loadstring(chunk, name)
+    local succeeded, code = xpcall(function()
+        local parts = {}
+        repeat
+            local part = text((read()))
+            assert(part == nil or type(part) == "string", "reader function must return a string")
+            table.insert(parts, part)
+        until part == nil or part == ""
+        return table.concat(parts)
+    end, handle)
+    if not succeeded then
+        return nil, catch(code)
+    end
+    return globals.loadstring(code, if name == nil then "=(load)" else name)
 end
 
 -- Scripts can't control the collector, because the limit of their memory depends on it.
-local function collectgarbage(option)
-    return if option == "count" then collect(option) else 0
-end
+local COLLECTOR_RESULTS = { collect = 0, stop = 0, restart = 0, step = true, setpause = 200, setstepmul = 200 }
 
--- Removes the functions that Lua 5.1 doesn't have. Some of them can run for minutes without an interrupt.
-local function keep(library, names)
-    for name in library do
-        if not string.find(` {names} `, ` {name} `, 1, true) then
-            library[name] = nil
-        end
+function globals.collectgarbage(option, amount)
+    if amount ~= nil and not tonumber(amount) then
+        error("bad argument #2 to 'collectgarbage' (number expected)")
     end
+    local result = if option == "count" then collectgarbage(option) else COLLECTOR_RESULTS[if option == nil then "collect" else option]
+    return result or error("bad argument #1 to 'collectgarbage' (invalid option)")
 end
 
-keep(coroutine, "create resume running status wrap yield")
-keep(string, "byte char find format gmatch gsub len lower match rep reverse sub upper")
-keep(table, "concat foreach foreachi getn insert maxn remove sort")
-math.mod = math.fmod
-
--- These take any number of arguments.
-for library, names in { [math] = { "max", "min" }, [string] = { "char", "format" } } do
-    for _, name in names do
-        local native = library[name]
-        library[name] = function(...)
-            if select("#", ...) > FEW_ARGUMENTS then
-                check_arguments(...)
-                -- Only Luau has this option. It calls `__tostring`.
-                if name == "format" and find(gsub(..., "%%%%", ""), "%*", 1, true) then
-                    error("invalid option '%*' to 'format'", 2)
-                end
-            end
-            return native(...)
-        end
-    end
-end
-
-local function is_less(one, other)
-    return one < other
-end
-
--- Whether Luau can sort a list in little time: it has only numbers and strings, and these aren't too many or too long together.
-local function is_quick_to_sort(list)
-    local bytes = 0
-    for _, value in next, if type(list) == "table" then list else {} do
-        local kind = type(value)
-        bytes += if kind == "number" then 32 elseif kind == "string" then 32 + #value else math.huge
-    end
-    return bytes <= ARGUMENT_BYTES_MAX
-end
-
--- These call a function for each element. If it is built in, too, there would be no interrupt.
-for _, name in { "foreach", "foreachi", "sort" } do
-    local native = table[name]
-    table[name] = function(list, visit)
-        if type(visit) == "function" and info(visit, "s") == "[C]" then
-            return native(list, function(...)
-                return visit(...)
-            end)
-        end
-        return native(list, if visit == nil and name == "sort" and not is_quick_to_sort(list) then is_less else visit)
-    end
-end
-
-local search = guarded_library(natives.search)
-
-for _, name in { "find", "gmatch", "gsub", "match" } do
-    local native = string[name]
-    string[name] = function(...)
-        local text, pattern, from, is_plain = ...
-        if type(text) == "string" and type(pattern) == "string" and #text * #pattern > QUICK_SEARCH_MAX then
-            if native == find and (is_plain or not find(pattern, "[$^*+?.([%%-]")) then
-                return search.find(text, pattern, from)
-            end
-            search.check_pattern(text, pattern)
-        end
-        return native(...)
-    end
-end
-
-string.gfind = string.gmatch
-local checked_gsub = string.gsub
-
--- Lua 5.1 ignores a `%` before any other character than a digit, and Luau refuses it.
-function string.gsub(text, pattern, replacement, count)
-    if type(replacement) == "string" and find(replacement, "%%[^%d%%]") then
-        replacement = gsub(replacement, "%%(.)", function(escaped)
-            return not find(escaped, "[%d%%]") and escaped
-        end)
-    end
-    return checked_gsub(text, pattern, replacement, count)
-end
+globals.coroutine = { resume = coroutine.resume, status = coroutine.status }
 
 -- Coroutines catch errors, too.
-for name, begin in { create = create, wrap = wrap } do
-    coroutine[name] = function(body)
+for name, begin in { create = coroutine.create, wrap = coroutine.wrap } do
+    globals.coroutine[name] = function(body)
+        if type(body) ~= "function" then
+            error("bad argument #1 to '" .. name .. "' (Lua function expected)")
+        end
         return begin(function(...)
-            return returned(0, raw_pcall(body, ...))
+            return returned(0, xpcall(body, handle, ...))
         end)
     end
 end
 
-function coroutine.running()
+function globals.coroutine.running()
     return if running() ~= main then running() else nil
 end
 
 -- The interpreter would take a yield of the script's own coroutine for a pause.
-function coroutine.yield(...)
+function globals.coroutine.yield(...)
     if running() == main then
         error("attempt to yield across metamethod/C-call boundary", 0)
     end
-    return yield(...)
+    return coroutine.yield(...)
 end
 
-local globals = {
-    assert = assert,
-    bit = guarded_library(natives.bit),
-    cjson = guarded_library(natives.cjson),
-    cmsgpack = guarded_library(natives.cmsgpack),
-    collectgarbage = collectgarbage,
-    coroutine = coroutine,
-    error = error,
-    gcinfo = gcinfo,
-    getmetatable = getmetatable,
-    ipairs = ipairs,
-    load = load,
-    loadstring = loadstring,
-    math = math,
-    next = next,
-    os = { clock = os.clock },
-    pairs = pairs,
-    pcall = pcall,
-    rawequal = rawequal,
-    rawget = rawget,
-    rawset = rawset,
-    redis = api("redis"),
-    select = select,
-    server = api("server"),
-    setmetatable = setmetatable,
-    string = string,
-    struct = guarded_library(natives.struct),
-    table = table,
-    tonumber = tonumber,
-    tostring = tostring,
-    type = type,
-    unpack = unpack,
-    xpcall = xpcall,
-    _VERSION = "Lua 5.1",
-}
-setmetatable(globals, freeze({
+for _, name in { "bit", "cjson", "cmsgpack", "struct" } do
+    globals[name] = guarded_library(natives[name])
+end
+globals.os = { clock = os.clock }
+for _, library in globals do
+    if type(library) == "table" then
+        table.freeze(library)
+    end
+end
+globals.redis, globals.server = api("redis"), api("server")
+globals._G, globals._VERSION = globals, "Lua 5.1"
+
+getmetatable("").__index = globals.string
+table.freeze(getmetatable(""))
+
+setmetatable(globals, table.freeze({
     __index = function(_, name)
-        error(`Script attempted to access nonexistent global variable '{tostring(name)}'`, 2)
+        error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'")
     end,
 }))
 
 -- Describes an uncaught error: its text, and its place in the script.
 local function describe(problem)
-    problem = text_of(problem)
+    problem = reworded(problem, info(2, "f"))
     if problem == LACKS_MEMORY then
         return problem
     end
-    local text = if type(problem) == "table" then rawget(problem, "err") else "ERR " .. tostring(problem)
-    text = if type(text) == "string" then text:sub(1, ERROR_BYTES_MAX) else "ERR unknown error"
-    -- Applications compare this text, which Redis begins with a capital letter.
-    return { err = gsub(text, "attempt to modify a readonly", "Attempt to modify a readonly"), place = place() }
+    local message = if type(problem) == "table" then rawget(problem, "err") else "ERR " .. globals.tostring(problem)
+    message = if type(message) == "string" then string.sub(message, 1, ERROR_BYTES_MAX) else "ERR unknown error"
+    return { err = message, place = place(false) or "user_script:0" }
 end
 
 return {
-    globals = globals,
+    globals = table.freeze(globals),
+    helpers = helpers,
     host = host,
     -- Runs a function. Returns whether it succeeded, and its result or the description of its error.
     run = function(body, ...)
         main, registered = running(), nil
-        local succeeded, result = raw_xpcall(body, describe, ...)
+        local succeeded, result = xpcall(body, describe, ...)
         main = nil
         return succeeded, result
     end,
     -- Runs the code of a library. Returns whether it succeeded, and the registered functions or the description of its error.
     run_library = function(body)
         main, registered = nil, {}
-        local succeeded, problem = raw_xpcall(body, describe)
+        local succeeded, problem = xpcall(body, describe)
         local functions = registered
         registered = nil
         return succeeded, if succeeded then functions else problem

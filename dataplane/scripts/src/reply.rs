@@ -134,8 +134,8 @@ impl<'l> LuaReply<'l> {
         self.lua.create_string(bytes).map(Value::String)
     }
 
-    fn text(&mut self, name: &str, text: &str) {
-        let value = self.string(text.as_bytes()).and_then(|text| self.field(name, text));
+    fn text(&mut self, name: &str, text: &[u8]) {
+        let value = self.string(text).and_then(|text| self.field(name, text));
         self.put(value);
     }
 }
@@ -153,11 +153,11 @@ impl Reply for LuaReply<'_> {
         }
     }
 
-    fn simple(&mut self, text: &str) {
+    fn simple(&mut self, text: &[u8]) {
         self.text("ok", text);
     }
 
-    fn error(&mut self, text: &str) {
+    fn error(&mut self, text: &[u8]) {
         self.text("err", text);
     }
 
@@ -224,13 +224,13 @@ impl Reply for LuaReply<'_> {
     fn big_number(&mut self, digits: &str) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(digits.as_bytes()),
-            Protocol::Resp3 => self.text("big_number", digits),
+            Protocol::Resp3 => self.text("big_number", digits.as_bytes()),
         }
     }
 
-    fn verbatim(&mut self, format: &str, text: &str) {
+    fn verbatim(&mut self, format: &str, text: &[u8]) {
         let value = match self.protocol {
-            Protocol::Resp2 => self.string(text.as_bytes()),
+            Protocol::Resp2 => self.string(text),
             Protocol::Resp3 => self.verbatim_string(format, text),
         };
         self.put(value);
@@ -238,10 +238,10 @@ impl Reply for LuaReply<'_> {
 }
 
 impl LuaReply<'_> {
-    fn verbatim_string(&self, format: &str, text: &str) -> mlua::Result<Value> {
+    fn verbatim_string(&self, format: &str, text: &[u8]) -> mlua::Result<Value> {
         let parts = self.lua.create_table_with_capacity(0, 2)?;
         parts.raw_set("format", format)?;
-        parts.raw_set("string", self.string(text.as_bytes())?)?;
+        parts.raw_set("string", self.string(text)?)?;
         self.field("verbatim_string", Value::Table(parts))
     }
 }

@@ -192,7 +192,7 @@ fn errors_have_the_text_of_redis_and_name_the_place() {
         ),
         (
             "\ntable.sort({{}, {}})",
-            "ERR user_script:2: attempt to compare table < table",
+            "ERR user_script:2: attempt to compare two table values",
             2,
         ),
         ("error()", "ERR nil", 1),
@@ -255,11 +255,13 @@ fn a_script_changes_nothing_that_others_see_and_reaches_only_its_host() {
         "cjson.decode = nil",
         "getmetatable('').__index = {}",
         "getmetatable(_G).__index = {}",
-        "getmetatable(_G).__index.x = 1",
-        "getmetatable(getmetatable(_G).__index).__index = {}",
+        "server.call = nil",
+        "coroutine.wrap = nil",
+        "os.clock = nil",
+        "table.insert(math, 0, 1)",
     ] {
         let error = reply(&interpreter, code);
-        assert!(error.to_lowercase().contains("readonly table"), "{code}: {error}");
+        assert!(error.contains("Attempt to modify a readonly table"), "{code}: {error}");
     }
     for name in [
         "require", "io", "debug", "dofile", "loadfile", "getfenv", "setfenv", "print", "newproxy", "package",
@@ -289,7 +291,7 @@ fn a_long_script_pauses_and_notices_nothing() {
     let (result, pauses) = run(&interpreter, "for i = 1, 100000 do redis.call('x') end return 'done'");
     assert_eq!(result.unwrap(), "\"done\"");
     assert!(pauses > 1);
-    // A pause would end the coroutine's first step, and the comparison of a sort can't pause.
+    // A pause would end the coroutine's first step. A sort can pause.
     let (result, _) = run(
         &interpreter,
         "local step = coroutine.wrap(function()
@@ -433,8 +435,8 @@ fn scripts_libraries_and_strings_are_lua_5_1() {
         (reply(&interpreter, code), "(new function): user_script:1"),
         (loaded.unwrap_err().to_string(), "function: user_function:2"),
         (
-            reply(&interpreter, &format!("return select(2, load '{code}')")),
-            "loadstring:1",
+            reply(&interpreter, &format!("return select(2, loadstring('{code}', '=x'))")),
+            "x:1",
         ),
     ] {
         assert!(error.contains(&format!("{expected}: unexpected symbol")), "{error}");
@@ -482,7 +484,7 @@ fn a_script_that_can_not_pause_is_stopped_whatever_it_catches() {
     };
     let tree = "local tree = {} for _ = 1, 60 do tree = {tree, tree} end";
     for code in [
-        "table.sort({1, 2}, function() while true do pcall(function() while true do end end) end end)",
+        "table.foreach({1}, function() while true do pcall(function() while true do end end) end end)",
         "coroutine.wrap(function() while true do xpcall(error, function() while true do end end) end end)()",
         "return string.find(('a'):rep(60), ('a?'):rep(60) .. ('a'):rep(60))",
         &format!("{tree} return pcall(cjson.encode, tree)"),
@@ -558,11 +560,12 @@ fn no_function_of_a_library_runs_for_long_without_an_interrupt() {
 #[test]
 fn code_without_calls_and_loops_is_stopped_on_any_path() {
     let interpreter = interpreter();
-    let setup = "local s = (' '):rep(2^20) .. 1 local x = 0";
+    let setup = "local s = ('0'):rep(2^20) local x = 0";
     for code in [
         "x = s + 1 ".repeat(1000),
         format!("x = {{{}}}", "s + 1, ".repeat(1000)),
         format!("x = {} x", "x < 0 and type() or s + 1 < 0 or ".repeat(200)),
+        "x = s + 1 > 0 or type() ".repeat(1000),
         "x = s + 1 if x < 0 then type() end ".repeat(1000),
         "if s + 1 > 0 then elseif type() then end ".repeat(1000),
         "while true do x = s + 1 if x > 0 then break end type() end ".repeat(1000),
@@ -632,6 +635,7 @@ fn a_library_registers_its_functions() {
     let interpreter = interpreter();
     let library = b"#!lua name=mylib
         local count = 0
+        redis.log(redis.LOG_NOTICE, 'loading')
         redis.register_function('one', function(keys, args) count = count + 1 return {keys[1], args[1], count} end)
         redis.register_function{function_name = 'two', callback = function() return redis.call('x') end,
             flags = {'no-writes'}, description = 'reads'}";

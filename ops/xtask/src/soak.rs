@@ -42,7 +42,7 @@ enum Part {
 }
 
 /// All parts, with their shares of the time. A part without a share takes as long as it needs.
-const PARTS: [(Part, u32); 12] = [
+const PARTS: [(Part, u32); 13] = [
     (Part::Model, 0),
     (Part::Test("-p tenure --test all beside_busy_processes"), 0),
     (Part::Test("-p tenure --test all planned_changes_stay"), 0),
@@ -53,6 +53,7 @@ const PARTS: [(Part, u32); 12] = [
     (Part::Fuzzers, 4),
     (Part::Test("-p tenure --test all random_commands"), 4),
     (Part::Test("-p tenure --test all random_code"), 1),
+    (Part::Test("-p tenure --test all generated_programs"), 1),
     (Part::Test("-p tenure-server --lib replay::"), 2),
     (Part::Test("-p tenure-server --lib ceiling::"), 1),
 ];

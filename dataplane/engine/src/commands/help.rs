@@ -5,12 +5,10 @@ use crate::{CommandError, Reply};
 /// Replies with a heading, then the usage and the description of each subcommand.
 pub(crate) fn reply_help(reply: &mut dyn Reply, command: &'static str, subcommands: &[(&str, &str)]) {
     reply.array(1 + 2 * subcommands.len());
-    reply.simple(&format!(
-        "{command} <subcommand> [argument ...], with one of these subcommands:"
-    ));
+    reply.simple(format!("{command} <subcommand> [argument ...], with one of these subcommands:").as_bytes());
     for (usage, meaning) in subcommands {
-        reply.simple(usage);
-        reply.simple(&format!("    {meaning}"));
+        reply.simple(usage.as_bytes());
+        reply.simple(format!("    {meaning}").as_bytes());
     }
 }
 

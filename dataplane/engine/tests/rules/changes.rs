@@ -346,8 +346,8 @@ impl Reply for Full {
     fn bulk(&mut self, _: &[u8]) {
         self.strings += 1;
     }
-    fn simple(&mut self, _: &str) {}
-    fn error(&mut self, _: &str) {}
+    fn simple(&mut self, _: &[u8]) {}
+    fn error(&mut self, _: &[u8]) {}
     fn integer(&mut self, _: i64) {}
     fn null(&mut self) {}
     fn null_array(&mut self) {}
@@ -356,7 +356,7 @@ impl Reply for Full {
     fn set(&mut self, _: usize) {}
     fn double(&mut self, _: f64) {}
     fn boolean(&mut self, _: bool) {}
-    fn verbatim(&mut self, _: &str, _: &str) {}
+    fn verbatim(&mut self, _: &str, _: &[u8]) {}
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl Shard {
         self.effects_bytes = effects.len();
         if let Err(error) = outcome {
             reply = TextReply::new(self.protocol);
-            reply.error(&error.to_string());
+            reply.error(error.to_string().as_bytes());
         }
         self.replica
             .replay(WallTime::from_unix_millis(self.now_millis), &effects)

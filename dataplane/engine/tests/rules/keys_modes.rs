@@ -41,7 +41,7 @@ fn run(shard: &mut Shard, mode: Mode, line: &str) -> (String, Vec<u8>) {
     };
     if let Err(error) = (command.run)(&mut call) {
         reply = TextReply::new(shard.protocol);
-        reply.error(&error.to_string());
+        reply.error(error.to_string().as_bytes());
     }
     (reply.finish(), shard.replica.take_effects())
 }

@@ -1,6 +1,5 @@
 //! `cjson`: JSON, as lua-cjson 2.1 reads and writes it.
 //! Strings are bytes, and need not be UTF-8. An empty table is an object, and `null` is a light userdata.
-//! Difference from Redis: hexadecimal numbers are not read.
 
 mod decode;
 mod encode;
@@ -8,9 +7,9 @@ mod encode;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value, Variadic};
+use mlua::{IntoLua, Lua, MultiValue, Result, Table, Value, Variadic};
 
-use super::bad_argument;
+use super::{Text, bad_argument};
 
 /// Letters of escape sequences, and the bytes that they stand for.
 const ESCAPES: [(u8, u8); 8] = [
@@ -117,8 +116,10 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
     let array_metatable = lua.create_table_from([(ARRAY_MARK, true)])?;
     array_metatable.set_readonly(true);
     let shared = options.clone();
-    let decode =
-        move |lua: &Lua, text: LuaString| decode::decode(lua, shared.get(), &array_metatable, &text.as_bytes());
+    let decode = move |lua: &Lua, (Text(text), others): (Text, MultiValue)| match others.is_empty() {
+        true => decode::decode(lua, shared.get(), &array_metatable, &text.as_bytes()),
+        false => Err(bad_argument(1, "decode", "expected 1 argument")),
+    };
     table.set("decode", lua.create_function(decode)?)?;
 
     for (name, settings) in SETTERS {

@@ -3,7 +3,7 @@
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::{DEPTH_MAX, Interrupts, Output, RESULTS_MAX, bad_argument, signed, unsigned};
+use super::{DEPTH_MAX, Int, Interrupts, Output, RESULTS_MAX, Text, bad_argument, signed, unsigned};
 
 /// Depth below which tables are packed as nil. Tables may contain themselves.
 const PACKED_DEPTH_MAX: i32 = 16;
@@ -14,11 +14,15 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
     table.set("_NAME", "cmsgpack")?;
     table.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     table.set("pack", lua.create_function(pack)?)?;
-    table.set("unpack", lua.create_function(|lua, data| unpack(lua, &data, 0, 0))?)?;
-    let one = |lua: &Lua, (data, offset): (_, Option<i64>)| unpack(lua, &data, 1, offset.unwrap_or(0));
+    table.set(
+        "unpack",
+        lua.create_function(|lua, Text(data)| unpack(lua, &data, 0, 0))?,
+    )?;
+    let one = |lua: &Lua, (Text(data), offset): (_, Option<Int>)| unpack(lua, &data, 1, offset.unwrap_or_default().0);
     table.set("unpack_one", lua.create_function(one)?)?;
-    let limited =
-        |lua: &Lua, (data, limit, offset): (_, _, Option<i64>)| unpack(lua, &data, limit, offset.unwrap_or(0));
+    let limited = |lua: &Lua, (Text(data), Int(limit), offset): (_, _, Option<Int>)| {
+        unpack(lua, &data, limit, offset.unwrap_or_default().0)
+    };
     table.set("unpack_limit", lua.create_function(limited)?)?;
     Ok(table)
 }

@@ -10,7 +10,7 @@
 
 use mlua::{Error, FromLua, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::{Output, RESULTS_MAX, bad_argument, signed, unsigned};
+use super::{Int, Output, RESULTS_MAX, Text, bad_argument, signed, unsigned};
 
 /// Largest size of an integer in bytes.
 const INTEGER_BYTES_MAX: usize = 32;
@@ -24,7 +24,7 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
     Ok(table)
 }
 
-fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaString> {
+fn pack(lua: &Lua, (Text(format), mut values): (Text, MultiValue)) -> Result<LuaString> {
     let format = format.as_bytes();
     let mut format = Format::new(&format, "pack");
     let mut out = Output::new(lua);
@@ -43,7 +43,7 @@ fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaS
             bad_argument(arguments, "pack", &reason)
         };
         if matches!(letter, b'c' | b's') {
-            let text = LuaString::from_lua(value, lua).map_err(|_| wrong_type("string"))?;
+            let Text(text) = Text::from_lua(value, lua).map_err(|_| wrong_type("string"))?;
             let text = text.as_bytes();
             let text = text.get(..if size == 0 { text.len() } else { size });
             // Redis counts one argument too many here.
@@ -74,11 +74,11 @@ fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaS
 }
 
 /// Returns the values, and the position behind them. Positions start at 1.
-fn unpack(lua: &Lua, (format, data, from): (LuaString, LuaString, Option<i64>)) -> Result<MultiValue> {
+fn unpack(lua: &Lua, (Text(format), Text(data), from): (Text, Text, Option<Int>)) -> Result<MultiValue> {
     let (format, data) = (format.as_bytes(), data.as_bytes());
     let mut format = Format::new(&format, "unpack");
     let too_short = || bad_argument(2, "unpack", "data string too short");
-    let from = usize::try_from(from.unwrap_or(1)).unwrap_or_default();
+    let from = usize::try_from(from.map_or(1, |Int(from)| from)).unwrap_or_default();
     let mut at = from
         .checked_sub(1)
         .ok_or_else(|| bad_argument(3, "unpack", "offset must be 1 or greater"))?;
@@ -114,7 +114,7 @@ fn unpack(lua: &Lua, (format, data, from): (LuaString, LuaString, Option<i64>)) 
     Ok(results)
 }
 
-fn size(_: &Lua, format: LuaString) -> Result<f64> {
+fn size(_: &Lua, Text(format): Text) -> Result<f64> {
     let format = format.as_bytes();
     let mut format = Format::new(&format, "size");
     let mut size = 0;

@@ -247,7 +247,7 @@ fn is_in_name(byte: u8) -> bool {
 }
 
 /// Returns the value of hexadecimal digits, which `p` and a binary exponent may follow.
-fn hexadecimal(text: &str) -> Option<f64> {
+pub(crate) fn hexadecimal(text: &str) -> Option<f64> {
     let (digits, exponent) = text.split_once('p').unwrap_or((text, "0"));
     let is_decimal = !exponent.is_empty() && exponent.bytes().all(|digit| digit.is_ascii_digit());
     let exponent = is_decimal.then(|| exponent.parse().unwrap_or(i32::MAX))?;

@@ -47,7 +47,8 @@ fn luau_gets_no_comment_and_only_plain_numbers_and_strings() {
         (b"f'\0\xff\\\\'", r#"f "\000\255\092" "#),
         (b"f[=[\r\n]]\n\r]=]", "f \n\n\"]]\\010\" "),
     ] {
-        assert_eq!(translate(code).unwrap(), format!("{expected};"));
+        let chunk = translate(code).unwrap();
+        assert_eq!(chunk.split_once("function(...)").unwrap().1, format!("{expected};end"));
     }
 }
 

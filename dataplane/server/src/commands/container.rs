@@ -50,6 +50,6 @@ fn run_help(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         lines.push(format!("    {}", spec.summary));
     }
     call.reply.array(lines.len());
-    lines.iter().for_each(|line| call.reply.simple(line));
+    lines.iter().for_each(|line| call.reply.simple(line.as_bytes()));
     Ok(Then::GoOn)
 }

@@ -241,7 +241,7 @@ fn put_functions(reply: &mut dyn Reply, functions: &Functions, library: &[u8]) {
         reply.bulk(b"flags");
         let flags: Vec<_> = function.flags.names().collect();
         reply.set(flags.len());
-        flags.iter().for_each(|flag| reply.simple(flag));
+        flags.iter().for_each(|flag| reply.simple(flag.as_bytes()));
     }
 }
 

@@ -52,7 +52,7 @@ fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             section.write(call, &mut text);
         }
     }
-    call.reply.verbatim("txt", &text);
+    call.reply.verbatim("txt", text.as_bytes());
     Ok(Then::GoOn)
 }
 

@@ -47,7 +47,7 @@ const DOCTOR: SessionCommand = SessionCommand::new(
         if text.is_empty() {
             text.push_str("No latency spikes since the shard started on this node or since LATENCY RESET.\n");
         }
-        call.reply.verbatim("txt", &text);
+        call.reply.verbatim("txt", text.as_bytes());
         Ok(Then::GoOn)
     },
 );
@@ -70,7 +70,7 @@ const GRAPH: SessionCommand = SessionCommand::new(
                 .collect();
             let _ = writeln!(text, "{ago:>8} s ago {millis:>8} ms {bar}");
         }
-        call.reply.verbatim("txt", &text);
+        call.reply.verbatim("txt", text.as_bytes());
         Ok(Then::GoOn)
     },
 );

@@ -31,7 +31,7 @@ const MALLOC_STATS: SessionCommand = SessionCommand::new(
     |call| {
         // The reply of Redis with an allocator other than jemalloc.
         call.reply
-            .verbatim("txt", "Stats not supported for the current allocator");
+            .verbatim("txt", b"Stats not supported for the current allocator");
         Ok(Then::GoOn)
     },
 );
@@ -123,7 +123,7 @@ fn doctor(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         };
         format!("{what} use {} of {}. {verdict}\n", human(used), human(max))
     };
-    call.reply.verbatim("txt", &limits.map(describe).concat());
+    call.reply.verbatim("txt", limits.map(describe).concat().as_bytes());
     Ok(Then::GoOn)
 }
 

@@ -19,7 +19,7 @@ fn ping(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             call.reply.bulk(b"pong");
             call.reply.bulk(message.unwrap_or_default());
         }
-        (..=2, None) => call.reply.simple("PONG"),
+        (..=2, None) => call.reply.simple(b"PONG"),
         (..=2, Some(message)) => call.reply.bulk(message),
         _ => {
             let command = "ping".to_owned();

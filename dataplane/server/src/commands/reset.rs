@@ -19,7 +19,7 @@ fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     drop(info);
     call.replica.clients.remove_monitor(call.client);
     call.replica.tracking.disable(call.client);
-    call.reply.simple("RESET");
+    call.reply.simple(b"RESET");
     Ok(Then::GoOn)
 }
 

@@ -39,8 +39,8 @@ impl<'o> Writer<'o> {
     /// Writes a piece of a plugin's reply.
     pub(crate) fn piece(&mut self, piece: Piece<'_>) {
         match piece {
-            Piece::Simple(text) => self.simple(text),
-            Piece::Error(text) => self.error(text),
+            Piece::Simple(text) => self.simple(text.as_bytes()),
+            Piece::Error(text) => self.error(text.as_bytes()),
             Piece::Integer(number) => self.integer(number),
             Piece::Bulk(bytes) => self.bulk(bytes),
             Piece::Null => self.null(),
@@ -49,7 +49,7 @@ impl<'o> Writer<'o> {
             Piece::Set(replies) => self.set(replies),
             Piece::Double(number) => self.double(number),
             Piece::Boolean(yes) => self.boolean(yes),
-            Piece::Verbatim { format, text } => self.verbatim(format, text),
+            Piece::Verbatim { format, text } => self.verbatim(format, text.as_bytes()),
         }
     }
 
@@ -81,11 +81,11 @@ impl Reply for Writer<'_> {
         Ok(())
     }
 
-    fn simple(&mut self, text: &str) {
+    fn simple(&mut self, text: &[u8]) {
         self.write(text.len(), |writer| writer.simple(text));
     }
 
-    fn error(&mut self, text: &str) {
+    fn error(&mut self, text: &[u8]) {
         self.write(text.len(), |writer| writer.error(text));
     }
 
@@ -137,7 +137,7 @@ impl Reply for Writer<'_> {
         self.write(digits.len(), |writer| writer.big_number(digits));
     }
 
-    fn verbatim(&mut self, format: &str, text: &str) {
+    fn verbatim(&mut self, format: &str, text: &[u8]) {
         self.write(text.len(), |writer| writer.verbatim(format, text));
     }
 }

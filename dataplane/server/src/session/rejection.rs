@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use tenure_engine::{Args, CommandError, Slot};
+use tenure_scripts::ScriptError;
 
 use super::SessionError;
 use crate::command_name::CommandName;
@@ -131,6 +132,7 @@ impl Rejection {
         match self {
             Self::UnknownCommand { name, args } => unknown_command(name, args).into(),
             Self::UnknownSubcommand { command, name } => unknown_subcommand(command.as_str(), name).into(),
+            Self::Session(SessionError::Script(ScriptError::Raised { text })) => text.into(),
             Self::WrongArity { .. }
             | Self::NotAuthenticated
             | Self::Subscribed { .. }

@@ -370,7 +370,7 @@ impl Dispatch<'_, '_> {
             .map_err(|stopped| SessionError::Script(stopped.into()))?;
         reply.check_length().map_err(Refusal::Command)?;
         if let Some(error) = answer.as_error() {
-            self.replica.statistics.record_error(error.as_bytes());
+            self.replica.statistics.record_error(&error);
         }
         Ok(())
     }

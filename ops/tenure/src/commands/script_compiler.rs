@@ -20,7 +20,7 @@ use crate::failure::{DEFECT, Failure, OrHint};
 /// Maximum memory of the process, without its program and its stack. Enough for any code of 1 MiB, and for longer code that is mostly data.
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
 
-/// Maximum stack of the process. The compiler recurses over the syntax tree, and `((a.a.a).a.a)` adds a level with every second byte.
+/// Maximum stack of the process. The compiler recurses over the syntax tree, which can be about 12,000 levels deep.
 const STACK_BYTES_MAX: u64 = 16 << 20;
 
 /// Maximum length of the content of a frame. Bytecode can be ten times as long as its code.

@@ -30,6 +30,7 @@ mod failures;
 mod histories;
 mod large_values;
 mod log_groups;
+mod lua;
 mod metrics;
 mod observe;
 mod plugins;

@@ -7,6 +7,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use redis::aio::ConnectionLike;
 use redis::{Value, cmd};
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tenure_compat::seeds;
 use tenure_devcluster::Profile;
 use tenure_types::NodeId;
@@ -51,9 +52,12 @@ async fn code_that_ends_the_compiler_is_an_error_and_ends_no_node() {
     let cluster = plane.create("shop", 2);
     let (node, replica) = plane.primary("shop").await;
     let client = &mut cluster.connection_to(replica.address.parse().unwrap()).await.unwrap();
-    // Valid code, whose syntax tree is too deep for the stack of Luau's compiler.
-    let chain = format!("{})", "''".repeat(700));
-    let deep = format!("local a return {}a{}", "(".repeat(150), chain.repeat(150));
+    // Valid code with the deepest syntax tree. No known code overflows the compiler's usual stack, so it inherits a smaller one.
+    let chain = format!("{}{})", "''".repeat(31), " or a".repeat(31));
+    let deep = format!("local a return {}a{}", "(".repeat(190), chain.repeat(190));
+    let pid = Pid::from_raw(plane.data.process(node).unwrap().id().try_into().unwrap());
+    let (current, maximum) = (Some(1 << 20), Some(1 << 20));
+    prlimit(pid, Resource::Stack, Rlimit { current, maximum }).unwrap();
     for words in [
         &["EVAL", &deep, "0"][..],
         &["SCRIPT", "LOAD", &deep],

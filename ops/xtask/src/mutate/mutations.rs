@@ -444,6 +444,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::scripts::the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again",
     },
     Mutation {
+        name: "stop-after-or",
+        file: "dataplane/scripts/src/syntax.rs",
+        text: "accesses_at_jump = accesses_at_jump.max(parser.accesses);",
+        without: "accesses_at_jump = 0;",
+        target: "--package tenure-scripts --lib",
+        test: "tests::code_without_calls_and_loops_is_stopped_on_any_path",
+    },
+    Mutation {
         name: "stop-any-code",
         file: "dataplane/scripts/src/syntax.rs",
         text: "self.accesses = self.accesses_peak;",

@@ -35,6 +35,7 @@ pub(super) const TOUCH: Command = Command::new(
 
 pub(super) const TYPE: Command = Command::new(specs::TYPE.doc("Returns the type of a key's value.", "O(1)"), |call| {
     let value = call.image.peek(&call.args[1])?.map(Entry::value);
-    call.reply.simple(value.map_or("none", |value| value.type_name()));
+    call.reply
+        .simple(value.map_or("none", |value| value.type_name()).as_bytes());
     Ok(())
 });

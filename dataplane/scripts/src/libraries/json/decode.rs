@@ -4,6 +4,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 
 use super::{ESCAPES, ON, Options};
 use crate::libraries::{DEPTH_MAX, Interrupts};
+use crate::syntax::hexadecimal;
 
 pub(super) fn decode(lua: &Lua, options: Options, array_metatable: &Table, text: &[u8]) -> Result<Value> {
     if text.len() >= 2 && text[..2].contains(&0) {
@@ -136,7 +137,7 @@ impl Decoder<'_> {
         let word = &rest[..length];
         let is_strict = self.options.read_invalid != ON;
         let is_invalid = match word.strip_prefix(b"-").unwrap_or(word) {
-            [b'0', second, ..] => second.is_ascii_digit(),
+            [b'0', second, ..] => second.is_ascii_digit() || second.eq_ignore_ascii_case(&b'x'),
             [first, ..] => *first == b'+' || first.is_ascii_alphabetic(),
             [] => false,
         };
@@ -145,7 +146,7 @@ impl Decoder<'_> {
             b"false" => Value::Boolean(false),
             b"null" => Value::NULL,
             _ => {
-                let number = std::str::from_utf8(word).ok().and_then(|word| word.parse().ok());
+                let number = std::str::from_utf8(word).ok().and_then(number);
                 let is_number = first == b'-' || first.is_ascii_digit() || (first == b'+' && !is_strict);
                 let problem = if is_number { "invalid number" } else { "invalid token" };
                 Value::Number(
@@ -215,6 +216,15 @@ impl Decoder<'_> {
         };
         found(expected, name, self.start)
     }
+}
+
+/// Reads a decimal or hexadecimal number.
+fn number(word: &str) -> Option<f64> {
+    word.parse().ok().or_else(|| {
+        let digits = word.strip_prefix(['-', '+']).unwrap_or(word).to_ascii_lowercase();
+        let magnitude = hexadecimal(digits.strip_prefix("0x")?)?;
+        Some(if word.starts_with('-') { -magnitude } else { magnitude })
+    })
 }
 
 fn found(expected: &str, found: &str, at: usize) -> Error {

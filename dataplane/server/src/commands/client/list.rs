@@ -19,14 +19,15 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let wanted = select(call, false)?;
     let now = call.turn.now();
     let lines: String = wanted.iter().map(|client| line(client, now)).collect();
-    call.reply.verbatim("txt", &lines);
+    call.reply.verbatim("txt", lines.as_bytes());
     Ok(Then::GoOn)
 }
 
 pub(super) const INFO: SessionCommand = SessionCommand::new(
     specs::CLIENT_INFO.doc("Describes the connection as a line of CLIENT LIST.", "O(1)"),
     |call| {
-        call.reply.verbatim("txt", &line(call.client, call.turn.now()));
+        call.reply
+            .verbatim("txt", line(call.client, call.turn.now()).as_bytes());
         Ok(Then::GoOn)
     },
 );

@@ -58,7 +58,7 @@ fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     for name in none {
         let _ = write!(text, "{name}:0\r\n");
     }
-    call.reply.verbatim("txt", &text);
+    call.reply.verbatim("txt", text.as_bytes());
     Ok(Then::GoOn)
 }
 

@@ -21,7 +21,7 @@ fn nodes(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let view = View::of(call.replica);
     let members = view.all_members();
     let lines: String = members.iter().map(|member| line(&view, member) + "\n").collect();
-    call.reply.verbatim("txt", &lines);
+    call.reply.verbatim("txt", lines.as_bytes());
     Ok(Then::GoOn)
 }
 

@@ -14,7 +14,7 @@ pub(super) fn describe(reply: &mut dyn Reply, command: &Registered) {
     reply.integer(spec.arity.as_number());
     let flags: Vec<_> = spec.flags.names().collect();
     reply.set(flags.len());
-    flags.iter().for_each(|name| reply.simple(name));
+    flags.iter().for_each(|name| reply.simple(name.as_bytes()));
     let legacy = Legacy::of(spec.keys);
     for number in [legacy.first, legacy.last, legacy.step] {
         reply.integer(number);
@@ -22,7 +22,7 @@ pub(super) fn describe(reply: &mut dyn Reply, command: &Registered) {
     let categories: Vec<_> = spec.all_categories().collect();
     reply.set(categories.len());
     for category in categories {
-        reply.simple(&format!("@{}", category.name()));
+        reply.simple(format!("@{}", category.name()).as_bytes());
     }
     reply.set(spec.tips.len());
     spec.tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
@@ -80,8 +80,8 @@ fn key_spec(reply: &mut dyn Reply, spec: &KeySpec) {
 /// Writes how a command accesses its keys.
 pub(super) fn flags(reply: &mut dyn Reply, spec: &KeySpec) {
     reply.set(1 + spec.flags.len());
-    reply.simple(access_name(spec.access));
-    spec.flags.iter().for_each(|flag| reply.simple(flag));
+    reply.simple(access_name(spec.access).as_bytes());
+    spec.flags.iter().for_each(|flag| reply.simple(flag.as_bytes()));
 }
 
 pub(in crate::commands) const fn access_name(access: Access) -> &'static str {

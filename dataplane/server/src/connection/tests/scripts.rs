@@ -453,3 +453,21 @@ async fn nobody_is_told_that_a_script_is_loaded_before_the_log_has_it() {
     served.release();
     second.expect(format!("$40\r\n{sha}\r\n")).await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn statuses_and_errors_of_scripts_are_bytes() {
+    let (_served, mut peer) = serve_peer(cluster()).await;
+    for (script, reply) in [
+        (r"return {ok = '\255\r\n'}", &b"+\xff  \r\n"[..]),
+        (r"return {err = 'E \255\0rest'}", b"-E \xff\r\n"),
+        (r"return {{err = '\255'}}", b"*1\r\n-\xff\r\n"),
+        (
+            r"return {verbatim_string = {format = 'txt', string = '\255'}}",
+            b"$1\r\n\xff\r\n",
+        ),
+        (r"error('\255')", b"-ERR user_script:1: \xff script: "),
+    ] {
+        peer.send(eval(script)).await;
+        peer.expect(reply).await;
+    }
+}

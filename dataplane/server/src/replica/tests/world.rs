@@ -627,11 +627,11 @@ impl Reply for Text {
     fn protocol(&self) -> Protocol {
         Protocol::Resp2
     }
-    fn simple(&mut self, text: &str) {
-        self.0 = text.to_owned();
+    fn simple(&mut self, text: &[u8]) {
+        self.0 = String::from_utf8_lossy(text).into_owned();
     }
-    fn error(&mut self, text: &str) {
-        self.0 = text.to_owned();
+    fn error(&mut self, text: &[u8]) {
+        self.0 = String::from_utf8_lossy(text).into_owned();
     }
     fn integer(&mut self, number: i64) {
         self.0 = format!("(integer) {number}");
@@ -650,5 +650,5 @@ impl Reply for Text {
     fn set(&mut self, _replies: usize) {}
     fn double(&mut self, _number: f64) {}
     fn boolean(&mut self, _yes: bool) {}
-    fn verbatim(&mut self, _format: &str, _text: &str) {}
+    fn verbatim(&mut self, _format: &str, _text: &[u8]) {}
 }
