@@ -63,7 +63,8 @@ impl Answer {
         } else if let Value::Table(parts) = table.raw_get("verbatim_string")?
             && let (Some(format), Some(string)) = (text(&parts, "format"), text(&parts, "string"))
         {
-            reply.verbatim(&format!("{:3.3}", format.escape_ascii().to_string()), &string);
+            let format = format.get(..3).unwrap_or(&format).escape_ascii().to_string();
+            reply.verbatim(&format!("{format:3.3}"), &string);
         } else if let Value::Table(map) = table.raw_get("map")? {
             reply.map(entries(&map)?);
             map.for_each(|key: Value, value: Value| {
