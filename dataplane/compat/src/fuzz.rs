@@ -1,5 +1,5 @@
-//! Differential fuzzing: compares the replies to random commands, their messages, their lines in MONITOR, and the data that they leave with redis-server 7.0
-//! or 8.8, or valkey-server 9.1.
+//! Differential fuzzing: compares the replies to random commands, their messages, their lines in MONITOR, and the data that they leave with
+//! redis-server 8.8 or valkey-server 9.1.
 //! A difference is reported as a short script. The caller makes sure that no other client writes to its server meanwhile.
 
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ impl Fuzzer {
         let mut theirs = Client::connect(reference.target(), Protocol::Resp2)?;
         // By default, redis-server ends a blocked command up to 100 ms after its timeout.
         theirs.must(&["CONFIG", "SET", "hz", "500"])?;
-        if purpose == Purpose::Redis8 {
+        if purpose == Purpose::Redis {
             // Trimming with ACKED stops at the end of a node in Redis, so its streams get only one.
             theirs.must(&[
                 "CONFIG",

@@ -36,21 +36,6 @@ const TYPES: [Type; 8] = [
 /// HyperLogLog, or of a score that is no geohash.
 const MIXED_TYPES: usize = 6;
 
-/// Categories that are compared with Valkey. In the others, Tenure has the texts of Redis 7.0 for scores and for errors of scripts.
-const VALKEY_CATEGORIES: [&str; 6] = ["@bitmap", "@geo", "@hash", "@hyperloglog", "@keyspace", "@string"];
-
-/// Commands that create the data for the newer forms of Redis 8.
-const REDIS_8_HELPERS: [&str; 8] = [
-    "append",
-    "pexpire",
-    "setbit",
-    "xack",
-    "xadd",
-    "xdel",
-    "xreadgroup",
-    "zadd",
-];
-
 /// Key at which searches store places. It is not searched, because the order of places with equal distances is undefined.
 const PLACES_KEY: &str = "places";
 
@@ -86,12 +71,10 @@ pub struct Generator {
 /// Use of the sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Redis 7.0 must give the same replies. No key expires later, and no command blocks for more than a millisecond.
+    /// Redis 8.8 must give the same replies. No key expires later, and no command blocks for more than a millisecond.
     Redis,
-    /// The same for Valkey 9.1, with the commands of some categories and without scripts.
+    /// The same for Valkey 9.1, without scripts.
     Valkey,
-    /// The same for Redis 8.8, with the commands and options that Valkey 9.1 doesn't have.
-    Redis8,
     /// One server runs them. Keys expire and commands block within a second, and writes may be random.
     Replay,
 }
@@ -110,11 +93,10 @@ impl Generator {
         for Type { add, .. } in TYPES {
             ensure!(commands.iter().any(|command| command.name == add), "there is no {add}");
         }
-        commands.retain(|command| match purpose {
-            Purpose::Redis | Purpose::Replay => true,
-            Purpose::Valkey => VALKEY_CATEGORIES.iter().any(|name| command.has_category(name)),
-            Purpose::Redis8 => command.is_newer_form || REDIS_8_HELPERS.contains(&command.name.as_str()),
-        });
+        // Valkey has other texts for the errors of scripts. After a timeout, 9.1.0 may leave the rest of a long pipeline unanswered.
+        let suits_valkey =
+            |command: &Command| !command.has_category("@scripting") && !command.has_category("@blocking");
+        commands.retain(|command| purpose != Purpose::Valkey || suits_valkey(command));
         let quoted = |reply: Frame| {
             reply
                 .bytes()
@@ -272,9 +254,8 @@ impl<'a> Draw<'a> {
     fn action(&mut self) -> String {
         match self.random.random_range(0..100) {
             14..17 | 29..32 if !self.has_scripts() => self.addition(),
-            32..38 if self.generator.purpose == Purpose::Valkey => self.addition(),
             0..2 => format!("SELECT {}\n", self.pick(&values::DATABASES)),
-            2 if self.generator.purpose != Purpose::Redis8 => {
+            2 => {
                 let count = *self.pick(&[100, 800, 2000]);
                 let elements: String = (0..count)
                     .map(|_| format!(" {}", self.random.random::<u16>()))
@@ -300,10 +281,6 @@ impl<'a> Draw<'a> {
                 // Among the words of the line are its keys.
                 format!("DEL {line}\n{line}\n")
             }
-            32..38 => {
-                let line = self.line_of(|command| command.creates_consumers());
-                format!("{} {line}\n{line}\n", values::CREATE_CONSUMERS)
-            }
             _ => {
                 let (line, rule) = self.call();
                 format!("{}{line}\n", directive(rule))
@@ -325,7 +302,7 @@ impl<'a> Draw<'a> {
         actions
     }
 
-    /// Whether commands are wrapped in scripts. Tenure has the texts of Redis 7.0 for their errors.
+    /// Whether commands are wrapped in scripts.
     fn has_scripts(&self) -> bool {
         matches!(self.generator.purpose, Purpose::Redis | Purpose::Replay)
     }
@@ -355,10 +332,9 @@ impl<'a> Draw<'a> {
 
     fn any_command(&mut self, in_script: bool) -> (String, Rule) {
         let command = self.pick(&self.generator.commands);
-        let is_newer = (in_script && command.is_newer_in_scripts) || command.creates_consumers();
-        let differs = is_newer && self.generator.purpose == Purpose::Redis;
         // Commands that remove all data would otherwise empty the server several times in a sequence.
-        if differs || (command.name.contains("flush") && !self.one_in(5)) {
+        // PFCOUNT is no write here.
+        if (in_script && command.name == "pfcount") || (command.name.contains("flush") && !self.one_in(5)) {
             return self.any_command(in_script);
         }
         (self.line(command), command.rule.unwrap_or_default())
@@ -374,7 +350,7 @@ impl<'a> Draw<'a> {
         // No mistake moves a word to another position: a count could become a short expiry, or a long timeout.
         // Commands of scripts get none: Luau has its own words for errors of syntax, and our errors quote less code.
         // Without its ABSTTL, a time would become relative, and too large for the comparison of expiries.
-        // Redis 7.0 has another error for an XREAD whose keys and IDs don't match.
+        // The servers have different errors for an XREAD whose keys and IDs don't match.
         let must_be_right = command.has_category("@scripting")
             || command.name == "publish"
             || has_token(&slots, "ABSTTL")
@@ -392,14 +368,16 @@ impl<'a> Draw<'a> {
                 // Redis sends two replies for a wrong digest, and doesn't sort a set by a pattern without a star.
                 (_, Slot::Value(argument))
                     if argument.name == "digest" || command.name.starts_with("sort") && argument.kind == "pattern" => {}
-                // Redis 7.0 overflows on huge values of these.
+                // Redis overflows on huge values of these, or waits for long.
                 (_, Slot::Value(argument))
                     if ["timeout", "rank", "ttl"].contains(&argument.name.as_str()) || command.name == "bitfield" =>
                 {
                     words[at] = self.pick(&WRONG[..6]).to_string()
                 }
-                // Redis 8 shows huge scores with other digits.
-                (_, _) if self.generator.purpose == Purpose::Redis8 && command.has_category("@sortedset") => {}
+                // Only Valkey refuses a blank before an end of a range.
+                (_, Slot::Value(argument))
+                    if self.generator.purpose == Purpose::Valkey
+                        && ["min", "max", "start", "stop"].contains(&argument.name.as_str()) => {}
                 (_, _) => words[at] = self.pick(&WRONG).to_string(),
             }
         }

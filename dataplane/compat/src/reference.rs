@@ -52,7 +52,7 @@ impl Reference {
     }
 
     /// Does the same with another program that has the options of redis-server.
-    pub(crate) fn start_program(program: &Path, mode: Mode) -> Result<Self> {
+    pub fn start_program(program: &Path, mode: Mode) -> Result<Self> {
         for _ in 0..ATTEMPTS {
             if let Some(reference) = Self::try_start(program, mode)? {
                 if mode == Mode::Cluster {

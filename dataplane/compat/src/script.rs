@@ -14,8 +14,8 @@
 //!   #client 2              switches to another connection; a script starts on connection 1
 //! ```
 //!
-//! A connection is opened when it is first used, and again after the server closed it. The scripts of this package use
-//! only commands of Redis 7.0, so any later version can be the reference, except where Redis has changed a text since.
+//! A connection is opened when it is first used, and again after the server closed it. The scripts of this package are
+//! compared with Redis 8.8.
 
 use std::path::Path;
 

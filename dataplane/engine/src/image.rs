@@ -117,6 +117,8 @@ pub struct Image {
     has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
     used: Option<Position>,
+    /// See [`Image::count_uses`].
+    counts_uses: bool,
     effects: Vec<u8>,
     /// Database that the effects have selected. They begin in the first one.
     effects_database: DatabaseNumber,
@@ -179,6 +181,7 @@ impl Image {
             changed: None,
             has_hidden: Cell::new(false),
             used: None,
+            counts_uses: true,
             effects: Vec::new(),
             effects_database: DatabaseNumber::FIRST,
             stats: Stats::default(),
@@ -297,12 +300,20 @@ impl Image {
             now: self.now,
             random: &mut self.random,
         };
-        let found = self.used.and_then(|position| self.keyspace.used(position, key, usage));
+        let found = self.used.and_then(|position| match self.counts_uses {
+            true => self.keyspace.used(position, key, usage),
+            false => self.keyspace.get(position, key),
+        });
         match found {
             Some(_) => self.stats.hits += 1,
             None => self.stats.misses += 1,
         }
         Ok((found, Clock::new(self.now, &self.has_hidden)))
+    }
+
+    /// Sets whether accesses to existing keys count for eviction and for their idle time. They do by default.
+    pub fn count_uses(&mut self, counts: bool) {
+        self.counts_uses = counts;
     }
 
     /// Stores the access data of a restored key, if the policy uses it. Access data is not replicated.

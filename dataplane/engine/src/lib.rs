@@ -47,7 +47,7 @@ pub use image::{ChangedKey, ChangedKeys, Discarded, Image, ImageOptions, Lookups
 pub use keyspace::{Database, DatabaseNumber, Entry, Keyspace, Position, PositionMap};
 pub use libraries::{Libraries, LibraryError, LibraryHeader};
 pub use message::{Message, MessageKind, Messages};
-pub use number::{integer, significant};
+pub use number::{integer, shortest, significant};
 pub use random::Random;
 pub use reply::{Protocol, Reply};
 pub use slot::{SLOTS, Slot, key_slot, prefix_slot};

@@ -77,7 +77,7 @@ impl Libraries {
     /// Maximum bytes of the codes of all libraries.
     pub const CODE_BYTES_MAX: usize = 16 << 20;
 
-    /// Parses the first line of a library. Redis also accepts quotes around a name; here they are characters that a name must not contain.
+    /// Parses the first line of a library. The name may be in quotes.
     pub fn parse_header(code: &[u8]) -> Result<LibraryHeader<'_>, LibraryError> {
         let metadata = code.strip_prefix(b"#!").ok_or(LibraryError::MetadataMissing)?;
         let end = metadata.iter().position(|byte| *byte == b'\n');
@@ -99,7 +99,9 @@ impl Libraries {
                 }
             }
         }
-        let name = name.ok_or(LibraryError::NameMissing)?;
+        let name = match name.ok_or(LibraryError::NameMissing)? {
+            [b'"', name @ .., b'"'] | [b'\'', name @ .., b'\''] | name => name,
+        };
         let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         if name.is_empty() || !name.iter().all(is_valid) {
             return Err(LibraryError::NameInvalid);

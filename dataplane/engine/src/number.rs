@@ -8,6 +8,9 @@ use crate::CommandError;
 
 pub(crate) use float::Float;
 
+/// Largest floating-point number that Redis writes as an integer: 2^62.
+const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
+
 /// Parses a 64-bit integer in its canonical form.
 pub(crate) fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
@@ -40,6 +43,34 @@ pub fn integer(text: &[u8]) -> Result<i64, CommandError> {
 /// Returns the decimal digits of a number.
 pub(crate) fn write_i64(number: i64) -> Vec<u8> {
     number.to_string().into_bytes()
+}
+
+/// Formats a number as Redis does since 7.2: with the fewest digits that read back as the same number. An integer up to 2^62 has all its digits.
+///
+/// Redis uses Grisu2, which gives about one number in a thousand another last digit, or one digit more. Both texts are the same number.
+pub fn shortest(number: f64) -> String {
+    if number.abs() <= WHOLE_MAX && number.fract() == 0.0 {
+        #[allow(clippy::cast_possible_truncation, reason = "it is an integer that fits")]
+        let whole = number as i64;
+        return if whole == 0 {
+            number.to_string()
+        } else {
+            whole.to_string()
+        };
+    }
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase(); // inf or nan
+    };
+    let exponent: isize = exponent.parse().unwrap_or(0);
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count().cast_signed();
+    // Number of digits after the decimal point. Negative for zeros before it.
+    let places = digits - 1 - exponent;
+    if (-7..=6).contains(&places) || (places > 0 && exponent.abs() < 4) {
+        number.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
 }
 
 /// Formats a number with up to this many significant digits, which must not be zero, as `%g` of C's `printf` does.

@@ -5,7 +5,6 @@
 //! The request parser is our own because it is on the hot path of every command. Replies are decoded by the
 //! redis-protocol crate, which no other package uses.
 
-mod double;
 mod inline;
 mod reply;
 mod request;

@@ -1,7 +1,7 @@
 //! Parsing of requests: arrays of bulk strings, or inline requests.
 //! Arguments of arrays are not copied; those of inline requests are copied into the parser. Each byte is examined once,
 //! however many reads a request arrives in. Lengths are checked against the limits before memory is allocated for them.
-//! The error texts are those of redis 7.0.15. After an error the connection has to be closed.
+//! The error texts are those of Redis and Valkey. After an error the connection has to be closed.
 
 use std::ops::Range;
 
@@ -69,6 +69,9 @@ pub enum RequestError {
     /// The length of an argument has too many digits.
     #[error("ERR Protocol error: too big bulk count string")]
     BulkCountTooLong,
+    /// A length or an argument is not followed by `\r\n`.
+    #[error("ERR Protocol error: invalid CRLF in request")]
+    InvalidLineEnd,
     /// The arguments together are larger than the cluster allows.
     #[error("ERR Protocol error: a request of this cluster may have at most {max} bytes of arguments")]
     TooLarge {
@@ -262,6 +265,9 @@ impl RequestParser {
             return Ok(Err(Parsed::Incomplete { missing: 1 }));
         };
         let count = count.ok_or(RequestError::InvalidMultibulkLength)?;
+        if buffer.get(at - 1) != Some(&b'\n') {
+            return Err(RequestError::InvalidLineEnd);
+        }
         let Ok(left) = usize::try_from(count) else {
             return Ok(Err(Parsed::Empty { consumed: at }));
         };
@@ -303,10 +309,13 @@ impl RequestParser {
         if progress.bytes.saturating_add(length) > max {
             return Err(RequestError::TooLarge { max });
         }
-        // Like Redis, don't check that the two bytes after an argument are a line end.
         let end = start + length + 2;
         if buffer.len() < end {
             return Ok(Some(end - buffer.len()));
+        }
+        // Redis checks no line ends, and stores a truncated value if a client has miscounted.
+        if buffer.get(start - 1) != Some(&b'\n') || buffer.get(end - 2..end) != Some(b"\r\n") {
+            return Err(RequestError::InvalidLineEnd);
         }
         self.parts.push(start..start + length);
         progress.at = end;

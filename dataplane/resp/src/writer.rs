@@ -4,8 +4,6 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::double;
-
 /// Version of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
@@ -104,11 +102,6 @@ impl<'a> ReplyWriter<'a> {
             Version::Resp2 => self.head(b'*', replies),
             Version::Resp3 => self.head(b'>', replies),
         }
-    }
-
-    /// Writes a floating-point number.
-    pub fn double(&mut self, number: f64) {
-        self.decimal(&double::text(number));
     }
 
     /// Writes a floating-point number, given in decimal.

@@ -1,4 +1,4 @@
-//! Tests of the request parser. The expected errors are replies of redis-server 7.0.15 to the same bytes.
+//! Tests of the request parser. The expected errors are replies of Redis or Valkey to the same bytes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proptest::prelude::*;
@@ -105,7 +105,7 @@ fn quotes_and_escapes_are_those_of_redis() {
 fn invalid_requests_get_the_errors_of_redis() {
     let long = [&b"*"[..], &vec![b'1'; 70_000]].concat();
     let long_bulk = [&b"*1\r\n$"[..], &vec![b'1'; 70_000]].concat();
-    let cases: [(&[u8], &str); 14] = [
+    let cases: [(&[u8], &str); 18] = [
         (b"*x\r\n", "invalid multibulk length"),
         (b"*99999999999999999999999\r\n", "invalid multibulk length"),
         (b"*3000000000\r\n", "invalid multibulk length"),
@@ -118,6 +118,10 @@ fn invalid_requests_get_the_errors_of_redis() {
             "a request of this cluster may have at most 8388608 bytes of arguments",
         ),
         (b"*1\r\n$999999999999999999999\r\n", "invalid bulk length"),
+        (b"*1\rx$1\r\na\r\n", "invalid CRLF in request"),
+        (b"*1\r\n$1\rxa\r\n", "invalid CRLF in request"),
+        (b"*1\r\n$1\r\nab\r\n", "invalid CRLF in request"),
+        (b"*1\r\n$1\r\na\rx", "invalid CRLF in request"),
         (b"SET \"k v\r\n", "unbalanced quotes in request"),
         (b"SET \"k\"v\r\n", "unbalanced quotes in request"),
         (&long, "too big mbulk count string"),

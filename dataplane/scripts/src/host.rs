@@ -7,7 +7,7 @@ use tenure_engine::{Args, OwnedArgs, Protocol, Reply};
 
 use crate::error::Stopped;
 use crate::limits::Limits;
-use crate::reply::{LuaReply, text_of};
+use crate::reply::LuaReply;
 
 /// Kinds of requests, as `redis.luau` numbers them.
 const CALL: u8 = 0;
@@ -101,7 +101,8 @@ impl Requests<'_> {
             match value {
                 Value::String(text) => push(&text.as_bytes())?,
                 Value::Integer(number) => push(number.to_string().as_bytes())?,
-                Value::Number(number) => push(text_of(*number).as_bytes())?,
+                // The sum turns -0 into 0, which commands accept as an integer.
+                Value::Number(number) => push(tenure_engine::shortest(*number + 0.0).as_bytes())?,
                 _ => return Ok(Err("ERR Lua redis lib command arguments must be strings or integers")),
             }
         }

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 
 use mlua::{Error, Lua, Table, Value};
-use tenure_engine::{CommandError, Protocol, Reply, significant};
+use tenure_engine::{CommandError, Protocol, Reply, shortest};
 
 /// Memory of an element of a table, in bytes.
 const ELEMENT_BYTES: usize = 16;
@@ -201,7 +201,7 @@ impl Reply for LuaReply<'_> {
 
     fn double(&mut self, number: f64) {
         let value = match self.protocol {
-            Protocol::Resp2 => self.string(text_of(number).as_bytes()),
+            Protocol::Resp2 => self.string(shortest(number).as_bytes()),
             Protocol::Resp3 => self.field("double", Value::Number(number)),
         };
         self.put(value);
@@ -244,9 +244,4 @@ impl LuaReply<'_> {
         parts.raw_set("string", self.string(text)?)?;
         self.field("verbatim_string", Value::Table(parts))
     }
-}
-
-/// Formats a number as Redis does: with 17 significant digits, an integer without a decimal point.
-pub(crate) fn text_of(number: f64) -> String {
-    significant(number, 17)
 }

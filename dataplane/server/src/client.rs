@@ -84,6 +84,10 @@ pub(crate) struct ClientInfo {
     pub(crate) database: DatabaseNumber,
     /// Whether it has sent CLIENT CAPA REDIRECT.
     pub(crate) follows_redirects: bool,
+    /// Set by CLIENT NO-EVICT ON.
+    pub(crate) no_evict: bool,
+    /// Set by CLIENT NO-TOUCH ON.
+    pub(crate) no_touch: bool,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) notifications: Option<Notifications>,
     /// Set by CLIENT TRACKING ON.

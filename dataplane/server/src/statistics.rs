@@ -140,6 +140,17 @@ impl Statistics {
         if spec.flags.has(Flags::SKIP_SLOWLOG) {
             return;
         }
+        self.add_to_logs(execution, wall);
+        if let Some(hot_keys) = self.hot_keys.borrow_mut().as_mut()
+            && hot_keys.is_active(execution.ended_at)
+        {
+            hot_keys.record(execution);
+        }
+    }
+
+    /// Adds a command of a client or script to the logs whose threshold it reaches.
+    pub(crate) fn add_to_logs(&self, execution: &Execution<'_>, wall: impl Fn() -> WallTime) {
+        let Execution { spec, client, took, .. } = *execution;
         for (kind, value) in [
             (LogKind::Slow, u64::try_from(took.as_micros()).unwrap_or(u64::MAX)),
             (LogKind::LargeRequest, request_bytes(execution.args) as u64),
@@ -156,11 +167,6 @@ impl Statistics {
                     client_name: client.info.borrow().name.to_vec(),
                 });
             }
-        }
-        if let Some(hot_keys) = self.hot_keys.borrow_mut().as_mut()
-            && hot_keys.is_active(execution.ended_at)
-        {
-            hot_keys.record(execution);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::script::Rule;
 
 /// Commands with a special treatment. A difference on purpose must also be in ops/docs/compatibility.md.
 const EXCEPTIONS: &[(&str, Exception)] = &[
-    // Redis 7.0 doesn't have these commands or options.
+    // The grammar comes from the redis-server of the system, which may be 7.0. It doesn't have these commands or options.
     ("delifeq", Exception::Newer("key value")),
     (
         "hexpire",
@@ -95,17 +95,18 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
         "zunion",
         Exception::OfRedis8("numkeys key... [WEIGHTS:weight] AGGREGATE COUNT WITHSCORES"),
     ),
-    // Redis 7.0 checks the arguments only if the key exists, and has other errors for members that don't exist.
-    ("bitcount", Exception::Differs(Purpose::Redis)),
-    ("bitpos", Exception::Differs(Purpose::Redis)),
+    // Redis 8.8 has fewer digits for coordinates than 7.4 and Valkey, and other errors for members that don't exist.
+    ("geopos", Exception::Differs(Purpose::Redis)),
+    ("georadius", Exception::Differs(Purpose::Redis)),
+    ("georadius_ro", Exception::Differs(Purpose::Redis)),
     ("georadiusbymember", Exception::Differs(Purpose::Redis)),
     ("georadiusbymember_ro", Exception::Differs(Purpose::Redis)),
     ("geosearch", Exception::Differs(Purpose::Redis)),
     ("geosearchstore", Exception::Differs(Purpose::Redis)),
-    // Valkey has other errors for wrong cursors, and checks the expiry even if the key doesn't exist.
-    ("scan", Exception::Differs(Purpose::Valkey)),
-    ("hscan", Exception::Differs(Purpose::Valkey)),
-    ("getex", Exception::Differs(Purpose::Valkey)),
+    // Redis needs the end of a range if there is a start.
+    ("bitcount", Exception::Differs(Purpose::Redis)),
+    // Redis checks the expiry only if the key exists.
+    ("getex", Exception::Differs(Purpose::Redis)),
     // Each server counts its own memory.
     ("memory|usage", Exception::Compared(Rule::SameType)),
     // Redis counts a key that was written with an expiry in the past, until it happens to delete it.
@@ -122,11 +123,10 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
     ("xtrim", Exception::Compared(Rule::Exact)),
     ("xclaim", Exception::Compared(Rule::Exact)),
     ("xautoclaim", Exception::Compared(Rule::Exact)),
-    // Newer servers have more fields, and count the entries that a group has read in another way.
-    ("xinfo|groups", Exception::Compared(Rule::SameType)),
+    // Valkey counts trimmed entries in the lag.
+    ("xinfo|groups", Exception::Differs(Purpose::Valkey)),
+    // Redis 8.8 has more fields.
     ("xinfo|stream", Exception::Compared(Rule::SameType)),
-    // Redis 7.0 accepts a last ID below the largest deleted one.
-    ("xsetid", Exception::NotCompared),
     // Tenure aborts fewer transactions after writes that change nothing, and more after FLUSHALL and SWAPDB.
     ("watch", Exception::NotCompared),
     // Valkey has the first one only in cluster mode. The others are of Redis 8.10.
@@ -179,10 +179,6 @@ pub(super) struct Command {
     pub(super) rule: Option<Rule>,
     /// Whether it takes more arguments here than in Redis 7.0.
     pub(super) has_newer_form: bool,
-    /// Whether these arguments are such a form.
-    pub(super) is_newer_form: bool,
-    /// Whether scripts may call it here, but not always in Redis 7.0.
-    pub(super) is_newer_in_scripts: bool,
 }
 
 /// Argument in the grammar of a command, with the fields of `COMMAND DOCS`.
@@ -232,7 +228,7 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>, purpose: Purpos
         for (_, exception) in EXCEPTIONS.iter().filter(|(command, _)| *command == name) {
             match *exception {
                 Exception::Newer(form) => newer.push((form, Purpose::Valkey)),
-                Exception::OfRedis8(form) => newer.push((form, Purpose::Redis8)),
+                Exception::OfRedis8(form) => newer.push((form, Purpose::Redis)),
                 Exception::OnlyReplayed(form) => newer.push((form, Purpose::Replay)),
                 Exception::Compared(other) => rule = Some(other),
                 Exception::NotCompared => rule = None,
@@ -245,20 +241,17 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>, purpose: Purpos
             file!()
         );
         let has_newer_form = !newer.is_empty();
-        let command = |arguments, rule, is_newer_form| Command {
+        let command = |arguments, rule| Command {
             name: name.clone(),
             categories: texts(categories),
             arguments,
             rule,
             has_newer_form,
-            is_newer_form,
-            is_newer_in_scripts: name == "pfcount"
-                || has(&flags, "blocking") && (has(&flags, "noscript") || name.starts_with("xread")),
         };
-        commands.extend(docs.map(|docs| command(Argument::all_of(docs), rule, false)));
+        commands.extend(docs.map(|docs| command(Argument::all_of(docs), rule)));
         for (form, server) in newer {
             let arguments = form.split(' ').map(Argument::of_word).collect();
-            commands.push(command(arguments, rule.filter(|_| purpose == server), true));
+            commands.push(command(arguments, rule.filter(|_| purpose == server)));
         }
     }
     commands.sort_by(|one, other| one.name.cmp(&other.name));
@@ -266,11 +259,6 @@ pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>, purpose: Purpos
 }
 
 impl Command {
-    /// Whether it creates its consumer even if it finds no entries. Redis does that only since 7.2.
-    pub(super) fn creates_consumers(&self) -> bool {
-        ["xreadgroup", "xclaim", "xautoclaim"].contains(&self.name.as_str())
-    }
-
     pub(super) fn has_category(&self, category: &str) -> bool {
         self.categories.iter().any(|own| own == category)
     }

@@ -38,25 +38,19 @@ pub(super) const READ_EXPIRY: &str = "EVAL \"local at = redis.call('pexpiretime'
 pub(super) const READ_FIELD_EXPIRIES: &str = "EVAL \"local k = KEYS[1] local all = redis.pcall('hkeys', k) table.sort(all) \
     for i, f in ipairs(all) do local at = redis.call('hpexpiretime', k, 'fields', 1, f)[1] \
     all[i] = (at < 0 or at > 5e12) and at % 1e15 or (redis.call('httl', k, 'fields', 1, f)[1] + 500) / 1000 end return all\" 1 key";
-/// Line that reads the stream at `key` with its counters, groups and pending entries. Leaves out times and what differs in Redis 7.0.
+/// Line that reads the stream at `key` with its counters, groups and pending entries. Leaves out times and what differs between servers.
 pub(super) const READ_STREAM: &str = "EVAL \"local k = KEYS[1] local s = redis.pcall('xinfo', 'stream', k, 'full', 'count', 0) \
     if s.err then return s end local function at(t, name) for i = 1, #t, 2 do if t[i] == name then return t[i + 1] end end end \
     local all = {s[2], s[8], s[10], s[12], s[14], at(s, 'entries')} for _, g in ipairs(at(s, 'groups')) do \
     local ps, cs = at(g, 'pending'), at(g, 'consumers') for _, p in ipairs(ps) do p[3] = 0 end \
     for i, c in ipairs(cs) do cs[i] = c[2] end all[#all + 1] = {g[2], g[4], ps, cs} end return all\" 1 key";
-/// Line that reads the stored result of a search, with all digits of its scores.
-pub(super) const READ_PLACES: &str = "EVAL \"local all = redis.call('zrange', KEYS[1], 0, -1, 'withscores') \
-    for i = 2, #all, 2 do all[i] = string.format('%.17g', tonumber(all[i])) end return all\" 1 places";
-/// Beginning of a line that creates all consumers in all groups of the keys among its further words.
-pub(super) const CREATE_CONSUMERS: &str = "EVAL \"for _, k in ipairs(ARGV) do for _, g in ipairs{'g', 'h'} do \
-    for _, c in ipairs{'c', 'd'} do redis.pcall('xgroup', 'createconsumer', k, g, c) end end end\" 0";
+/// Line that reads the stored result of a search.
+pub(super) const READ_PLACES: &str = "ZRANGE places 0 -1 WITHSCORES";
 
 const STRINGS: &str = r#"a b b c ab 2 -7 0 007 1.5 1e3 "" "a\x00\xff\r\n" 9223372036854775807 -9223372036854775808"#;
 const INTEGERS: &str = "0 0 1 1 1 2 2 3 5 -1 -1 -2 -3 100 -100";
 /// Without -0: whether Redis keeps its sign depends on the moment at which a sorted set became large.
 const FLOATS: &str = "0 1 1 2 3 -1 1.5 -2.25 0.1 1e3 +5 .5 3. 1e-7 1e17 1e308 inf -inf 9007199254740993";
-/// Scores that all servers show with the same digits.
-const SHORT_FLOATS: &str = "0 1 1 2 3 -1 1.5 -2.25 inf";
 const SCORE_BOUNDS: &str = "-inf -inf +inf +inf 0 1 2 -1 -1 3 (1 (0 (2 1.5 (inf";
 const LEX_BOUNDS: &str = "- - + + [a (a [b (b [ab [ ( [1 [z";
 const PATTERNS: &str = r"* * ?1 s* *2 [hl]? [^a-h]* a* \a ??? [";
@@ -110,7 +104,6 @@ impl Draw<'_> {
                 Slot::Token("BY") if !is_replay => "h*->a h*->1 nosuch*",
                 Slot::Token(_) | Slot::Value(_) => "# s* s* h*->a h*->1 h*-> nosort",
             },
-            (_, "score" | "weight") if self.generator.purpose == Purpose::Redis8 => SHORT_FLOATS,
             (_, name) if command.has_category("@stream") && !["field", "value"].contains(&name) => {
                 return self.stream_word(command, name, slots);
             }
@@ -232,11 +225,11 @@ impl Draw<'_> {
             Purpose::Replay if is_absolute => self.random.random_range(1..=3 * units_per_second),
             Purpose::Replay => self.random.random_range(1..=units_per_second.div_ceil(4)),
             // Long ago, or after the year 2200.
-            Purpose::Redis | Purpose::Valkey | Purpose::Redis8 if is_absolute => {
+            Purpose::Redis | Purpose::Valkey if is_absolute => {
                 *self.pick(&[1, 8_000_000_000, 8_000_000_001, 9_000_000_000]) * units_per_second
             }
             // All differ by multiples of 1000 s, so that GT, LT and the final comparison don't depend on the clocks of the servers.
-            Purpose::Redis | Purpose::Valkey | Purpose::Redis8 => {
+            Purpose::Redis | Purpose::Valkey => {
                 (self.random.random_range(0..100) * 1000 + self.expiries) * 1000 * units_per_second
             }
         };

@@ -8,20 +8,19 @@ use crate::{Args, CommandError, Cursor, Reply};
 /// Number of elements in a reply if COUNT isn't given.
 const COUNT: usize = 10;
 
-/// Parses a cursor as `strtoul` does: it may have a sign, and an empty string is 0.
+/// Parses a cursor. It may begin with blanks or a plus sign, as in Redis.
 pub(crate) fn parse_cursor(text: &[u8]) -> Result<Cursor, CommandError> {
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        [] => return Ok(Cursor::START),
-        digits => (false, digits),
-    };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return Err(CommandError::InvalidCursor);
+    let digits = std::str::from_utf8(text.trim_ascii_start()).ok();
+    let number = digits.and_then(|digits| digits.parse().ok());
+    number.map(Cursor::new).ok_or(CommandError::InvalidCursor)
+}
+
+/// Returns the error for an option that a command doesn't have.
+fn unknown_option(word: &[u8]) -> CommandError {
+    match word.eq_ignore_ascii_case(b"novalues") {
+        true => CommandError::invalid("NOVALUES option can only be used in HSCAN"),
+        false => CommandError::Syntax,
     }
-    let digits = std::str::from_utf8(digits).map_err(|_| CommandError::InvalidCursor)?;
-    let number: u64 = digits.parse().map_err(|_| CommandError::InvalidCursor)?;
-    Ok(Cursor::new(if negative { number.wrapping_neg() } else { number }))
 }
 
 /// Begins the reply with the next cursor and the length of the array that the caller writes.
@@ -59,14 +58,14 @@ impl<'a> ScanOptions<'a> {
                 options.values = false;
                 continue;
             }
-            let value = args.next().ok_or(CommandError::Syntax)?;
+            let value = args.next().ok_or_else(|| unknown_option(word))?;
             if word.eq_ignore_ascii_case(b"match") {
                 options.pattern = Some(Pattern::new(value)?);
             } else if word.eq_ignore_ascii_case(b"count") {
                 let count = usize::try_from(integer(value)?).ok().filter(|count| *count > 0);
                 options.count = count.ok_or(CommandError::Syntax)?;
             } else {
-                return Err(CommandError::Syntax);
+                return Err(unknown_option(word));
             }
         }
         Ok(options)

@@ -89,7 +89,7 @@ impl Image {
         let expires_at = expires_at.filter(|at| *at > WallTime::from_unix_millis(0));
         // A key that the same command has read counts as used once.
         let (tracking, now, random) = (self.tracking(), self.now, &mut self.random);
-        let usage = (self.used != Some(position)).then_some(Usage { tracking, now, random });
+        let usage = (self.counts_uses && self.used != Some(position)).then_some(Usage { tracking, now, random });
         let replaced = self
             .keyspace
             .change_with(position, key, usage, |entry| entry.set_string(value, expires_at));

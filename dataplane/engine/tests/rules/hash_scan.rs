@@ -86,23 +86,23 @@ fn a_whole_scan_sees_every_field_once() {
 }
 
 #[test]
-fn cursors_are_read_as_strtoul_does() {
+fn a_cursor_is_an_unsigned_number() {
     let mut shard = with("HSET h a 1");
-    for cursor in ["0", "+0", "-0", "00", "\"\""] {
+    for cursor in ["0", "+0", "00", "\" 0\""] {
         assert_eq!(
             shard.run(&format!("HSCAN h {cursor}")),
             "[\"0\" [\"a\" \"1\"]]",
             "{cursor}"
         );
     }
-    for cursor in ["x", "1x", "\" 0\"", "\"0 \"", "-", "+", "+-1", "18446744073709551616"] {
+    for cursor in ["x", "1x", "\"\"", "\"0 \"", "-1", "+", "+-1", "18446744073709551616"] {
         assert_eq!(
             shard.run(&format!("HSCAN h {cursor}")),
             "(error) ERR invalid cursor",
             "{cursor}"
         );
     }
-    for cursor in ["18446744073709551615", "-1", "12345"] {
+    for cursor in ["18446744073709551615", "12345"] {
         assert!(shard.run(&format!("HSCAN h {cursor}")).starts_with("[\""), "{cursor}");
     }
 }

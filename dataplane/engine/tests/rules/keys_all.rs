@@ -125,7 +125,8 @@ fn a_scan_that_makes_no_sense_is_refused() {
         ("SCAN 0 COUNT 99999999999999999999", integer),
         ("SCAN x", cursor),
         ("SCAN x COUNT 0", cursor),
-        ("SCAN \" 1\"", cursor),
+        ("SCAN \"\"", cursor),
+        ("SCAN -1", cursor),
         ("SCAN \"1 \"", cursor),
         ("SCAN -", cursor),
         ("SCAN +", cursor),
@@ -139,8 +140,6 @@ fn cursors_are_read_as_redis_reads_them() {
     shard.check(&[
         ("SCAN 000", "[\"0\" [\"k\"]]"),
         ("SCAN +0", "[\"0\" [\"k\"]]"),
-        ("SCAN \"\"", "[\"0\" [\"k\"]]"),
-        ("SCAN -1", "[\"0\" []]"),
         ("SCAN 18446744073709551615", "[\"0\" []]"),
     ]);
 }

@@ -32,7 +32,7 @@ fn with(codes: &[(&str, usize)]) -> Image {
 fn the_first_line_is_read_as_redis_reads_it() {
     let invalid_name =
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
-    let cases: [(&[u8], Result<&str, &str>); 26] = [
+    let cases: [(&[u8], Result<&str, &str>); 28] = [
         (b"", Err("Missing library metadata")),
         (b"#", Err("Missing library metadata")),
         (b"x\n", Err("Missing library metadata")),
@@ -58,6 +58,8 @@ fn the_first_line_is_read_as_redis_reads_it() {
         (b"#!lua name=a=b\n", Err(invalid_name)),
         (b"#!js name=a-b\n", Err(invalid_name)),
         (b"#!lua name=a\n", Ok("lua a")),
+        (b"#!lua name=\"a\"\n", Ok("lua a")),
+        (b"#!lua name='a'\n", Ok("lua a")),
         (b"#!LUA name=a_2\n", Ok("LUA a_2")),
         (b"#!Lua NAME=A3\n", Ok("Lua A3")),
         (b"#!js name=a\n", Ok("js a")),

@@ -365,7 +365,10 @@ fn noscores_leaves_the_scores_out() {
     shard.check(&[
         ("ZSCAN z 0 NOSCORES", "[\"0\" [\"foo\" \"bar\"]]"),
         ("ZSCAN z 0 MATCH f* noscores COUNT 5", "[\"0\" [\"foo\"]]"),
-        ("ZSCAN z 0 NOVALUES", "(error) ERR syntax error"),
+        (
+            "ZSCAN z 0 NOVALUES",
+            "(error) ERR NOVALUES option can only be used in HSCAN",
+        ),
         (
             "HSCAN z 0 NOSCORES",
             "(error) WRONGTYPE Operation against a key holding the wrong kind of value",

@@ -1,4 +1,4 @@
-//! Streams: what the comparison with redis-server 7.0 can't show, because it depends on the clock, on nodes, or on newer versions.
+//! Streams: what the comparison with other servers can't show, because it depends on the clock or on nodes.
 
 use tenure_engine::{Image, ImageOptions, Random, rdb};
 

@@ -58,8 +58,7 @@ fn a_string_is_not_read_from_another_type() {
         ("GETSET h v", WRONG_TYPE),
         ("GETDEL h", WRONG_TYPE),
         ("GETEX h", WRONG_TYPE),
-        ("GETEX h EX 0", WRONG_TYPE),
-        ("GETEX h EX abc", WRONG_TYPE),
+        ("GETEX h EX 10", WRONG_TYPE),
         ("SET h v GET", WRONG_TYPE),
         ("SET h v NX GET", WRONG_TYPE),
         ("SET h v XX GET", WRONG_TYPE),
@@ -337,11 +336,14 @@ fn getex_sets_the_time_or_ends_it() {
 }
 
 #[test]
-fn getex_judges_its_words_before_the_key_and_its_number_after() {
+fn getex_checks_its_arguments_even_if_the_key_is_missing() {
     Shard::new().check(&[
         ("GETEX none", "(nil)"),
-        ("GETEX none EX 0", "(nil)"),
-        ("GETEX none EX abc", "(nil)"),
+        ("GETEX none EX 0", "(error) ERR invalid expire time in 'getex' command"),
+        (
+            "GETEX none EX abc",
+            "(error) ERR value is not an integer or out of range",
+        ),
         ("GETEX none EX", SYNTAX),
         ("GETEX none what", SYNTAX),
         ("GETEX none EX 10 PERSIST", SYNTAX),

@@ -7,7 +7,7 @@ mod shards;
 mod slots;
 pub(super) mod view;
 
-use tenure_engine::command::{Flags, newer, specs};
+use tenure_engine::command::{Flags, specs};
 
 use super::container::help;
 use crate::session::{SessionCommand, Then};
@@ -53,7 +53,7 @@ const MYID: SessionCommand = SessionCommand::new(
 );
 
 const MYSHARDID: SessionCommand = SessionCommand::new(
-    newer::CLUSTER_MYSHARDID.doc("Returns the ID of this node's shard.", "O(1)"),
+    specs::CLUSTER_MYSHARDID.doc("Returns the ID of this node's shard.", "O(1)"),
     |call| {
         let id = View::of(call.replica).own_shard_id();
         call.reply.bulk(id.as_bytes());

@@ -94,7 +94,7 @@ mod tests {
             ("HELLO 3", "*"),
             (
                 "COMMAND INFO get",
-                r#"[["get" (integer) 2 ~[readonly fast] (integer) 1 (integer) 1 (integer) 1 ~[@string @read @fast] ~[] ~[{"flags" => ~[RO access] "begin_search" => {"type" => "index" "spec" => {"index" => (integer) 1}} "find_keys" => {"type" => "range" "spec" => {"lastkey" => (integer) 0 "keystep" => (integer) 1 "limit" => (integer) 0}}}] ~[]]]"#,
+                r#"[["get" (integer) 2 ~[readonly fast] (integer) 1 (integer) 1 (integer) 1 ~[@string @read @fast] ~[] ~[{"flags" => ~[RO access] "begin_search" => {"type" => "index" "spec" => {"index" => (integer) 1}} "find_keys" => {"type" => "range" "spec" => {"lastkey" => (integer) 0 "keystep" => (integer) 1 "limit" => (integer) 0}}}] []]]"#,
             ),
         ]);
     }

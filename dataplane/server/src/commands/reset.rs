@@ -15,7 +15,8 @@ fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     *call.session = Session::new(&call.replica.cluster());
     // The name and version of the client library stay.
     let mut info = call.client.info.borrow_mut();
-    (info.name, info.notifications) = Default::default();
+    (info.name, info.notifications, info.no_evict, info.no_touch) = Default::default();
+    call.turn.no_touch = false;
     drop(info);
     call.replica.clients.remove_monitor(call.client);
     call.replica.tracking.disable(call.client);

@@ -6,18 +6,13 @@
 //! the disk of the primary, the others as replicas. There are never more copies, whatever number is requested, so the
 //! timeout has no effect.
 
-use tenure_engine::command::{Flags, Spec, newer, specs};
+use tenure_engine::command::{Flags, specs};
 
 use super::argument::{integer, timeout};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const WAIT: SessionCommand = SessionCommand::new(
-    // Flags of newer Redis versions.
-    Spec {
-        flags: Flags::BLOCKING.and(Flags::NEEDS_OWNER),
-        ..specs::WAIT
-    }
-    .doc(
+    specs::WAIT.with(Flags::NEEDS_OWNER).doc(
         "Waits until the writes of this connection are on a number of replicas. Returns the number.",
         "O(1)",
     ),
@@ -25,7 +20,7 @@ pub(super) const WAIT: SessionCommand = SessionCommand::new(
 );
 
 pub(super) const WAITAOF: SessionCommand = SessionCommand::new(
-    newer::WAITAOF.with(Flags::NEEDS_OWNER).doc(
+    specs::WAITAOF.with(Flags::NEEDS_OWNER).doc(
         "Waits until the writes of this connection are on a number of disks. Returns the numbers.",
         "O(1)",
     ),

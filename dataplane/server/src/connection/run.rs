@@ -95,6 +95,7 @@ impl<'c> Run<'c> {
     pub(super) fn turn(&mut self, parser: &mut RequestParser, input: &[u8]) -> Done {
         let mut turn = self.replica.begin_turn();
         turn.client = Some(self.client.id);
+        turn.no_touch = self.client.info.borrow().no_touch;
         let now = turn.now();
         self.client.last_active.set(now);
         let (mut input_bytes, mut missing_bytes) = (0, 0);

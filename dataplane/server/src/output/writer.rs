@@ -122,7 +122,7 @@ impl Reply for Writer<'_> {
     }
 
     fn double(&mut self, number: f64) {
-        self.write(0, |writer| writer.double(number));
+        self.decimal(&tenure_engine::shortest(number));
     }
 
     fn decimal(&mut self, digits: &str) {

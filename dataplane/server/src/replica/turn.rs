@@ -65,6 +65,8 @@ pub(crate) struct Turn<'r> {
     state: RefMut<'r, State>,
     /// ID of the client whose commands run. `None`: the owner works on its own behalf.
     pub(crate) client: Option<u64>,
+    /// Whether that client has sent CLIENT NO-TOUCH ON.
+    pub(crate) no_touch: bool,
     standing: Standing,
     now: BootTime,
     /// Time of day at the start. A script that continues in this turn keeps that of its own start.
@@ -135,6 +137,7 @@ impl<'r> Turn<'r> {
             replica,
             state,
             client: None,
+            no_touch: false,
             standing,
             now,
             wall,
@@ -637,6 +640,7 @@ impl<'r> Turn<'r> {
         let writes = self.transaction.is_some_and(|transaction| transaction.writes) || flags.may_write();
         let mode = if writes { self.mode } else { self.mode_of_reads };
         self.state.image.set_mode(mode);
+        self.state.image.count_uses(!self.no_touch);
         self.state.image.forget_lookups();
         if self.replica.tracking.is_used() {
             self.state.image.record_changed_keys();
@@ -647,6 +651,7 @@ impl<'r> Turn<'r> {
     fn note(&mut self) {
         self.is_changing = false;
         let State { image, role, .. } = &mut *self.state;
+        image.count_uses(true);
         if let Some(changed) = image.take_changed_keys() {
             self.replica.tracking.note_changes(&changed, self.client);
         }

@@ -154,8 +154,9 @@ impl Dispatch<'_, '_> {
         let mut reply = Chunks::default();
         let mut writer = Writer::new(&mut reply, request.protocol, free_bytes.max(SHORT_REPLY_BYTES));
         let (args, running) = (request.args.as_args(), self.turn.client.replace(request.client.id));
+        let no_touch = std::mem::replace(&mut self.turn.no_touch, request.client.info.borrow().no_touch);
         let outcome = self.turn.run_blocked(request.command, args, &mut writer);
-        self.turn.client = running;
+        (self.turn.client, self.turn.no_touch) = (running, no_touch);
         self.replica
             .tracking
             .note_command(&request.client, &request.command.spec, args);
@@ -363,7 +364,9 @@ impl Dispatch<'_, '_> {
         }
         let transaction = self.session.transaction.as_deref();
         if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
-            return Err(Rejection::NotInTransaction);
+            return Err(Rejection::NotInTransaction {
+                command: command.name(),
+            });
         }
         let mut slots = KeySlots::of(&spec, args);
         self.check_route(slots, &spec, self.session.readonly)?;
@@ -624,7 +627,7 @@ impl Dispatch<'_, '_> {
                 }
             }
             if self.output.len() == start {
-                // CLIENT REPLY OFF and SKIP write no reply, but the header announced one for each command.
+                // The header has announced a reply for each command.
                 self.output.put(b"+OK\r\n");
             }
         }

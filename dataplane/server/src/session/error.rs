@@ -1,4 +1,4 @@
-//! Errors of session commands, with the texts that clients receive. Those of Redis 7.0 are the same there.
+//! Errors of session commands, with the texts that clients receive. Where Redis has such an error, the text is the same.
 
 use std::fmt;
 

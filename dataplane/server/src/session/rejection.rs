@@ -1,5 +1,5 @@
 //! Errors of requests, with the texts that clients receive.
-//! Where Redis 7.0 has such an error, the text is the same. An error is always one line, whatever the client sent.
+//! Where Redis or Valkey has such an error, the text is the same. An error is always one line, whatever the client sent.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -40,8 +40,8 @@ pub(crate) enum Rejection {
          context"
     )]
     Subscribed { command: CommandName },
-    #[error("ERR Command not allowed inside a transaction")]
-    NotInTransaction,
+    #[error("ERR Command '{command}' not allowed inside a transaction")]
+    NotInTransaction { command: CommandName },
     #[error("ERR the queued commands of a transaction can have at most {bytes_max} bytes")]
     TransactionTooLarge { bytes_max: usize },
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
@@ -136,7 +136,7 @@ impl Rejection {
             Self::WrongArity { .. }
             | Self::NotAuthenticated
             | Self::Subscribed { .. }
-            | Self::NotInTransaction
+            | Self::NotInTransaction { .. }
             | Self::TransactionTooLarge { .. }
             | Self::CrossSlot
             | Self::Moved { .. }

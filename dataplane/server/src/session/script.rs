@@ -158,9 +158,7 @@ impl ScriptHost<'_, '_, '_> {
         if !spec.arity.allows(args.len()) {
             return Err(CallError::WrongArity);
         }
-        // Blocking commands return at once, as in Redis since 7.2.
-        let is_allowed = !spec.flags.has(Flags::NOSCRIPT) || spec.flags.has(Flags::BLOCKING);
-        if !is_allowed || !self.dispatch.table.lists(&command) {
+        if spec.flags.has(Flags::NOSCRIPT) || !self.dispatch.table.lists(&command) {
             return Err(CallError::NotAllowed);
         }
         if !self.writes && (spec.flags.has(Flags::WRITE) || spec.flags.has(Flags::PUBLISHES)) {
@@ -187,21 +185,23 @@ impl ScriptHost<'_, '_, '_> {
         if self.writes_took > STUCK_AFTER {
             return Err(Rejection::from(SessionError::ScriptWritesTooSlow).into());
         }
-        let write_began = spec
-            .flags
-            .has(Flags::WRITE)
-            .then(|| self.dispatch.replica.clock().boot());
+        let clock = self.dispatch.replica.clock();
+        let began = (!spec.flags.has(Flags::FAST.and(Flags::READONLY))).then(|| clock.boot());
         let outcome = self.dispatch.run_for_script(&command, args, reply);
         self.dispatch
             .replica
             .tracking
             .note_command(self.dispatch.client, &spec, args);
-        let took = self.dispatch.turn.lap(write_began.is_none());
-        if let Some(began) = write_began {
-            self.writes_took += self.dispatch.turn.looked_at().elapsed_since(began);
+        // A lap includes the Lua code before the command. So quick reads, which aren't timed alone, count as 0 in the slow log.
+        let lap = self.dispatch.turn.lap(began.is_none());
+        let took = began.map(|began| self.dispatch.turn.looked_at().elapsed_since(began));
+        if spec.flags.has(Flags::WRITE) {
+            self.writes_took += took.unwrap_or_default();
         }
         let statistics = &self.dispatch.replica.statistics;
-        statistics.count_run(&spec, took, outcome.is_err());
+        statistics.count_run(&spec, took.unwrap_or(lap), outcome.is_err());
+        let execution = self.dispatch.execution(&spec, args, took.unwrap_or_default(), 0);
+        statistics.add_to_logs(&execution, || clock.wall());
         self.dispatch.client.commands.update(|count| count + 1);
         self.dispatch.show_to_monitors(&spec, args, &"lua");
         outcome

@@ -70,7 +70,7 @@ fn command_sections(address: SocketAddr) -> [(&'static str, String); 3] {
     };
     [
         ("commands", table("group | commands", rows(&by_group))),
-        ("missing", format!("Commands of Redis 7.0: {}.\n", quoted(&missing))),
+        ("missing", format!("Commands of Redis 7: {}.\n", quoted(&missing))),
         ("refused", table("reason | commands", rows(&refused))),
     ]
 }

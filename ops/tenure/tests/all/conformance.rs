@@ -25,14 +25,16 @@ const DIFFERENCES_MAX: usize = 10;
 
 #[tokio::test]
 async fn a_shard_answers_as_redis_does() {
+    let Some(program) = redis_8() else { return };
     for (ours, theirs) in [
         (ClusterMode::Standalone, Mode::Alone),
         (ClusterMode::Cluster, Mode::Cluster),
     ] {
         let shards = Shards::start_plain(ours).await;
         let target = Target::open(shards.addresses()[0].1);
+        let program = program.clone();
         let compared = tokio::task::spawn_blocking(move || {
-            let (reference, mut report) = (Reference::start_in(theirs).unwrap(), Report::default());
+            let (reference, mut report) = (Reference::start_program(&program, theirs).unwrap(), Report::default());
             for script in Script::all().unwrap().iter().filter(|script| script.mode() == theirs) {
                 report.add(compare(script, &target, reference.target()).unwrap());
             }
@@ -46,26 +48,24 @@ async fn a_shard_answers_as_redis_does() {
 /// `TENURE_SEED=7 cargo test -p tenure --test all random_commands` repeats a sequence. See [`seeds`] for longer runs.
 #[tokio::test]
 async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_redis() {
-    fuzz(Purpose::Redis, "redis-server".into(), SEQUENCES).await;
+    if let Some(program) = redis_8() {
+        fuzz(Purpose::Redis, program).await;
+    }
 }
 
 #[tokio::test]
 async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_valkey() {
     if let Some(program) = program("TENURE_VALKEY_SERVER", "valkey-server 9.1") {
-        fuzz(Purpose::Valkey, program, SEQUENCES).await;
+        fuzz(Purpose::Valkey, program).await;
     }
 }
 
-#[tokio::test]
-async fn random_commands_have_the_same_replies_and_leave_the_same_data_as_in_redis_8() {
-    if let Some(program) = program("TENURE_REDIS_8_SERVER", "redis-server 8.8") {
-        // This comparison has few commands.
-        fuzz(Purpose::Redis8, program, SEQUENCES / 3).await;
-    }
+fn redis_8() -> Option<PathBuf> {
+    program("TENURE_REDIS_8_SERVER", "redis-server 8.8")
 }
 
-async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {
-    let mut seeds = seeds(usual_sequences).unwrap().peekable();
+async fn fuzz(purpose: Purpose, program: PathBuf) {
+    let mut seeds = seeds(SEQUENCES).unwrap().peekable();
     while seeds.peek().is_some() {
         // With long leases, so that none expires because this machine is busy.
         let folder = log_folder();
@@ -90,7 +90,7 @@ async fn fuzz(purpose: Purpose, program: PathBuf, usual_sequences: u64) {
             let differences = errors.inspect(|error| println!("{error:#}")).count();
             println!("{differences} of {sequences} sequences differ");
             assert_eq!(differences, 0);
-            if sequences >= usual_sequences {
+            if sequences >= SEQUENCES {
                 let failing = fuzzer.never_succeeded().unwrap();
                 assert!(
                     failing.is_empty(),

@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::command::{Call, Command, Flags, Spec, specs};
+use crate::command::{Call, Command, Flags, specs};
 use crate::commands::{parse_cursor, reply_cursor};
 use crate::glob::Pattern;
 use crate::slices::SLICE_BYTES_MAX;
@@ -44,17 +44,7 @@ pub(super) const KEYS: Command = Command::new(
 );
 
 pub(super) const SCAN: Command = Command::new(
-    // Tips of newer servers.
-    Spec {
-        tips: &[
-            "nondeterministic_output",
-            "request_policy:special",
-            "response_policy:special",
-        ],
-        ..specs::SCAN
-    }
-    .with(Flags::ALL_KEYS)
-    .doc(
+    specs::SCAN.with(Flags::ALL_KEYS).doc(
         "Iterates over the keys. Returns some of them and the next cursor.",
         "O(1) per call, O(N) for all N keys",
     ),
@@ -86,17 +76,9 @@ pub fn scan_slots(
 }
 
 pub(super) const RANDOMKEY: Command = Command::new(
-    // Tips of newer servers.
-    Spec {
-        tips: &[
-            "request_policy:all_shards",
-            "response_policy:special",
-            "nondeterministic_output",
-        ],
-        ..specs::RANDOMKEY
-    }
-    .with(Flags::ALL_KEYS)
-    .doc("Returns a random key.", "O(1)"),
+    specs::RANDOMKEY
+        .with(Flags::ALL_KEYS)
+        .doc("Returns a random key.", "O(1)"),
     random_key,
 );
 

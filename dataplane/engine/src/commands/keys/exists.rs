@@ -24,6 +24,8 @@ pub(super) const TOUCH: Command = Command::new(
         "O(N) for N keys",
     ),
     |call| {
+        // Also after CLIENT NO-TOUCH.
+        call.image.count_uses(true);
         let mut found = 0;
         for key in call.args.from(1).iter() {
             found += i64::from(call.image.entry(key)?.is_some());

@@ -263,10 +263,7 @@ impl<'i> Reader<'i> {
             Order::Given => Ok(elements.iter().map(|element| &**element).collect()),
             Order::Alphabetic(by) => sorted_by(elements, options, |element| weight(by, element)),
             Order::Numeric(by) => sorted_by(elements, options, |element| {
-                let number = match weight(by, element)?.unwrap_or_default() {
-                    [] => Some(Score::ZERO),
-                    text => Score::parse(text.trim_ascii_start()),
-                };
+                let number = weight(by, element)?.map_or(Some(Score::ZERO), Score::parse);
                 let number = number.ok_or(CommandError::invalid(
                     "One or more scores can't be converted into double",
                 ))?;

@@ -1,5 +1,5 @@
 //! Scores of sorted sets: 64-bit floating-point numbers, including infinity but not NaN.
-//! Texts are read and written as by Redis 7.0, with 17 significant digits. A stored score is read back bit by bit.
+//! Texts are read and written as by Redis. A stored score is read back bit by bit.
 //! Difference from Redis: hexadecimal numbers are not read.
 //!
 //! ```text
@@ -11,14 +11,9 @@ use std::cmp::Ordering;
 
 use crate::EffectError;
 use crate::effect::{Decoder, Encoded};
-use crate::number;
 
-/// Significant digits of a text.
-const DIGITS: usize = 17;
 /// First of the bytes that stand for an integer. The bytes below it are numbers of bytes.
 const WHOLE: u8 = 9;
-/// Largest integer that Redis stores as an integer in a small sorted set.
-const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
 
 /// Score, or the weight by which scores are multiplied. As in Redis, 0 and -0 are equal.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -87,19 +82,6 @@ impl Score {
         Self::new(number).filter(|_| in_range)
     }
 
-    /// Formats the score as `%.17g` of C's `printf` does.
-    pub(crate) fn to_text(self) -> String {
-        number::significant(self.0, DIGITS)
-    }
-
-    /// Formats the score as Redis does in a small sorted set, which ZSCAN shows: an integer has all its digits.
-    pub(crate) fn to_packed_text(self) -> String {
-        if self.0.abs() <= WHOLE_MAX && self.0.fract() == 0.0 {
-            return format!("{:.0}", self.without_sign_of_zero().0);
-        }
-        self.to_text()
-    }
-
     /// Appends the stored form.
     pub(crate) fn put(self, out: &mut Vec<u8>) {
         let bits = self.0.to_bits();
@@ -154,7 +136,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// `ZADD` and `ZSCORE` of redis 7.0.15 give the same results.
+    /// `ZADD` and `ZSCORE` of Redis 7.4.7 give the same results.
     #[test]
     fn texts_are_read_and_written_as_redis_does() {
         let cases = [
@@ -163,17 +145,24 @@ mod tests {
             ("+1", Some("1")),
             ("1.", Some("1")),
             (".5", Some("0.5")),
-            ("0.1", Some("0.10000000000000001")),
-            ("-3.14", Some("-3.1400000000000001")),
+            ("0.1", Some("0.1")),
+            ("-3.14", Some("-3.14")),
             ("0.0001", Some("0.0001")),
-            ("0.00001", Some("1.0000000000000001e-05")),
+            ("0.00001", Some("0.00001")),
+            ("0.0000001", Some("1e-7")),
+            ("0.0012345678", Some("0.0012345678")),
+            ("0.00012345678", Some("1.2345678e-4")),
+            ("1766966400.123456", Some("1766966400.123456")),
+            ("12345.1234567", Some("1.23451234567e+4")),
             ("12345678901234567", Some("12345678901234568")),
             ("1e16", Some("10000000000000000")),
-            ("1e17", Some("1e+17")),
+            ("1e17", Some("100000000000000000")),
+            ("4611686018427387904", Some("4611686018427387904")),
+            ("5e18", Some("5e+18")),
             ("1E100", Some("1e+100")),
-            ("123456789012345678901", Some("1.2345678901234568e+20")),
+            ("123456789012345678901", Some("123456789012345680000")),
             ("1.7976931348623157e308", Some("1.7976931348623157e+308")),
-            ("4.9e-324", Some("4.9406564584124654e-324")),
+            ("4.9e-324", Some("5e-324")),
             ("Inf", Some("inf")),
             ("-infinity", Some("-inf")),
             ("1e309", None),
@@ -189,7 +178,11 @@ mod tests {
         ];
         for (text, written) in cases {
             let score = Score::parse(text.as_bytes());
-            assert_eq!(score.map(Score::to_text).as_deref(), written, "{text:?}");
+            assert_eq!(
+                score.map(|score| crate::shortest(score.get())).as_deref(),
+                written,
+                "{text:?}"
+            );
         }
     }
 

@@ -163,8 +163,12 @@ impl Stream {
 
     /// Number of entries that a group has not read yet. `None` if deletions make it unknown. ENTRIESREAD can make it negative.
     pub(super) fn lag(&self, progress: Progress) -> Option<i64> {
-        let added = self.counters().entries_added;
-        let exact = self.exact_entries_read(progress).filter(|_| added > 0);
+        let (added, len) = (self.counters().entries_added, self.entries.len());
+        // Entries that were trimmed before the group has read them don't count. Valkey 9.1 counts them.
+        if len == 0 || progress.last_id.max(self.counters().max_deleted_id) < self.first_id() {
+            return i64::try_from(len).ok();
+        }
+        let exact = self.exact_entries_read(progress);
         let read = exact.or_else(|| self.entries_added_up_to(progress.last_id))?;
         added.checked_signed_diff(read)
     }

@@ -1,8 +1,7 @@
-//! CLIENT CAPA, and NO-EVICT and NO-TOUCH, which are accepted but have no effect.
+//! CLIENT CAPA, NO-EVICT and NO-TOUCH.
 //!
 //! NO-EVICT can't protect a connection: if all connections of a shard together use too much memory, the largest one is
-//! closed. Otherwise one tenant could exhaust the node's memory. NO-TOUCH would not change any reply, so accesses
-//! always count for eviction.
+//! closed. Otherwise one tenant could exhaust the node's memory.
 
 use tenure_engine::command::{newer, specs};
 
@@ -23,21 +22,32 @@ pub(super) const CAPA: SessionCommand = SessionCommand::new(
 
 pub(super) const NO_EVICT: SessionCommand = SessionCommand::new(
     specs::CLIENT_NO_EVICT.doc(
-        "Accepted without effect: no connection is closed to free memory for keys.",
+        "Sets the flag e. It has no effect: no connection is closed to free memory for keys.",
         "O(1)",
     ),
-    accept,
+    |call| {
+        call.client.info.borrow_mut().no_evict = answer_switch(call)?;
+        Ok(Then::GoOn)
+    },
 );
 
 pub(super) const NO_TOUCH: SessionCommand = SessionCommand::new(
-    newer::CLIENT_NO_TOUCH.doc("Accepted without effect: accesses always count for eviction.", "O(1)"),
-    accept,
+    specs::CLIENT_NO_TOUCH.doc(
+        "Sets whether commands other than TOUCH leave the idle time and frequency of keys unchanged.",
+        "O(1)",
+    ),
+    |call| {
+        call.turn.no_touch = answer_switch(call)?;
+        call.client.info.borrow_mut().no_touch = call.turn.no_touch;
+        Ok(Then::GoOn)
+    },
 );
 
-fn accept(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
-    one_of(&call.args[2], "on", "off")?;
+/// Answers a subcommand that takes ON or OFF. Returns true for ON.
+fn answer_switch(call: &mut SessionCall<'_, '_>) -> Result<bool, SessionError> {
+    let is_on = one_of(&call.args[2], "on", "off")?;
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(is_on)
 }
 
 #[cfg(test)]
@@ -45,11 +55,19 @@ mod tests {
     use crate::commands::harness::Server;
 
     #[test]
-    fn hints_are_on_or_off() {
-        Server::new().check(&[
-            ("CLIENT NO-EVICT on", "OK"),
-            ("CLIENT NO-EVICT foo", "(error) ERR syntax error"),
-            ("CLIENT NO-TOUCH OFF", "OK"),
-        ]);
+    fn hints_are_shown_as_flags_until_they_are_turned_off_or_reset() {
+        let mut server = Server::new();
+        for (line, reply, flags) in [
+            ("CLIENT NO-TOUCH ON", "OK", "T"),
+            ("CLIENT NO-EVICT on", "OK", "eT"),
+            ("CLIENT NO-EVICT foo", "(error) ERR syntax error", "eT"),
+            ("CLIENT NO-TOUCH OFF", "OK", "e"),
+            ("CLIENT NO-TOUCH ON", "OK", "eT"),
+            ("RESET", "RESET", "N"),
+        ] {
+            server.check(&[(line, reply)]);
+            let info = server.run("CLIENT INFO");
+            assert!(info.contains(&format!(" flags={flags} ")), "{line}: {info}");
+        }
     }
 }

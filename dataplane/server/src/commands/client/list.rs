@@ -48,8 +48,10 @@ pub(super) fn flags(client: &Client) -> String {
             tracker.is_some_and(|tracker| tracker.mode == TrackingMode::Broadcast),
             'B',
         ),
-        (info.readonly, 'r'),
         (client.must_end().is_some(), 'A'),
+        (info.readonly, 'r'),
+        (info.no_evict, 'e'),
+        (info.no_touch, 'T'),
     ] {
         flags.extend(applies.then_some(flag));
     }

@@ -14,6 +14,7 @@ pub(super) const MAINT_NOTIFICATIONS: SessionCommand = SessionCommand::new(
     Spec {
         name: "client|maint_notifications",
         arity: Arity::AtLeast(3),
+        tips: &[],
         ..specs::CLIENT_SETNAME.doc("Turns notifications of planned changes on or off.", "O(1)")
     },
     set,

@@ -1,7 +1,7 @@
 //! CLIENT SETNAME, GETNAME and SETINFO.
 //! Guarantees that a name is printable and short, so that it can't break the lines of CLIENT LIST or use much memory.
 
-use tenure_engine::command::{newer, specs};
+use tenure_engine::command::specs;
 
 use crate::commands::argument::{is, to_text};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
@@ -30,7 +30,7 @@ pub(super) const GETNAME: SessionCommand = SessionCommand::new(
 );
 
 pub(super) const SETINFO: SessionCommand = SessionCommand::new(
-    newer::CLIENT_SETINFO.doc("Sets the name or version of the client library.", "O(1)"),
+    specs::CLIENT_SETINFO.doc("Sets the name or version of the client library.", "O(1)"),
     set_info,
 );
 

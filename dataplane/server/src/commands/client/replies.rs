@@ -1,13 +1,16 @@
 //! CLIENT REPLY.
 
 use tenure_engine::CommandError;
-use tenure_engine::command::specs;
+use tenure_engine::command::{Flags, specs};
 
 use crate::commands::argument::is;
 use crate::session::{Replies, SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const REPLY: SessionCommand = SessionCommand::new(
-    specs::CLIENT_REPLY.doc("Turns replies to the connection on or off.", "O(1)"),
+    // As in Valkey. In a transaction of Redis, it leaves the reply of EXEC with too few elements.
+    specs::CLIENT_REPLY
+        .with(Flags::NO_MULTI)
+        .doc("Turns replies to the connection on or off.", "O(1)"),
     reply,
 );
 

@@ -1,15 +1,13 @@
 //! CLUSTER SHARDS: the slots and nodes of each shard.
 
-use tenure_engine::command::{Flags, specs};
+use tenure_engine::command::specs;
 use tenure_ownership::Standing;
 
 use super::view::{Member, View, ranges};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const SHARDS: SessionCommand = SessionCommand::new(
-    specs::CLUSTER_SHARDS
-        .with(Flags::LOADING)
-        .doc("Returns the slots and nodes of each shard.", "O(N) for N nodes"),
+    specs::CLUSTER_SHARDS.doc("Returns the slots and nodes of each shard.", "O(N) for N nodes"),
     shards,
 );
 

@@ -1,14 +1,12 @@
 //! CLUSTER SLOTS: the primary and the replicas of each range of slots.
 
-use tenure_engine::command::{Flags, specs};
+use tenure_engine::command::specs;
 
 use super::view::{View, ranges};
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const SLOTS: SessionCommand = SessionCommand::new(
-    specs::CLUSTER_SLOTS
-        .with(Flags::LOADING)
-        .doc("Returns the nodes of each range of slots.", "O(N) for N nodes"),
+    specs::CLUSTER_SLOTS.doc("Returns the nodes of each range of slots.", "O(N) for N nodes"),
     slots,
 );
 

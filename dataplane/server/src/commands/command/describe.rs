@@ -29,7 +29,7 @@ pub(super) fn describe(reply: &mut dyn Reply, command: &Registered) {
     reply.set(spec.keys.len());
     spec.keys.iter().for_each(|spec| key_spec(reply, spec));
     let subcommands = command.subcommands();
-    reply.set(subcommands.len());
+    reply.array(subcommands.len());
     subcommands.iter().for_each(|command| describe(reply, command));
 }
 

@@ -106,7 +106,7 @@ mod tests {
             ),
             (
                 "COMMAND GETKEYS get",
-                "(error) ERR wrong number of arguments for 'command|getkeys' command",
+                "(error) ERR Invalid number of arguments specified for command",
             ),
         ]);
     }

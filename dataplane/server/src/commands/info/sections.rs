@@ -421,9 +421,9 @@ fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {
     for (number, keys, expires, hashes) in counts {
         let avg_ttl = image.average_time_to_live(number).as_millis();
         let mut counts = format!("keys={keys},expires={expires},avg_ttl={avg_ttl}");
-        // Not always, because older versions of redis_exporter ignore a line with more parts.
+        // The names in Redis and in Valkey. Not always, because older versions of redis_exporter ignore a line with more parts.
         if hashes > 0 {
-            counts += &format!(",keys_with_volatile_items={hashes}");
+            counts += &format!(",subexpiry={hashes},keys_with_volatile_items={hashes}");
         }
         line(text, &format!("db{}", number.get()), counts);
     }

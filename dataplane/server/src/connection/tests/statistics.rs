@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::statistics::{CommandStatistics, CommandTotals, LogKind};
-use crate::testing::{Served, cluster, request, serve_peer, until};
+use crate::testing::{Served, cluster, eval, request, serve_peer, until};
 
 /// Calls, failed calls and rejected requests of every command.
 fn counted(served: &Served) -> BTreeMap<String, (u64, u64, u64)> {
@@ -101,6 +101,39 @@ fn logged(served: &Served, kind: LogKind) -> Vec<(u64, String)> {
     entries
         .map(|entry| (entry.value, String::from_utf8_lossy(&entry.args[0]).into()))
         .collect()
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_slow_log_has_the_slow_commands_of_a_script_before_the_script() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    peer.ask("CONFIG SET slowlog-log-slower-than 1000", "+OK\r\n").await;
+    served.advance_clock_on_read(Duration::from_millis(1));
+    peer.send(eval("redis.call('get', 'a') return redis.call('keys', '*')"))
+        .await;
+    peer.expect("*0\r\n").await;
+    let names: Vec<_> = logged(&served, LogKind::Slow)
+        .into_iter()
+        .map(|(_, name)| name)
+        .collect();
+    assert_eq!(names, ["keys", "EVAL"]);
+}
+
+#[tokio::test(flavor = "local")]
+async fn after_no_touch_only_touch_resets_the_idle_time_of_a_key() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    let mut other = served.connect().await;
+    peer.ask("MSET a 1 b 1 c 1", "+OK\r\n").await;
+    served.clock.advance(Duration::from_secs(1));
+    peer.send(["CLIENT NO-TOUCH ON", "TOUCH b", "GET a"].map(request).concat())
+        .await;
+    peer.expect("+OK\r\n:1\r\n$1\r\n1\r\n").await;
+    peer.ask("SET a 2", "+OK\r\n").await;
+    other.ask("GET c", "$1\r\n1\r\n").await;
+    for (key, seconds) in [("a", 1), ("b", 0), ("c", 0)] {
+        other
+            .ask(&format!("OBJECT IDLETIME {key}"), &format!(":{seconds}\r\n"))
+            .await;
+    }
 }
 
 #[tokio::test(flavor = "local")]

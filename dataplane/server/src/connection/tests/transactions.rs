@@ -30,9 +30,19 @@ async fn a_rejected_command_aborts_the_transaction() {
     for (words, reply) in [
         ("GET", "-ERR wrong number of arguments for 'get' command\r\n"),
         ("FOO", "-ERR unknown command 'FOO', with args beginning with: \r\n"),
-        ("T.NOMULTI", "-ERR Command not allowed inside a transaction\r\n"),
-        ("SAVE", "-ERR Command not allowed inside a transaction\r\n"),
-        ("CONFIG REWRITE", "-ERR Command not allowed inside a transaction\r\n"),
+        (
+            "T.NOMULTI",
+            "-ERR Command 't.nomulti' not allowed inside a transaction\r\n",
+        ),
+        ("SAVE", "-ERR Command 'save' not allowed inside a transaction\r\n"),
+        (
+            "CLIENT REPLY OFF",
+            "-ERR Command 'client|reply' not allowed inside a transaction\r\n",
+        ),
+        (
+            "CONFIG REWRITE",
+            "-ERR Command 'config|rewrite' not allowed inside a transaction\r\n",
+        ),
     ] {
         peer.ask("MULTI", "+OK\r\n").await;
         peer.ask("SET a b", "+QUEUED\r\n").await;
@@ -457,15 +467,4 @@ async fn a_transaction_may_have_two_of_the_largest_requests() {
     peer.ask(&format!("SETEX task 60 {result}"), "+QUEUED\r\n").await;
     peer.ask(&format!("PUBLISH task {result}"), "+QUEUED\r\n").await;
     peer.ask("EXEC", "*2\r\n+OK\r\n:0\r\n").await;
-}
-
-#[tokio::test(flavor = "local")]
-async fn exec_has_a_reply_for_each_command_even_if_replies_are_turned_off() {
-    let (_served, mut peer) = serve_peer(cluster()).await;
-    peer.ask("MULTI", "+OK\r\n").await;
-    peer.ask("CLIENT REPLY skip", "+QUEUED\r\n").await;
-    peer.ask("GET a", "+QUEUED\r\n").await;
-    peer.ask("EXEC", "*2\r\n+OK\r\n$-1\r\n").await;
-    peer.send([request("GET a"), request("T.BIG 1")].concat()).await;
-    peer.expect("$1\r\nx\r\n").await;
 }

@@ -7,7 +7,7 @@ use tenure_types::WallTime;
 
 use super::fields::{counted_fields, pairs_of, split_options};
 use super::live::Live;
-use crate::command::{Call, Command, newer};
+use crate::command::{Call, Command, newer, specs};
 use crate::commands::{Asked, Condition, ExpiryOption, Measure};
 use crate::event::Event;
 use crate::number::integer;
@@ -21,17 +21,17 @@ const CHANGED: i64 = 1;
 const DELETED: i64 = 2;
 
 pub(super) const HEXPIRE: Command = Command::new(
-    newer::HEXPIRE.doc("Sets the time to live of fields in seconds.", "O(N) for N fields"),
+    specs::HEXPIRE.doc("Sets the time to live of fields in seconds.", "O(N) for N fields"),
     |call| expire(call, "hexpire", Measure::SecondsFromNow),
 );
 
 pub(super) const HPEXPIRE: Command = Command::new(
-    newer::HPEXPIRE.doc("Sets the time to live of fields in milliseconds.", "O(N) for N fields"),
+    specs::HPEXPIRE.doc("Sets the time to live of fields in milliseconds.", "O(N) for N fields"),
     |call| expire(call, "hpexpire", Measure::MillisFromNow),
 );
 
 pub(super) const HEXPIREAT: Command = Command::new(
-    newer::HEXPIREAT.doc(
+    specs::HEXPIREAT.doc(
         "Sets the expiry of fields as a Unix time in seconds.",
         "O(N) for N fields",
     ),
@@ -39,7 +39,7 @@ pub(super) const HEXPIREAT: Command = Command::new(
 );
 
 pub(super) const HPEXPIREAT: Command = Command::new(
-    newer::HPEXPIREAT.doc(
+    specs::HPEXPIREAT.doc(
         "Sets the expiry of fields as a Unix time in milliseconds.",
         "O(N) for N fields",
     ),
@@ -67,7 +67,7 @@ fn expire(call: &mut Call<'_>, command: &'static str, measure: Measure) -> Resul
 }
 
 pub(super) const HPERSIST: Command = Command::new(
-    newer::HPERSIST.doc("Removes the expiry of fields.", "O(N) for N fields"),
+    specs::HPERSIST.doc("Removes the expiry of fields.", "O(N) for N fields"),
     hpersist,
 );
 
@@ -89,12 +89,12 @@ fn hpersist(call: &mut Call<'_>) -> Result<(), CommandError> {
 }
 
 pub(super) const HTTL: Command = Command::new(
-    newer::HTTL.doc("Returns the time to live of fields in seconds.", "O(N) for N fields"),
+    specs::HTTL.doc("Returns the time to live of fields in seconds.", "O(N) for N fields"),
     |call| reply_expiries(call, Measure::SecondsFromNow),
 );
 
 pub(super) const HPTTL: Command = Command::new(
-    newer::HPTTL.doc(
+    specs::HPTTL.doc(
         "Returns the time to live of fields in milliseconds.",
         "O(N) for N fields",
     ),
@@ -102,7 +102,7 @@ pub(super) const HPTTL: Command = Command::new(
 );
 
 pub(super) const HEXPIRETIME: Command = Command::new(
-    newer::HEXPIRETIME.doc(
+    specs::HEXPIRETIME.doc(
         "Returns the expiry of fields as a Unix time in seconds.",
         "O(N) for N fields",
     ),
@@ -110,7 +110,7 @@ pub(super) const HEXPIRETIME: Command = Command::new(
 );
 
 pub(super) const HPEXPIRETIME: Command = Command::new(
-    newer::HPEXPIRETIME.doc(
+    specs::HPEXPIRETIME.doc(
         "Returns the expiry of fields as a Unix time in milliseconds.",
         "O(N) for N fields",
     ),

@@ -1,7 +1,7 @@
 //! Commands that read sorted sets: number of members, scores, ranks.
 
 use super::interval::{Members, Scores};
-use crate::command::{Arity, Call, Command, Spec, specs};
+use crate::command::{Call, Command, specs};
 use crate::{CommandError, Score, SortedSet};
 
 pub(super) const ZCARD: Command = Command::new(specs::ZCARD.doc("Returns the number of members.", "O(1)"), |call| {
@@ -41,12 +41,7 @@ fn put_score(call: &mut Call<'_>, score: Option<Score>) {
 }
 
 pub(super) const ZRANK: Command = Command::new(
-    // WITHSCORE exists since Redis 7.2.
-    Spec {
-        arity: Arity::AtLeast(3),
-        ..specs::ZRANK
-    }
-    .doc(
+    specs::ZRANK.doc(
         "Returns the rank of a member, counted from the lowest score.",
         "O(log(N)) for N members",
     ),
@@ -54,12 +49,7 @@ pub(super) const ZRANK: Command = Command::new(
 );
 
 pub(super) const ZREVRANK: Command = Command::new(
-    // WITHSCORE exists since Redis 7.2.
-    Spec {
-        arity: Arity::AtLeast(3),
-        ..specs::ZREVRANK
-    }
-    .doc(
+    specs::ZREVRANK.doc(
         "Returns the rank of a member, counted from the highest score.",
         "O(log(N)) for N members",
     ),

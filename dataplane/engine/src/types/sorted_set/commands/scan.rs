@@ -4,7 +4,7 @@
 use crate::command::{Call, Command, specs};
 use crate::commands::{ScanOptions, nothing_to_scan, parse_cursor, reply_cursor};
 use crate::types::Value;
-use crate::{CommandError, Score, SortedSet};
+use crate::{CommandError, SortedSet, shortest, significant};
 
 pub(super) const ZSCAN: Command = Command::new(
     specs::ZSCAN.doc(
@@ -32,18 +32,14 @@ fn zscan(call: &mut Call<'_>) -> Result<(), CommandError> {
         if options.matches(member) {
             call.reply.bulk(member);
             if options.values {
-                call.reply.bulk(shown(set, score).as_bytes());
+                // A text in both protocols. Redis and Valkey still have 17 digits for a large set.
+                let text = match set.is_small() {
+                    true => shortest(score.get()),
+                    false => significant(score.get(), 17),
+                };
+                call.reply.bulk(text.as_bytes());
             }
         }
     });
     Ok(())
-}
-
-/// Returns the text of a score, which is the same in both protocols.
-fn shown(set: &SortedSet, score: Score) -> String {
-    if set.is_small() {
-        score.to_packed_text()
-    } else {
-        score.to_text()
-    }
 }

@@ -49,21 +49,21 @@ pub(super) const GETEX: Command = Command::new(
 fn getex(call: &mut Call<'_>) -> Result<(), CommandError> {
     let (key, now) = (&call.args[1], call.image.now());
     let change = ExpiryOption::of_get(call.args.from(2))?;
-    let Some(entry) = call.image.entry(key)? else {
-        call.reply.null();
-        return Ok(());
-    };
-    let value = entry.as_string().ok_or(CommandError::WrongType)?;
-    // Checked only now, because the number is ignored if the key doesn't exist.
+    // As in Valkey, an invalid time is an error even if the key doesn't exist.
     let effect = match change {
         ExpiryOption::None | ExpiryOption::Keep => None,
-        ExpiryOption::Persist => entry.expires_at().map(|_| Effect::Persist { key }),
+        ExpiryOption::Persist => Some(Effect::Persist { key }),
         ExpiryOption::At(asked) => Some(match asked.resolve(now, "getex")? {
             at if at <= now => Effect::Remove { key },
             at => Effect::ExpireAt { key, at },
         }),
     };
-    call.reply.bulk(value);
+    let Some(entry) = call.image.entry(key)? else {
+        call.reply.null();
+        return Ok(());
+    };
+    let effect = effect.filter(|effect| entry.expires_at().is_some() || !matches!(effect, Effect::Persist { .. }));
+    call.reply.bulk(entry.as_string().ok_or(CommandError::WrongType)?);
     call.reply.check_length()?;
     if let Some(effect) = effect {
         call.image.write(effect)?;

@@ -1,7 +1,7 @@
 //! MGET, MSET, MSETNX, MSETEX: several strings at once.
 //! Either all strings are written, or none.
 
-use crate::command::{Call, Command, Spec, newer, specs};
+use crate::command::{Call, Command, newer, specs};
 use crate::commands::ExpiryOption;
 use crate::event::Event;
 use crate::image::Events;
@@ -35,12 +35,7 @@ pub(super) const MSET: Command = Command::new(
 );
 
 pub(super) const MSETNX: Command = Command::new(
-    // Tips of newer servers.
-    Spec {
-        tips: &[],
-        ..specs::MSETNX
-    }
-    .doc(
+    specs::MSETNX.doc(
         "Sets several keys to strings, if none of them exists.",
         "O(N) for N keys",
     ),
