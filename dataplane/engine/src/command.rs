@@ -584,11 +584,12 @@ impl KeySpec {
                 let number = crate::number::parse_i64(args.get(begin + count)?)?;
                 let number = usize::try_from(number).ok().filter(|number| *number > 0)?;
                 let first = begin + first;
-                let last = first.checked_add((number - 1).checked_mul(step)?)?;
-                if last >= args.len() {
+                // The last key needs its values, too.
+                let end = first.checked_add(number.checked_mul(step)?)?;
+                if end > args.len() {
                     return None;
                 }
-                (first..=last).step_by(step).for_each(see);
+                (first..end).step_by(step).for_each(see);
             }
         }
         Some(())

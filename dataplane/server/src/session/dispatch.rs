@@ -292,7 +292,9 @@ impl Dispatch<'_, '_> {
 
     /// Whether a command waits for the end of a pause. A script waits when it begins, if it may write.
     fn is_paused(&self, command: &Registered, paused: Paused) -> bool {
-        let writes = |flags: Flags| flags.may_write() || flags.has(Flags::PUBLISHES);
+        // SCRIPT LOAD changes no key, and a client that only reads may need it.
+        let writes =
+            |flags: Flags| (flags.may_write() && !flags.has(Flags::MAY_REPLICATE)) || flags.has(Flags::PUBLISHES);
         let flags = command.spec().flags;
         match (paused, &self.session.transaction) {
             (Paused::All, _) => !flags.has(Flags::NO_AUTH) && !flags.has(Flags::ALLOW_PAUSED),

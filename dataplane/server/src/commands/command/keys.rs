@@ -93,6 +93,11 @@ mod tests {
                 "COMMAND GETKEYSANDFLAGS set a b EX 5 get",
                 "[[\"a\" [RW access update]]]",
             ),
+            ("COMMAND GETKEYS msetex 2 a 1 b 2", "[\"a\" \"b\"]"),
+            (
+                "COMMAND GETKEYS msetex 2 a 1 b",
+                "(error) ERR Invalid arguments specified for command",
+            ),
             ("COMMAND GETKEYS nope a", "(error) ERR Invalid command specified"),
             ("COMMAND GETKEYS config nope", "(error) ERR Invalid command specified"),
             ("COMMAND GETKEYS ping a", "(error) ERR The command has no key arguments"),

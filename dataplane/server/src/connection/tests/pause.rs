@@ -43,6 +43,8 @@ async fn during_a_pause_of_writes_no_request_changes_data_and_reads_go_on() {
     admin.ask("DBSIZE", ":0\r\n").await;
     admin.send(eval("#!lua flags=no-writes\nreturn 1")).await;
     admin.expect(":1\r\n").await;
+    admin.ask("SCRIPT LOAD return(1)", "$40\r\n").await;
+    admin.skip_until("\r\n").await;
     admin.send(transaction("EXISTS plain")).await;
     admin.expect("+OK\r\n+QUEUED\r\n*1\r\n:0\r\n").await;
     admin.ask("CLIENT UNPAUSE", "+OK\r\n").await;
