@@ -262,7 +262,7 @@ impl<'a> Draw<'a> {
                     .collect();
                 format!("PFADD {}{elements}\n", self.pick(&["p1", "p2"]))
             }
-            2..14 => self.addition(),
+            3..14 => self.addition(),
             14..17 => {
                 let calls: String = (0..3).map(|_| format!(" {} ;", self.any_command(true).0)).collect();
                 format!("{FAILING_SCRIPT}{calls}\n")

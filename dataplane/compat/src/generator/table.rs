@@ -123,8 +123,8 @@ const EXCEPTIONS: &[(&str, Exception)] = &[
     ("xtrim", Exception::Compared(Rule::Exact)),
     ("xclaim", Exception::Compared(Rule::Exact)),
     ("xautoclaim", Exception::Compared(Rule::Exact)),
-    // Valkey counts trimmed entries in the lag.
-    ("xinfo|groups", Exception::Differs(Purpose::Valkey)),
+    // Valkey counts trimmed entries in the lag, and Redis 8.8 limits ENTRIESREAD to the number of added entries.
+    ("xinfo|groups", Exception::Compared(Rule::SameType)),
     // Redis 8.8 has more fields.
     ("xinfo|stream", Exception::Compared(Rule::SameType)),
     // Tenure aborts fewer transactions after writes that change nothing, and more after FLUSHALL and SWAPDB.

@@ -20,7 +20,7 @@ pub(crate) type Data = BTreeMap<String, KeyData>;
 pub(crate) enum KeyData {
     String(Vec<u8>, i64),
     Hash(BTreeMap<String, String>, i64),
-    SortedSet(Vec<(String, String)>, i64),
+    SortedSet(Vec<(String, f64)>, i64),
     List(Vec<String>, i64),
     Set(BTreeSet<String>, i64),
 }
