@@ -39,7 +39,7 @@ impl BootTime {
 ///
 /// Records carry it so that keys expire at the same time on every replica. It may jump, so it never measures a duration. An owner gives up
 /// its lease when this clock and the boot clock disagree about the time that has passed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct WallTime(u64);
 
 impl WallTime {

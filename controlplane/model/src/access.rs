@@ -48,3 +48,19 @@ pub enum Role {
     /// Access to the scrape targets for Prometheus only.
     Metrics,
 }
+
+impl Role {
+    /// All roles, beginning with the one that has the most permissions.
+    pub const ALL: [Self; 5] = [Self::Owner, Self::Admin, Self::Operator, Self::Viewer, Self::Metrics];
+
+    /// Returns the name of the role in the API.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Owner => "owner",
+            Self::Admin => "admin",
+            Self::Operator => "operator",
+            Self::Viewer => "viewer",
+            Self::Metrics => "metrics",
+        }
+    }
+}

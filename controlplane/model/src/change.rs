@@ -59,8 +59,11 @@ pub enum Write {
     /// Begins a new generation.
     PutGateway(Gateway),
     PutNode(Node, Expect),
+    /// Renews the lease of a node whose session was alive at this time. Keeps the revision. Ignores a node that does not exist.
+    RenewNode(tenure_types::NodeId, WallTime),
     /// Replaces the node's previous report.
     PutReport(NodeReport),
+    /// Refused if another unfinished operation holds one of its locks.
     PutOperation(Operation, Expect),
     /// Replaces the snapshotter's previous row.
     PutSnapshotter(Snapshotter),
@@ -100,7 +103,37 @@ impl Change {
     }
 }
 
+impl From<Write> for Change {
+    fn from(write: Write) -> Self {
+        Self { writes: vec![write] }
+    }
+}
+
 impl Write {
+    /// Returns the write of a shard's row, which fails if the row has changed since it was read.
+    pub fn shard(shard: Shard) -> Self {
+        let expect = Expect::Revision(shard.revision);
+        Self::PutShard(shard, expect)
+    }
+
+    /// Returns the write of a replica's row, which fails if the row has changed since it was read.
+    pub fn replica(replica: Replica) -> Self {
+        let expect = Expect::Revision(replica.revision);
+        Self::PutReplica(replica, expect)
+    }
+
+    /// Returns the write of a cluster's row, which fails if the row has changed since it was read.
+    pub fn cluster(cluster: Cluster) -> Self {
+        let expect = Expect::Revision(cluster.revision);
+        Self::PutCluster(cluster, expect)
+    }
+
+    /// Returns the write of an operation's row, which fails if the row has changed since it was read.
+    pub fn operation(operation: Operation) -> Self {
+        let expect = Expect::Revision(operation.revision);
+        Self::PutOperation(operation, expect)
+    }
+
     /// Returns whether the write can affect the desired state of a node.
     fn changes_what_nodes_host(&self) -> bool {
         match self {
@@ -120,6 +153,7 @@ impl Write {
             | Self::AddPlugin(..)
             | Self::DeletePlugin(_)
             | Self::PutNode(..)
+            | Self::RenewNode(..)
             | Self::PutReport(..)
             | Self::PutOperation(..)
             | Self::PutSnapshotter(_)

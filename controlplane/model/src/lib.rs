@@ -9,6 +9,7 @@
 //! ```
 
 mod access;
+mod apply;
 mod change;
 mod cluster;
 mod failover;
@@ -22,6 +23,7 @@ mod plugin;
 mod quota;
 mod record;
 mod snapshot;
+mod table;
 mod tenant;
 mod upgrade;
 mod world;
@@ -36,7 +38,7 @@ pub use name::{Name, NameError};
 pub use node::{
     Loading, Node, NodePolicy, NodeReport, PluginSeen, PluginStanding, PortRange, Refusal, ReplicaSeen, Standing,
 };
-pub use operation::{Operation, OperationError, OperationKind, OperationState, Step, StepState};
+pub use operation::{Lock, Operation, OperationError, OperationState, Step, StepState};
 pub use placement::{
     Inventory, NoCapacity, NodeMemory, Placed, PlacementRequest, largest_shard, place, replacement, slots_of, spread,
 };
@@ -47,6 +49,7 @@ pub use plugin::{
 pub use quota::{QuotaExceeded, check_quotas, removals_over_quota};
 pub use record::{AuditRow, Event, Remembered};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};
+pub use table::Table;
 pub use tenant::{Crash, Tenant};
 pub use upgrade::LeftBehind;
 pub use world::{StreamSeen, World};

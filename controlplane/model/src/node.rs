@@ -4,7 +4,8 @@ use core::net::{IpAddr, SocketAddr};
 
 use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
 
-use crate::{Attachment, Name, Revision};
+use crate::table::Index::First;
+use crate::{Attachment, Name, Revision, Table};
 
 /// Data node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,11 +77,11 @@ pub struct NodeReport {
     /// Generation of the newest desired state that the node has stored on its disk; 0 before the first.
     pub generation: u64,
     /// All replicas that the node hosts.
-    pub replicas: Vec<ReplicaSeen>,
+    pub replicas: Table<ReplicaSeen>,
     /// Parts of the desired state that the node could not apply.
     pub refusals: Vec<Refusal>,
     /// Plugins on the node, one entry for each cluster.
-    pub plugins: Vec<PluginSeen>,
+    pub plugins: Table<PluginSeen>,
 }
 
 /// State of a replica, as reported by its node.
@@ -199,6 +200,11 @@ pub enum PluginStanding<'a> {
 }
 
 impl NodeReport {
+    /// Returns the replica of the shard with this stream, if the node hosts one.
+    pub fn replica(&self, stream: StreamId) -> Option<&ReplicaSeen> {
+        self.replicas.select(First, |seen| seen.stream, stream).next()
+    }
+
     /// Returns the state of an attached plugin on this node. `tenant` and `cluster` identify the cluster of the attachment.
     pub fn plugin(&self, tenant: TenantId, cluster: &Name, attachment: &Attachment) -> PluginStanding<'_> {
         let runs = self
@@ -221,8 +227,11 @@ impl NodeReport {
 
     /// Returns the plugins that the node runs for a cluster.
     pub fn plugins_of(&self, tenant: TenantId, cluster: &Name) -> impl Iterator<Item = &PluginSeen> {
-        let is_of_it = move |seen: &&PluginSeen| seen.tenant == tenant && seen.cluster == cluster.as_str();
-        self.plugins.iter().filter(is_of_it)
+        let key = (tenant, cluster.as_str());
+        let plugins = self
+            .plugins
+            .range(First, |seen| (seen.tenant, seen.cluster.as_str()), &key);
+        plugins.take_while(move |seen| (seen.tenant, seen.cluster.as_str()) == key)
     }
 }
 
@@ -244,9 +253,9 @@ mod tests {
             node: NodeId::new(1),
             at: WallTime::from_unix_millis(0),
             generation: 1,
-            replicas: Vec::new(),
+            replicas: Default::default(),
             refusals: vec![refusal(None), refusal(Some("ratelimit"))],
-            plugins: Vec::new(),
+            plugins: Default::default(),
         };
         let attachment = Attachment {
             cluster: ClusterId::new(1),

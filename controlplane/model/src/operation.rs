@@ -1,8 +1,8 @@
 //! Operations: changes and checks that continue after the response to their request.
 
-use tenure_types::{NodeId, WallTime};
+use tenure_types::WallTime;
 
-use crate::{ClusterId, OperationId, PluginVersion, Revision, ShardId, TenantKey};
+use crate::{ClusterId, OperationId, Revision, TenantKey};
 
 /// Operation with its progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,10 +11,16 @@ pub struct Operation {
     pub id: OperationId,
     /// Tenant of the operation; `None` for operations on the platform.
     pub tenant: Option<TenantKey>,
-    /// Cluster of the operation. Blocks other operations on the cluster if [`OperationKind::keeps_others_off`].
+    /// Cluster of the operation, if it has one.
     pub cluster: Option<ClusterId>,
-    /// Kind of operation.
-    pub kind: OperationKind,
+    /// Kind of operation in kebab-case, such as `create-cluster`. Names its workflow in `controlplane/server`.
+    pub kind: String,
+    /// Parameters of the workflow, as JSON.
+    pub parameters: String,
+    /// Subject of the operation for people, such as `demo/shop/0001 to data-2`.
+    pub target: String,
+    /// Locks that the operation holds until it ends.
+    pub locks: Vec<Lock>,
     /// Current state.
     pub state: OperationState,
     /// Steps, in order.
@@ -29,50 +35,14 @@ pub struct Operation {
     pub revision: Revision,
 }
 
-/// Kind of operation, with its parameters.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OperationKind {
-    /// Places a cluster and waits until it is in service.
-    CreateCluster,
-    /// Deletes a cluster and its data.
-    DeleteCluster,
-    /// Hands a shard over to another primary without losing writes.
-    Failover {
-        /// Shard to hand over.
-        shard: ShardId,
-        /// Node of the next primary.
-        to: NodeId,
-    },
-    /// Reads all records of the log and verifies their checksums.
-    VerifyLog,
-    /// Waits until every node of a cluster runs a plugin, or a new version of it.
-    AttachPlugin {
-        /// Name of the plugin.
-        name: String,
-        /// Version to attach.
-        version: PluginVersion,
-        /// Generation of the desired states in which the plugin was attached.
-        generation: u64,
-    },
-    /// Waits until no node of a cluster runs a plugin any more.
-    DetachPlugin {
-        /// Name of the plugin.
-        name: String,
-        /// Generation of the desired states in which the plugin was detached.
-        generation: u64,
-    },
-    /// Waits until every shard has a snapshot that was started after the request.
-    CreateSnapshots {
-        /// Earliest accepted start time, by the snapshotter's clock. Later than the start of every snapshot that existed at the request.
-        begun_from: WallTime,
-    },
-}
+/// Name of something that only one unfinished operation may hold, such as `cluster/clu_0192…`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Lock(pub String);
 
-impl OperationKind {
-    /// Returns whether the operation blocks other operations on the same cluster. Snapshots do not: a failover must not have to wait for an
-    /// object store that does not answer.
-    pub const fn keeps_others_off(&self) -> bool {
-        !matches!(self, Self::CreateSnapshots { .. })
+impl Lock {
+    /// Returns the lock of all operations that change a cluster.
+    pub fn cluster(id: ClusterId) -> Self {
+        Self(format!("cluster/{id}"))
     }
 }
 

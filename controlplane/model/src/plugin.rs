@@ -38,6 +38,23 @@ pub struct Plugin {
     pub created_at: WallTime,
 }
 
+impl Plugin {
+    /// Returns a new attachment of this version.
+    pub fn attached_to(&self, cluster: ClusterId, at: WallTime) -> Attachment {
+        Attachment {
+            cluster,
+            name: self.name.clone(),
+            plugin: self.id,
+            version: self.version,
+            sha256: self.sha256,
+            bytes: self.bytes,
+            evicts: self.evicts,
+            attached_at: at,
+            revision: Revision::FIRST,
+        }
+    }
+}
+
 /// Attachment of a plugin to a cluster. A cluster can have one version of each plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attachment {
@@ -45,8 +62,7 @@ pub struct Attachment {
     pub cluster: ClusterId,
     /// Name of the plugin. Together with `cluster`, the key of the row.
     pub name: String,
-    /// Id of the attached version. The store reads the fields `version` to `evicts` from that version and ignores them when an attachment
-    /// is written.
+    /// Id of the attached version. The fields `version` to `evicts` are copies from that version.
     pub plugin: PluginId,
     /// Attached version.
     pub version: PluginVersion,

@@ -27,7 +27,7 @@ pub struct QuotaExceeded {
 
 /// Checks that a tenant may have a further cluster with these settings.
 pub fn check_quotas(world: &World, tenant: &Tenant, new: &ClusterSpec) -> Result<(), QuotaExceeded> {
-    let own = || world.clusters.iter().filter(|cluster| cluster.tenant == tenant.id);
+    let own = || world.clusters_of(tenant.id);
     let check = |name, option, unit, quota: u64, of: fn(&ClusterSpec) -> u64| {
         let used = own().map(|cluster| of(&cluster.spec)).fold(0, u64::saturating_add);
         let needed = of(new);

@@ -50,6 +50,20 @@ pub struct SavedStream {
     pub stored_bytes: u64,
 }
 
+impl SavedStream {
+    /// Returns the state of a stream without snapshots.
+    pub const fn empty(stream: StreamId) -> Self {
+        Self {
+            stream,
+            newest: None,
+            restorable: None,
+            is_truncated: false,
+            failure: None,
+            stored_bytes: 0,
+        }
+    }
+}
+
 /// Failure of the snapshotter to carry out an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotFailure {

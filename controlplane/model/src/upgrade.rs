@@ -3,7 +3,7 @@
 
 use tenure_types::{NodeId, StreamId};
 
-use crate::{Replica, ReplicaState, Shard, Standing, World};
+use crate::{Shard, Standing, World};
 
 /// Node that could no longer follow a shard if a node with a newer engine became its primary. Displayed as a sentence for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -23,8 +23,7 @@ impl World {
     /// own the shard next (`may_own`), and ignores replicas that already cannot follow.
     pub fn left_behind(&self, shard: &Shard, primary: NodeId, may_own: impl Fn(NodeId) -> bool) -> Option<LeftBehind> {
         let newest = self.engine_of(primary)?;
-        let is_wanted = |replica: &&Replica| replica.shard == shard.id && replica.state == ReplicaState::Wanted;
-        let mut members = self.replicas.iter().filter(is_wanted).map(|replica| replica.node);
+        let mut members = self.members_of(shard.id).map(|replica| replica.node);
         let is_left = |node: &NodeId| {
             self.engine_of(*node) < Some(newest) && may_own(*node) && !self.is_stuck(shard.stream, *node)
         };
@@ -43,14 +42,12 @@ impl World {
 
     /// Returns the engine version of a node, or `None` if the node does not exist.
     pub fn engine_of(&self, node: NodeId) -> Option<u16> {
-        let index = self.nodes.binary_search_by_key(&node, |node| node.id).ok()?;
-        self.nodes.get(index).map(|node| node.engine_version)
+        self.node(node).map(|node| node.engine_version)
     }
 
     /// Returns whether a replica cannot follow its shard until an operator intervenes.
     fn is_stuck(&self, stream: StreamId, node: NodeId) -> bool {
-        let of_node = self.reports.iter().filter(|report| report.node == node);
-        let mut replicas = of_node.flat_map(|report| &report.replicas);
-        replicas.any(|seen| seen.stream == stream && matches!(seen.standing, Standing::Outdated | Standing::Broken))
+        let seen = self.last_report(node).and_then(|report| report.replica(stream));
+        seen.is_some_and(|seen| matches!(seen.standing, Standing::Outdated | Standing::Broken))
     }
 }

@@ -1,15 +1,17 @@
-//! World: the complete desired and reported state at one moment.
+//! World: the complete desired and reported state at one moment, with lookups.
+//! Guarantees that a lookup takes logarithmic time, except the first one after a change of its table, which sorts an index.
 
 use std::time::Duration;
 
-use tenure_types::{Epoch, LeaseLength, Lsn, Owner, StreamId, WallTime};
+use tenure_types::{Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 
+use crate::table::Index::{First, Second, Third};
 use crate::{
-    Attachment, Cluster, Gateway, Node, NodeReport, Operation, Removal, Replica, SavedStream, Shard, Snapshotter,
-    Tenant,
+    Attachment, Cluster, ClusterId, Gateway, Lock, Node, NodeReport, Operation, PluginId, Removal, Replica,
+    ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
 };
 
-/// Input of the reconcilers. Read in one transaction, so all parts are consistent.
+/// State of the database that decisions need. All parts are consistent. Clones share their tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct World {
     /// Random id of the platform, created with its database. The name of the platform's object store begins with it.
@@ -19,36 +21,170 @@ pub struct World {
     /// Part of every node's desired state that does not follow from the rows below.
     pub gateway: Gateway,
     /// All tenants, ordered by id.
-    pub tenants: Vec<Tenant>,
+    pub tenants: Table<Tenant>,
     /// All clusters, ordered by id.
-    pub clusters: Vec<Cluster>,
+    pub clusters: Table<Cluster>,
     /// All shards, ordered by cluster and name.
-    pub shards: Vec<Shard>,
+    pub shards: Table<Shard>,
     /// All replicas, ordered by shard and node.
-    pub replicas: Vec<Replica>,
+    pub replicas: Table<Replica>,
     /// All attached plugins, ordered by cluster and name.
-    pub attachments: Vec<Attachment>,
+    pub attachments: Table<Attachment>,
     /// All data nodes, ordered by id.
-    pub nodes: Vec<Node>,
+    pub nodes: Table<Node>,
     /// Latest report of every node that has sent one.
-    pub reports: Vec<NodeReport>,
+    pub reports: Table<NodeReport>,
     /// Unfinished operations, ordered by id.
-    pub operations: Vec<Operation>,
+    pub operations: Table<Operation>,
     /// Snapshotters that have called within the retention time of the history, ordered by id.
-    pub snapshotters: Vec<Snapshotter>,
+    pub snapshotters: Table<Snapshotter>,
     /// Name of the object store for snapshots; `None` if no snapshotter has reported one yet.
     pub object_store: Option<String>,
     /// State of the snapshots of every stream that was reported, ordered by stream.
-    pub saved: Vec<SavedStream>,
+    pub saved: Table<SavedStream>,
     /// Removals in progress, ordered by stream.
-    pub removals: Vec<Removal>,
+    pub removals: Table<Removal>,
 }
 
 impl World {
+    /// Returns the tenant with this id.
+    pub fn tenant(&self, id: TenantKey) -> Option<&Tenant> {
+        self.tenants.select(First, |tenant| tenant.id, id).next()
+    }
+
+    /// Returns the tenant with this name.
+    pub fn tenant_named(&self, name: &str) -> Option<&Tenant> {
+        let next = self.tenants_from(name).next();
+        next.filter(|tenant| tenant.name.as_str() == name)
+    }
+
+    /// Returns tenants ordered by name, beginning at this one.
+    pub fn tenants_from<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Tenant> + use<'a> {
+        self.tenants.range(Second, |tenant| tenant.name.as_str(), &name)
+    }
+
+    /// Returns the cluster with this id.
+    pub fn cluster(&self, id: ClusterId) -> Option<&Cluster> {
+        self.clusters.select(First, |cluster| cluster.id, id).next()
+    }
+
+    /// Returns the tenant's cluster with this name.
+    pub fn cluster_named(&self, tenant: TenantKey, name: &str) -> Option<&Cluster> {
+        let next = self.clusters_from(tenant, name).next();
+        next.filter(|cluster| cluster.name.as_str() == name)
+    }
+
+    /// Returns the clusters of a tenant, ordered by name.
+    pub fn clusters_of(&self, tenant: TenantKey) -> impl Iterator<Item = &Cluster> {
+        self.clusters_from(tenant, "")
+    }
+
+    /// Returns clusters of a tenant ordered by name, beginning at this one.
+    pub fn clusters_from<'a>(&'a self, tenant: TenantKey, name: &str) -> impl Iterator<Item = &'a Cluster> + use<'a> {
+        let clusters = self
+            .clusters
+            .range(Second, |row| (row.tenant, row.name.as_str()), &(tenant, name));
+        clusters.take_while(move |cluster| cluster.tenant == tenant)
+    }
+
+    /// Returns the shard with this id.
+    pub fn shard(&self, id: ShardId) -> Option<&Shard> {
+        self.shards.select(First, |shard| shard.id, id).next()
+    }
+
+    /// Returns the shards of a cluster, ordered by name.
+    pub fn shards_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Shard> + Clone {
+        self.shards.select(Second, |shard| shard.cluster, cluster)
+    }
+
+    /// Returns the shard with this stream.
+    pub fn shard_of(&self, stream: StreamId) -> Option<&Shard> {
+        self.shards_from(stream).next().filter(|shard| shard.stream == stream)
+    }
+
+    /// Returns shards ordered by stream, beginning at this one.
+    pub fn shards_from(&self, stream: StreamId) -> impl Iterator<Item = &Shard> {
+        self.shards.range(Third, |shard| shard.stream, &stream)
+    }
+
+    /// Returns the replicas of a shard, ordered by node, including those that are leaving.
+    pub fn replicas_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        self.replicas.select(First, |replica| replica.shard, shard)
+    }
+
+    /// Returns the replicas of a shard, ordered by node, without those that are leaving.
+    pub fn members_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        let replicas = self.replicas_of(shard);
+        replicas.filter(|replica| replica.state == ReplicaState::Wanted)
+    }
+
+    /// Returns the replicas of all shards of a cluster, without those that are leaving.
+    pub fn members_of_cluster(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
+        self.shards_of(cluster).flat_map(|shard| self.members_of(shard.id))
+    }
+
+    /// Returns the replicas on a node, including those that are leaving.
+    pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = &Replica> {
+        self.replicas.select(Second, |replica| replica.node, node)
+    }
+
+    /// Returns the plugins that are attached to a cluster, ordered by name.
+    pub fn attachments_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Attachment> {
+        self.attachments.select(First, |attachment| attachment.cluster, cluster)
+    }
+
+    /// Returns the cluster's attachment of the plugin with this name.
+    pub fn attachment(&self, cluster: ClusterId, name: &str) -> Option<&Attachment> {
+        self.attachments_of(cluster).find(|attachment| attachment.name == name)
+    }
+
+    /// Returns the clusters that run a version of a plugin.
+    pub fn clusters_with(&self, plugin: PluginId) -> impl Iterator<Item = &Cluster> {
+        let attachments = self.attachments.select(Second, |attachment| attachment.plugin, plugin);
+        attachments.filter_map(|attachment| self.cluster(attachment.cluster))
+    }
+
+    /// Returns the data node with this id.
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.select(First, |node| node.id, id).next()
+    }
+
+    /// Returns the last report of a node, however old it is.
+    pub fn last_report(&self, node: NodeId) -> Option<&NodeReport> {
+        self.reports.select(First, |report| report.node, node).next()
+    }
+
+    /// Returns the unfinished operations of a cluster, oldest first.
+    pub fn operations_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Operation> {
+        self.operations
+            .select(First, |operation| operation.cluster, Some(cluster))
+    }
+
+    /// Returns the operation that holds a lock.
+    pub fn holder_of(&self, lock: &Lock) -> Option<&Operation> {
+        self.operations.iter().find(|operation| operation.locks.contains(lock))
+    }
+
     /// Returns the last reported state of a stream's snapshots, or `None` if there is none yet.
     pub fn saved_of(&self, stream: StreamId) -> Option<&SavedStream> {
-        let index = self.saved.binary_search_by_key(&stream, |saved| saved.stream).ok()?;
-        self.saved.get(index)
+        self.saved.select(First, |saved| saved.stream, stream).next()
+    }
+
+    /// Returns the tenant's name, or its id if the tenant was deleted.
+    pub fn tenant_name(&self, id: TenantKey) -> String {
+        self.tenant(id)
+            .map_or_else(|| id.to_string(), |tenant| tenant.name.to_string())
+    }
+
+    /// Returns the path of a cluster for messages, such as `demo/shop`.
+    pub fn cluster_path(&self, cluster: &Cluster) -> String {
+        format!("{}/{}", self.tenant_name(cluster.tenant), cluster.name)
+    }
+
+    /// Returns the path of a shard for messages, such as `demo/shop/0001`.
+    pub fn path_of(&self, shard: &Shard) -> String {
+        let cluster = self.cluster(shard.cluster).map(|cluster| self.cluster_path(cluster));
+        format!("{}/{}", cluster.as_deref().unwrap_or("?"), shard.name)
     }
 
     /// Returns the report with the newest generation if this world's generation is older. The database is then an outdated copy.

@@ -150,8 +150,8 @@ pub fn expires_at(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     Some(WallTime::from_unix_millis(seconds.saturating_mul(1000)))
 }
 
-/// Whether a certificate names all these hosts, IP addresses or DNS names, and need not be renewed yet.
-pub(crate) fn is_valid_for(certificate: &Certificate, hosts: &BTreeSet<String>, now: WallTime) -> bool {
+/// Whether a certificate is valid now, and need not be renewed yet.
+pub(crate) fn is_current(certificate: &Certificate, now: WallTime) -> bool {
     let renew_from = certificate
         .not_after
         .as_unix_millis()
@@ -162,11 +162,12 @@ pub(crate) fn is_valid_for(certificate: &Certificate, hosts: &BTreeSet<String>, 
         .as_unix_millis()
         .saturating_sub(millis(SERVER_VALID_FOR));
     let has_begun = issued.saturating_sub(millis(CLOCK_SKEW)) <= now.as_unix_millis();
-    has_begun && now.as_unix_millis() < renew_from && names_all(&certificate.certificate_pem, hosts)
+    has_begun && now.as_unix_millis() < renew_from
 }
 
-fn names_all(certificate_pem: &str, hosts: &BTreeSet<String>) -> bool {
-    let Ok(der) = CertificateDer::from_pem_slice(certificate_pem.as_bytes()) else {
+/// Whether a certificate names all these hosts, IP addresses or DNS names.
+pub(crate) fn names_all(certificate: &Certificate, hosts: &BTreeSet<String>) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(certificate.certificate_pem.as_bytes()) else {
         return false;
     };
     let Ok(certificate) = webpki::EndEntityCert::try_from(&der) else {
@@ -208,7 +209,7 @@ mod tests {
                 at(20_000),
             )
             .unwrap();
-        let good = |names: &[&str], day| is_valid_for(&certificate, &hosts(names), at(day));
+        let good = |names: &[&str], day| names_all(&certificate, &hosts(names)) && is_current(&certificate, at(day));
         assert!(good(&["127.0.0.1"], 20_000));
         assert!(good(&["127.0.0.1", "10.0.0.2", "localhost"], 20_244));
         assert!(!good(&["redis.example.com"], 20_000), "a name that it lacks");

@@ -74,8 +74,7 @@ impl Clients {
     pub fn cluster_on_shared_port(&self, world: &World) -> Option<String> {
         let shared = self.shared_port?;
         let cluster = world.clusters.iter().find(|cluster| cluster.port == Some(shared))?;
-        let tenant = world.tenants.iter().find(|tenant| tenant.id == cluster.tenant)?;
-        Some(format!("{}/{}", tenant.name, cluster.name))
+        Some(world.cluster_path(cluster))
     }
 }
 

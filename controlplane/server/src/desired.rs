@@ -3,9 +3,7 @@
 //! begins with are there, and no longer when it is being deleted. Every node learns the stable addresses of all these clusters.
 
 use serde::Serialize;
-use tenure_control_model::{
-    Attachment, Beginning, Certificate, Cluster, ClusterState, Replica, ReplicaState, Shard, Tenant, World,
-};
+use tenure_control_model::{Attachment, Beginning, Certificate, Cluster, ClusterState, Replica, Shard, Tenant, World};
 use tenure_types::NodeId;
 use tenure_wire::control_v1 as wire;
 
@@ -32,7 +30,7 @@ struct Hosted<'a> {
     row: &'a Cluster,
     tls: Option<&'a Certificate>,
     /// By name.
-    shards: &'a [Shard],
+    shards: Vec<&'a Shard>,
 }
 
 impl<'a> Hosted<'a> {
@@ -46,9 +44,9 @@ impl<'a> Hosted<'a> {
             // Without a certificate the ports would be open in plain text.
             (None, true) => return None,
         };
-        let tenant = world.tenants.iter().find(|tenant| tenant.id == row.tenant)?;
-        let shards = rows_of(&world.shards, row.id, |shard| shard.cluster);
-        let is_restoring = |shard: &Shard| matches!(shard.beginning, Beginning::Restoring(_));
+        let tenant = world.tenant(row.tenant)?;
+        let shards: Vec<_> = world.shards_of(row.id).collect();
+        let is_restoring = |shard: &&Shard| matches!(shard.beginning, Beginning::Restoring(_));
         (!shards.iter().any(is_restoring)).then_some(Self {
             world,
             tenant,
@@ -59,7 +57,7 @@ impl<'a> Hosted<'a> {
     }
 
     fn is_on(&self, node: NodeId) -> bool {
-        let mut replicas = self.shards.iter().flat_map(|shard| replicas(self.world, shard));
+        let mut replicas = self.world.members_of_cluster(self.row.id);
         replicas.any(|replica| replica.node == node)
     }
 
@@ -86,7 +84,7 @@ impl<'a> Hosted<'a> {
             return None;
         }
         let first = self.shards.first()?;
-        let mut replicas: Vec<_> = replicas(self.world, first).collect();
+        let mut replicas: Vec<_> = self.world.members_of(first.id).collect();
         replicas.sort_by_key(|replica| replica.node != first.preferred);
         Some(wire::Route {
             tenant: self.tenant.number.get(),
@@ -98,29 +96,15 @@ impl<'a> Hosted<'a> {
     }
 }
 
-/// Returns the rows with this key. `rows` must be sorted by it.
-fn rows_of<R, K: Ord>(rows: &[R], key: K, key_of: impl Fn(&R) -> K) -> &[R] {
-    let (_, rest) = rows.split_at(rows.partition_point(|row| key_of(row) < key));
-    let (own, _) = rest.split_at(rest.partition_point(|row| key_of(row) == key));
-    own
-}
-
-/// Returns the replicas of a shard by node, without those that are leaving.
-fn replicas<'a>(world: &'a World, shard: &Shard) -> impl Iterator<Item = &'a Replica> + use<'a> {
-    let all = rows_of(&world.replicas, shard.id, |replica| replica.shard).iter();
-    all.filter(|replica| replica.state == ReplicaState::Wanted)
-}
-
-/// Returns the plugins of a cluster by name, as they are sorted in `world`.
+/// Returns the plugins of a cluster by name.
 fn plugins(world: &World, cluster: &Cluster) -> Vec<wire::Plugin> {
-    let is_attached = |attachment: &&Attachment| attachment.cluster == cluster.id;
     let plugin = |attachment: &Attachment| wire::Plugin {
         name: attachment.name.clone(),
         version: attachment.version.to_string(),
         sha256: attachment.sha256.to_vec().into(),
         bytes: attachment.bytes,
     };
-    world.attachments.iter().filter(is_attached).map(plugin).collect()
+    world.attachments_of(cluster.id).map(plugin).collect()
 }
 
 fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
@@ -136,7 +120,7 @@ fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
             })
             .collect(),
         preferred: shard.preferred.get(),
-        replicas: replicas(world, shard).map(replica).collect(),
+        replicas: world.members_of(shard.id).map(replica).collect(),
         give_up_epoch: shard.give_up.map(|epoch| epoch.get()),
         begins_with_snapshot: shard.beginning != Beginning::Empty,
     }
@@ -167,6 +151,7 @@ mod tests {
     use crate::testing::{SHOP, attachment, world};
     use prost::Message;
     use tenure_control_model::Origin;
+    use tenure_control_model::ReplicaState;
 
     #[test]
     fn a_node_gets_only_clusters_of_which_it_hosts_a_replica() {
@@ -238,7 +223,7 @@ mod tests {
     #[test]
     fn plugins_are_sent_in_a_stable_order() {
         let mut world = world();
-        world.attachments = vec![attachment("counter", 2), attachment("ratelimit", 1)];
+        world.attachments = vec![attachment("counter", 2), attachment("ratelimit", 1)].into();
         let sent = desired(&world, NodeId::new(1));
         assert_eq!(sent.encode_to_vec(), desired(&world, NodeId::new(1)).encode_to_vec());
         let plugins: Vec<_> = sent.clusters[0].plugins.iter().collect();

@@ -4,10 +4,10 @@
 //! files, clocks and the client of the log.
 //!
 //! ```text
-//!   REST ─▶ rest ─▶ Store ◀─ reconcilers ◀─ observed ◀─ log (Describe)
-//!                     │           │                      ▲
-//!                     ▼           └── Fence ─────────────┘
-//!          sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
+//!   rest ─▶ service ─▶ requests, operations ─▶ Store ◀─ reconcilers, workflows ◀─ observed ◀─ log (Describe)
+//!                                                │                │                            ▲
+//!                                                ▼                └── Fence, Delete ───────────┘
+//!                                     sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
 //! ```
 
 mod authority;
@@ -19,25 +19,33 @@ mod generated;
 mod metrics;
 mod observe;
 mod observed;
+mod operations;
+mod options;
 mod plugin_check;
 mod reconcile;
+mod requests;
 mod rest;
 mod run;
+mod service;
 mod sessions;
 mod shared;
 mod show;
 mod snapshots;
 #[cfg(test)]
 mod testing;
+mod view;
+mod workflow;
 
 pub use authority::{Authority, AuthorityError, CONTROL_NAME, data_node_name, expires_at, snapshotter_name};
 pub use clients::Clients;
 pub use metrics::Metrics;
 pub use observed::{Observed, Unsaved};
+pub use options::Options;
 pub use plugin_check::{PluginCheck, PluginCheckError};
-pub use rest::{Bounds, ParseTokenError, RestError, Token, router, serve_rest};
+pub use rest::{Bounds, RestError, router, serve_rest};
 pub use run::{Parts, RunError, run};
-pub use shared::{Options, Shared};
+pub use service::{ParseTokenError, Token};
+pub use shared::Shared;
 
 /// Returns an error and its causes in one line.
 fn error_chain(error: &dyn std::error::Error) -> String {

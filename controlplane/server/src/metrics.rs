@@ -11,12 +11,13 @@ use std::time::Duration;
 use axum::http::{Method, StatusCode};
 use prometheus::core::Collector;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
-use tenure_control_model::{ClusterState, FailoverOutcome, OperationState};
+use tenure_control_model::{ClusterState, FailoverOutcome, OperationState, World};
 use tenure_control_store::StoreError;
 use tenure_types::Clock;
 
 use self::by_name::ByName;
-pub(crate) use self::by_name::LatestState;
+use crate::snapshots::responding;
+use crate::view::View;
 
 /// Bucket bounds in seconds for REST requests: from a read in memory to a request that waits for an operation.
 const REQUEST_SECONDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.5, 30.0];
@@ -30,33 +31,22 @@ const NO_ROUTE: &str = "none";
 /// Part of a reconciler pass that is measured separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reconciler {
-    /// Reads the whole database.
+    /// Reads the world.
     Read,
-    /// Runs the reconcilers that only plan, and applies their changes.
+    /// Runs the operations and the reconcilers that only plan, and applies their changes.
     Plan,
     Failover,
-    Deprovision,
-    Verify,
     Forget,
 }
 
 impl Reconciler {
-    const ALL: [Self; 6] = [
-        Self::Read,
-        Self::Plan,
-        Self::Failover,
-        Self::Deprovision,
-        Self::Verify,
-        Self::Forget,
-    ];
+    const ALL: [Self; 4] = [Self::Read, Self::Plan, Self::Failover, Self::Forget];
 
     const fn label(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Plan => "plan",
             Self::Failover => "failover",
-            Self::Deprovision => "deprovision",
-            Self::Verify => "verify",
             Self::Forget => "forget",
         }
     }
@@ -68,7 +58,7 @@ const CLUSTER_STATES: [(ClusterState, &str); 3] = [
     (ClusterState::Deleting, "deleting"),
 ];
 
-/// Finished operations are not in [`World`](tenure_control_model::World).
+/// Finished operations are not in [`World`].
 const OPERATION_STATES: [(OperationState, &str); 2] = [
     (OperationState::Pending, "pending"),
     (OperationState::Running, "running"),
@@ -101,7 +91,7 @@ pub struct Metrics {
     operations: IntGaugeVec,
     snapshotters: IntGauge,
     snapshots_failing: IntGauge,
-    seen: Arc<Mutex<LatestState>>,
+    seen: Arc<Mutex<Option<View>>>,
 }
 
 impl Metrics {
@@ -190,7 +180,7 @@ impl Metrics {
         for label in OUTCOMES {
             let _ = self.failovers.get_metric_with_label_values(&[label]);
         }
-        self.update_state(LatestState::default(), 0);
+        self.set_gauges(&World::default(), 0, 0);
     }
 
     fn collectors(&self) -> [Box<dyn Collector>; 12] {
@@ -258,9 +248,15 @@ impl Metrics {
         }
     }
 
-    /// Updates the gauges after the database was read. `snapshotters` is the number of responding snapshotters.
-    pub(crate) fn update_state(&self, seen: LatestState, snapshotters: usize) {
-        let (world, alive) = (&seen.world, seen.alive.len());
+    /// Updates the gauges after the world was read.
+    pub(crate) fn update_state(&self, view: &View) {
+        let alive = view.nodes.iter().filter(|node| view.is_alive(node.id));
+        self.set_gauges(view, alive.count(), responding(view, view.now).count());
+        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(view.clone());
+    }
+
+    /// Sets the gauges from a world, with its numbers of live nodes and responding snapshotters.
+    fn set_gauges(&self, world: &World, alive: usize, snapshotters: usize) {
         self.generation.set(gauge_value(world.generation));
         self.snapshotters.set(gauge_value(snapshotters as u64));
         let failing = world.saved.iter().filter(|saved| saved.failure.is_some());
@@ -282,7 +278,6 @@ impl Metrics {
         for (label, count) in NODE_STATES.into_iter().zip(counts) {
             set(&self.nodes, label, count);
         }
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = seen;
     }
 }
 
@@ -326,14 +321,8 @@ mod tests {
         let registry = Registry::new();
         let metrics = Metrics::register(&registry).unwrap();
         metrics.record_request(None, &Method::GET, StatusCode::OK, Duration::ZERO);
-        let world = Arc::new(crate::testing::world());
-        metrics.update_state(
-            LatestState {
-                world,
-                ..LatestState::default()
-            },
-            1,
-        );
+        let (world, observed) = (crate::testing::world(), crate::testing::observed());
+        metrics.update_state(&View::of(&world, &observed, &crate::Options::default()));
         let families = registry.gather();
         assert_eq!(
             families.len(),

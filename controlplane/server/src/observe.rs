@@ -38,17 +38,15 @@ pub(crate) async fn observe(
         let newest = world.borrow_and_update().clone();
         let shards = newest.iter().flat_map(|world| &world.shards);
         let asked: Vec<_> = shards.map(|shard| shard.stream).collect();
-        let (answered, status) = tokio::join!(
-            describe(&*shared.log, asked.clone(), || shared.now()),
-            status(&*shared.log)
-        );
+        let (answered, status) = tokio::join!(describe(&*shared.log, asked, || shared.now()), status(&*shared.log));
         let is_idle = newest.as_ref().is_some_and(|world| is_idle(world, &answered));
         let changed = answered
             .iter()
             .any(|seen| has_new_owner(streams.get(&seen.stream), seen));
         streams.extend(answered.into_iter().map(|seen| (seen.stream, seen)));
         let now = shared.now();
-        streams.retain(|stream, seen: &mut StreamSeen| asked.contains(stream) && !is_outdated(seen.at, now));
+        let exists = |stream| newest.as_ref().is_some_and(|world| world.shard_of(stream).is_some());
+        streams.retain(|stream, seen: &mut StreamSeen| exists(*stream) && !is_outdated(seen.at, now));
         if let Some(world) = &newest {
             unsaved = unsaved_streams(&unsaved, world, &streams, now);
         }
@@ -170,8 +168,8 @@ fn is_outdated(at: WallTime, now: WallTime) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operations::verify_log::VerifyLog;
     use crate::testing::{NOW, before, observed, operation, saved, stream, world};
-    use tenure_control_model::OperationKind;
     use tenure_log::{Announced, Unknown};
     use tenure_types::{Lsn, NodeId};
 
@@ -215,19 +213,17 @@ mod tests {
         assert!(!idle(|_, seen| seen.released = true));
         assert!(!idle(|_, seen| (seen.owned, seen.lease) = (None, None)));
         assert!(
-            !idle(|world, _| world.shards.push(world.shards[0].clone())),
+            !idle(|world, _| world.shards.extend_from_within(..1)),
             "one stream has no answer"
         );
-        assert!(!idle(|world, _| world
-            .operations
-            .push(operation(OperationKind::VerifyLog))));
+        assert!(!idle(|world, _| world.operations.push(operation(&VerifyLog {}))));
     }
 
     #[test]
     fn unsaved_records_count_from_their_first_sight_until_the_next_snapshot() {
         let (mut world, mut streams) = (world(), observed().streams);
         // Shard 1 has 10 records, and so have both snapshots.
-        world.saved = vec![saved(1, 10), saved(2, 10)];
+        world.saved = vec![saved(1, 10), saved(2, 10)].into();
         let none = unsaved_streams(&BTreeMap::new(), &world, &streams, NOW);
         assert!(none.is_empty(), "{none:?}");
         streams.get_mut(&stream(1)).unwrap().tail = Lsn::new(11);

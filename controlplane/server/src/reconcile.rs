@@ -4,26 +4,22 @@
 //! does not answer, only reconciliation stops.
 //!
 //! ```text
-//!   certificates   cleanup   epochs   gateway   handover   plugins   provision   slots_crossed   snapshots   pure: View → changes
-//!   presence   log_nodes   generation   quarantine   expiry   replace   snapshots   upgrades   with state between passes
-//!   failover   deprovision   verify   forget                                        with requests to the log or the database
+//!   cleanup   epochs   gateway   slots_crossed   snapshots                          pure: View → changes
+//!   certificates   expiry   generation   log_nodes   presence   quarantine
+//!   replace   snapshots   upgrades   the driver of operations                       with state between passes
+//!   failover   forget                                                               with requests to the log or the database
 //! ```
 
 mod certificates;
 mod cleanup;
-mod deprovision;
 mod epochs;
 mod expiry;
 mod failover;
 mod forget;
 mod gateway;
 mod generation;
-mod handover;
 mod log_nodes;
-mod plugins;
 mod presence;
-mod progress;
-mod provision;
 mod quarantine;
 mod replace;
 mod slots_crossed;
@@ -31,8 +27,6 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 mod upgrades;
-mod verify;
-mod view;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,12 +38,12 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
-pub(crate) use self::view::View;
 use crate::authority::Authority;
-use crate::metrics::{LatestState, Reconciler};
+use crate::metrics::Reconciler;
+use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
-use crate::show::Moment;
-use crate::snapshots::responding;
+use crate::view::View;
+use crate::workflow::Driver;
 
 /// Interval between passes without a wake-up. Changes wake the reconcilers, and so does `observe` while an operation
 /// runs or an owner is silent.
@@ -62,7 +56,7 @@ const PAUSE_WITHOUT_DATABASE: Duration = Duration::from_secs(1);
 /// All reconcilers, and their state between two passes.
 pub(crate) struct Reconcilers {
     shared: Shared,
-    authority: Authority,
+    certificates: certificates::Certificates,
     /// Receives every state that was read, for the sessions of data nodes and snapshotters.
     world: watch::Sender<Option<Arc<World>>>,
     /// Receives the engines of all nodes, for the sessions of data nodes.
@@ -76,8 +70,7 @@ pub(crate) struct Reconcilers {
     snapshots: snapshots::Snapshots,
     upgrades: upgrades::Upgrades,
     failover: failover::Failover,
-    deprovision: deprovision::Deprovision,
-    verify: verify::Verify,
+    driver: Driver,
     forget: forget::Forget,
     /// Events that the database has not stored yet. The reconcilers that planned them do not plan them again.
     unwritten: Vec<Change>,
@@ -91,8 +84,9 @@ impl Reconcilers {
         engines: watch::Sender<Option<Engines>>,
     ) -> Self {
         Self {
+            driver: Driver::new(WORKFLOWS, Arc::clone(&shared.log), Arc::clone(&shared.wake)),
             shared,
-            authority,
+            certificates: certificates::Certificates::new(authority),
             world,
             engines,
             presence: presence::Presence::default(),
@@ -104,8 +98,6 @@ impl Reconcilers {
             snapshots: snapshots::Snapshots::default(),
             upgrades: upgrades::Upgrades::default(),
             failover: failover::Failover::default(),
-            deprovision: deprovision::Deprovision,
-            verify: verify::Verify::default(),
             forget: forget::Forget::default(),
             unwritten: Vec::new(),
         }
@@ -142,8 +134,8 @@ impl Reconcilers {
         }
     }
 
-    /// Reads the database and runs every reconciler once.
-    async fn pass(&mut self) -> Result<(), StoreError> {
+    /// Reads the world and runs every reconciler once.
+    pub(crate) async fn pass(&mut self) -> Result<(), StoreError> {
         let passed = self.try_pass().await;
         if passed.is_err() {
             self.presence.reset();
@@ -154,25 +146,12 @@ impl Reconcilers {
     async fn try_pass(&mut self) -> Result<(), StoreError> {
         let shared = self.shared.clone();
         let (metrics, clock) = (&shared.metrics, &shared.clock);
-        let read = shared.store.world();
-        let world = Arc::new(metrics.time_reconciler(Reconciler::Read, clock, read).await?);
-        self.world.send_replace(Some(Arc::clone(&world)));
-        let observed = Arc::clone(&shared.observed.borrow());
-        let alive = world.nodes.iter().filter(|node| shared.is_alive(node));
-        let boot = shared.clock.boot();
-        let seen = LatestState {
-            moment: Moment {
-                now: shared.now(),
-                watching_for: self.presence.watching_for(boot),
-                node_lease: shared.options.node_lease,
-            },
-            world: Arc::clone(&world),
-            observed: Arc::clone(&observed),
-            alive: alive.map(|node| node.id).collect(),
-        };
-        metrics.update_state(seen, responding(&world, shared.now()).count());
-        let silences = self.presence.silences(&world.nodes, boot);
-        let view = View::new(&shared, &world, &observed, silences, self.presence.watching_for(boot));
+        let read = shared.view(Duration::ZERO);
+        let mut view = metrics.time_reconciler(Reconciler::Read, clock, read).await?;
+        view.silences = self.presence.silences(&view.nodes, view.boot);
+        view.watching_for = self.presence.watching_for(view.boot);
+        self.world.send_replace(Some(Arc::new(view.world.clone())));
+        metrics.update_state(&view);
         let engines = Some(upgrades::engines(&view));
         self.engines
             .send_if_modified(|sent| std::mem::replace(sent, engines.clone()) != engines);
@@ -181,32 +160,21 @@ impl Reconcilers {
             .await?;
         let failover = self.failover.act(&shared, &view);
         metrics.time_reconciler(Reconciler::Failover, clock, failover).await?;
-        if self.generation.may_change(&view) {
-            let deprovision = self.deprovision.act(&shared, &view);
-            metrics
-                .time_reconciler(Reconciler::Deprovision, clock, deprovision)
-                .await?;
-        }
-        let verify = self.verify.act(&shared, &view);
-        metrics.time_reconciler(Reconciler::Verify, clock, verify).await?;
         let forget = self.forget.act(&shared);
         metrics.time_reconciler(Reconciler::Forget, clock, forget).await
     }
 
     /// Runs the reconcilers that only plan, and applies their changes.
-    async fn plan(&mut self, shared: &Shared, view: &View<'_>) -> Result<(), StoreError> {
-        let plans: [fn(&View<'_>) -> Vec<Change>; 8] = [
+    async fn plan(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
+        let plans: [fn(&View) -> Vec<Change>; 5] = [
             epochs::plan,
-            provision::plan,
-            handover::plan,
-            plugins::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,
             slots_crossed::plan,
         ];
         let mut changes = std::mem::take(&mut self.unwritten);
-        changes.extend(certificates::plan(view, &self.authority));
+        changes.extend(self.certificates.plan(view));
         changes.extend(plans.iter().flat_map(|plan| plan(view)));
         changes.extend(self.presence.plan(view));
         changes.extend(self.log_nodes.plan(view));
@@ -216,7 +184,10 @@ impl Reconcilers {
         changes.extend(self.replace.plan(view));
         changes.extend(self.snapshots.plan(view));
         changes.extend(self.upgrades.plan(view));
-        if !self.generation.may_change(view) {
+        if self.generation.may_change(view) {
+            changes.extend(self.driver.plan(view));
+        } else {
+            // No operation runs: one in an older copy of the database might delete what is in use again.
             changes.retain(|change| !change.changes_what_nodes_host());
         }
         let is_done = changes.is_empty();

@@ -29,11 +29,12 @@ use crate::generated::snapshotters_server::SnapshottersServer;
 use crate::metrics::Metrics;
 use crate::observe::observe;
 use crate::observed::Observed;
+use crate::options::Options;
 use crate::plugin_check::PluginCheck;
 use crate::reconcile::Reconcilers;
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
-use crate::shared::{Options, Shared};
+use crate::shared::Shared;
 use crate::snapshots::Exchanges;
 
 /// Maximum size of a message from a node or snapshotter: a complete report.

@@ -155,7 +155,7 @@ impl Sessions {
         expires_at: Option<WallTime>,
     ) -> Result<(), NotRegistered> {
         let world = self.shared.store.world().await?;
-        let known = world.nodes.iter().find(|node| node.id == registration.node);
+        let known = world.node(registration.node);
         let now = self.shared.now();
         let node = Node {
             id: registration.node,

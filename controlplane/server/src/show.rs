@@ -12,10 +12,9 @@ mod shard;
 mod snapshot;
 mod tenant;
 mod text;
-mod view;
 
 pub(crate) use cluster::cluster;
-pub(crate) use conditions::all_conditions;
+pub(crate) use conditions::conditions;
 pub(crate) use key::{api_key, role};
 pub(crate) use lease::{lease, log_groups};
 pub(crate) use node::node;
@@ -26,5 +25,3 @@ pub(crate) use shard::shards;
 pub(crate) use snapshot::snapshot;
 pub(crate) use tenant::tenant;
 pub(crate) use text::{data_node, data_node_of, etag, log_node, time, time_of};
-pub(crate) use view::Moment;
-pub(crate) use view::View;

@@ -11,7 +11,7 @@ mod window;
 
 use std::time::Duration;
 
-use tenure_control_model::{Snapshotter, World};
+use tenure_control_model::{Shard, Snapshotter, World};
 use tenure_types::WallTime;
 
 pub(crate) use self::exchange::Exchanges;
@@ -71,4 +71,22 @@ pub(crate) fn idle(world: &World, now: WallTime) -> Option<Idle> {
         }
     }
     Some(reason)
+}
+
+/// Returns the failure of a shard's snapshots, if a retry would not help.
+pub(crate) fn final_failure(world: &World, shard: &Shard) -> Option<String> {
+    let failure = world.saved_of(shard.stream)?.failure.as_ref();
+    let failure = failure.filter(|failure| failure.is_final)?;
+    Some(format!("shard {}: {}", shard.name, failure.reason))
+}
+
+/// Returns why the snapshots of a shard are not made at the moment.
+pub(crate) fn obstacle(world: &World, shard: &Shard, now: WallTime) -> Option<String> {
+    match idle(world, now) {
+        None => {}
+        Some(Idle::Silent) => return Some("no snapshotter is responding".to_owned()),
+        Some(Idle::Refused(refusal)) => return Some(refusal),
+    }
+    let failure = world.saved_of(shard.stream)?.failure.as_ref()?;
+    Some(format!("shard {}: {}", shard.name, failure.reason))
 }

@@ -6,25 +6,31 @@ mod stream;
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use rustls_pki_types::CertificateDer;
 use tenure_control_model::{
-    Attachment, Beginning, Cluster, ClusterId, ClusterState, Gateway, Moments, Node, NodePolicy, NodeReport, Operation,
-    OperationId, OperationKind, OperationState, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen,
-    ReplicaState, Revision, SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing,
-    Step, StepState, StreamSeen, Tenant, TenantKey, World,
+    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, Moments, Node, NodePolicy, NodeReport,
+    Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen, ReplicaState, Revision, SavedPoint,
+    SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing, StreamSeen, Tenant, TenantKey,
+    World,
 };
+use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
 use tenure_plugin_abi::Manifest;
 use tenure_types::{
-    ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime,
+    BootTime, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime,
 };
 
 pub(crate) use self::database::{TestDatabase, rows};
 pub(crate) use self::stream::create_stream;
-use crate::observed::Observed;
+use crate::observed::{Observed, since};
+use crate::operations::WORKFLOWS;
+use crate::options::Options;
 use crate::plugin_check::{PluginCheck, PluginCheckError};
+use crate::view::View;
+use crate::workflow::{self, Driver, Workflow};
 
 /// Index of `shop` in the list of clusters.
 pub(crate) const SHOP: usize = 0;
@@ -32,6 +38,23 @@ pub(crate) const SHOP: usize = 0;
 pub(crate) const NOW: WallTime = WallTime::from_unix_millis(1_800_000_000_000);
 /// Lease length of all epochs.
 pub(crate) const L: LeaseLength = LeaseLength::from_millis(1200).unwrap();
+
+impl View {
+    /// Returns the view at [`NOW`] of a process that has always been watching.
+    pub(crate) fn of(world: &World, observed: &Observed, options: &Options) -> Self {
+        let silence = |node: &Node| (node.id, since(node.seen_at, NOW));
+        Self {
+            world: world.clone(),
+            observed: Arc::new(observed.clone()),
+            options: Arc::new(options.clone()),
+            authority_pem: Arc::from(""),
+            now: NOW,
+            boot: BootTime::from_nanos(0),
+            watching_for: Duration::MAX,
+            silences: world.nodes.iter().map(silence).collect(),
+        }
+    }
+}
 
 pub(crate) fn before(millis: u64) -> WallTime {
     WallTime::from_unix_millis(NOW.as_unix_millis() - millis)
@@ -67,7 +90,8 @@ pub(crate) fn world() -> World {
             crashes: Vec::new(),
             created_at: before(1_000_000),
             revision: Revision::FIRST,
-        }],
+        }]
+        .into(),
         clusters: vec![Cluster {
             id: ClusterId::new(1),
             tenant: TenantKey::new(1),
@@ -87,22 +111,24 @@ pub(crate) fn world() -> World {
             slots_crossed_at: None,
             created_at: before(1_000_000),
             revision: Revision::FIRST,
-        }],
-        shards: vec![shard(1, 1), shard(2, 2)],
-        replicas: vec![replica_of(1, 1), replica_of(1, 2), replica_of(2, 2), replica_of(2, 1)],
-        attachments: Vec::new(),
-        nodes: vec![node(1), node(2), node(3)],
+        }]
+        .into(),
+        shards: vec![shard(1, 1), shard(2, 2)].into(),
+        replicas: vec![replica_of(1, 1), replica_of(1, 2), replica_of(2, 2), replica_of(2, 1)].into(),
+        attachments: Default::default(),
+        nodes: vec![node(1), node(2), node(3)].into(),
         reports: vec![
             report(1, vec![seen(1, 1, Standing::Primary), seen(1, 2, Standing::Replica)]),
             report(2, vec![seen(2, 1, Standing::Replica), seen(2, 2, Standing::Primary)]),
             report(3, Vec::new()),
-        ],
-        operations: Vec::new(),
-        snapshotters: vec![snapshotter(1)],
+        ]
+        .into(),
+        operations: Default::default(),
+        snapshotters: vec![snapshotter(1)].into(),
         platform: "ours".to_owned(),
         object_store: Some("one".to_owned()),
-        saved: vec![saved(1, 10), saved(2, 10)],
-        removals: Vec::new(),
+        saved: vec![saved(1, 10), saved(2, 10)].into(),
+        removals: Default::default(),
     }
 }
 
@@ -118,25 +144,19 @@ pub(crate) fn snapshotter(id: u64) -> Snapshotter {
     }
 }
 
-/// Returns an operation on `shop` with one step, requested a second ago.
-pub(crate) fn operation(kind: OperationKind) -> Operation {
-    let step = Step {
-        name: "do it".to_owned(),
-        state: StepState::Pending,
-        detail: String::new(),
-    };
+/// Returns an operation on `shop`, requested a second ago.
+pub(crate) fn operation(workflow: &impl Workflow) -> Operation {
+    let view = View::of(&world(), &observed(), &Options::default());
     Operation {
-        id: OperationId::new(1),
-        tenant: Some(TenantKey::new(1)),
-        cluster: Some(ClusterId::new(1)),
-        kind,
-        state: OperationState::Pending,
-        steps: vec![step],
-        error: None,
         created_at: before(1000),
-        finished_at: None,
-        revision: Revision::FIRST,
+        ..workflow::new(&view, view.clusters.first(), workflow)
     }
+}
+
+/// Returns the changes of a driver that has just started.
+pub(crate) fn drive(view: &View) -> Vec<Change> {
+    let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
+    Driver::new(WORKFLOWS, Arc::new(log), Arc::default()).plan(view)
 }
 
 /// Returns the removal of a deleted cluster's stream, due for a second.
@@ -278,9 +298,9 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         node: NodeId::new(node),
         at: before(200),
         generation: 7,
-        replicas,
+        replicas: replicas.into(),
         refusals: Vec::new(),
-        plugins: Vec::new(),
+        plugins: Default::default(),
     }
 }
 

@@ -70,7 +70,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, attachment: &Attachment, expe
     check_limit(sql, *cluster).await
 }
 
-/// Fails if the cluster has more plugins than allowed, including the one that was single written.
+/// Fails if the cluster has more plugins than allowed, including the one that was just written.
 async fn check_limit(sql: &mut dyn Transaction, cluster: ClusterId) -> Result<(), StoreError> {
     let rows = sql.rows(COUNT, values![cluster]).await?;
     let count: u64 = read_one(&rows, |row| row.get("attachments"))?.unwrap_or_default();

@@ -1,16 +1,13 @@
 //! Clusters with their configuration, users and certificates.
 
-use tenure_control_model::{Certificate, Cluster, ClusterId, ClusterState, Expect, Name, Revision, TenantKey};
+use tenure_control_model::{Certificate, Cluster, ClusterId, ClusterState, Expect, Revision};
 use tenure_types::WallTime;
 
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, read_one, values};
-use crate::{Page, StoreError, attachments, replicas, shards};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
+use crate::{StoreError, attachments, replicas, shards};
 
-macro_rules! select {
-    ($rest:literal) => {
-        concat!(
-            "
+const ALL: &str = "
 SELECT
     id,
     tenant,
@@ -27,21 +24,7 @@ SELECT
     slots_crossed_at,
     revision
 FROM clusters
-",
-            $rest
-        )
-    };
-}
-
-const ALL: &str = select!("ORDER BY id");
-
-const BY_NAME: &str = select!("WHERE tenant = $1 AND name = $2");
-
-const PAGE: &str = select!(
-    "WHERE tenant = $1 AND name > $2
-ORDER BY name
-LIMIT $3"
-);
+ORDER BY id";
 
 const INSERT: &str = "
 INSERT INTO clusters (
@@ -90,23 +73,6 @@ WHERE id = $1 AND revision = $2";
 
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Cluster>, StoreError> {
     read(&sql.rows(ALL, values![]).await?, cluster)
-}
-
-pub(crate) async fn by_name(
-    sql: &mut dyn Transaction,
-    tenant: TenantKey,
-    name: &Name,
-) -> Result<Option<Cluster>, StoreError> {
-    read_one(&sql.rows(BY_NAME, values![tenant, name.clone()]).await?, cluster)
-}
-
-pub(crate) async fn page(
-    sql: &mut dyn Transaction,
-    tenant: TenantKey,
-    page: &Page,
-) -> Result<Vec<Cluster>, StoreError> {
-    let values = values![tenant, page.after(), page.rows_max];
-    read(&sql.rows(PAGE, values).await?, cluster)
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, cluster: &Cluster, expect: Expect) -> Result<(), StoreError> {

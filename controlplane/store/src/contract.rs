@@ -52,7 +52,7 @@ macro_rules! store_contract {
             constraint::a_tenant_in_use_cannot_be_deleted,
             constraint::deleting_a_tenant_deletes_its_api_keys,
             constraint::names_numbers_streams_and_ports_are_unique,
-            constraint::a_cluster_has_one_unfinished_operation_at_a_time,
+            constraint::a_lock_has_one_unfinished_operation_at_a_time,
             forget::forget_deletes_a_limited_number_of_rows,
             forget::forget_deletes_only_old_and_finished_rows,
             list::a_list_of_one_tenant_has_no_rows_of_others,

@@ -1,9 +1,10 @@
-//! Counters: the generation of the desired states, and the next numbers of tenants and streams.
+//! Counters: the generation of the desired states, the version of the database, and the next numbers of tenants and streams.
 
 use crate::sql::{Transaction, read_one, values};
 use crate::{Counter, StoreError};
 
 const GENERATION: &str = "generation";
+const VERSION: &str = "version";
 
 const ADD: &str = "
 UPDATE counters
@@ -23,8 +24,17 @@ WHERE name = $1";
 
 /// Returns the current generation of the desired states.
 pub(crate) async fn generation(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
-    let rows = sql.rows(READ, values![GENERATION]).await?;
-    Ok(read_one(&rows, |row| row.get("value"))?.unwrap_or_default())
+    get(sql, GENERATION).await
+}
+
+/// Returns the version of the database.
+pub(crate) async fn version(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
+    get(sql, VERSION).await
+}
+
+/// Begins the next version and returns it. Every transaction that may change the world has to call it.
+pub(crate) async fn next_version(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
+    add(sql, VERSION, 1).await
 }
 
 /// Fails unless this is the current generation. Within a change, that is the generation before it, since the next one begins after all rows
@@ -46,7 +56,7 @@ pub(crate) async fn next_generation(sql: &mut dyn Transaction) -> Result<u64, St
 pub(crate) async fn outgrow(sql: &mut dyn Transaction, generation: u64) -> Result<(), StoreError> {
     let next = generation.saturating_add(1);
     sql.change(RAISE, values![GENERATION, next]).await?;
-    Ok(())
+    next_version(sql).await.map(drop)
 }
 
 /// Allocates `count` consecutive numbers and returns the first.
@@ -62,5 +72,10 @@ pub(crate) async fn allocate(sql: &mut dyn Transaction, counter: Counter, count:
 /// Adds to a counter and returns its new value. The rows of all counters were created by a migration.
 async fn add(sql: &mut dyn Transaction, name: &str, count: u64) -> Result<u64, StoreError> {
     let rows = sql.rows(ADD, values![name, count]).await?;
+    Ok(read_one(&rows, |row| row.get("value"))?.unwrap_or_default())
+}
+
+async fn get(sql: &mut dyn Transaction, name: &str) -> Result<u64, StoreError> {
+    let rows = sql.rows(READ, values![name]).await?;
     Ok(read_one(&rows, |row| row.get("value"))?.unwrap_or_default())
 }

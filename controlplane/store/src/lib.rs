@@ -6,6 +6,7 @@
 mod api_keys;
 mod attachments;
 mod audit_log;
+mod cache;
 mod clusters;
 mod column;
 #[cfg(feature = "contract")]
@@ -32,11 +33,11 @@ mod tenants;
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, Cluster, ClusterId, Event, FailoverAttempt, ListedSnapshot, Name, Node,
-    NodeReport, Operation, OperationId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX,
-    Plugin, PluginId, PluginVersion, Remembered, Replica, Shard, Tenant, TenantKey, World,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
+    PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, PluginVersion,
+    Remembered, TenantKey, World,
 };
-use tenure_types::{NodeId, WallTime};
+use tenure_types::WallTime;
 
 pub use sqlite::{OpenError, SqliteStore};
 
@@ -52,26 +53,12 @@ pub trait Store: Send + Sync {
     /// Allocates `count` consecutive numbers, which are never allocated again, and returns the first.
     async fn allocate(&self, counter: Counter, count: u32) -> Result<u64, StoreError>;
 
-    /// Renews the leases of nodes whose sessions are alive at this time.
-    async fn renew_nodes(&self, nodes: &[NodeId], at: WallTime) -> Result<(), StoreError>;
-
-    /// Returns the complete world, as input for the reconcilers.
+    /// Returns the world with all changes that were applied before the call, by any process. Takes constant time unless another process has
+    /// changed the database.
     async fn world(&self) -> Result<World, StoreError>;
 
-    /// Returns the tenant with this name.
-    async fn tenant(&self, name: &Name) -> Result<Option<Tenant>, StoreError>;
-
-    /// Returns a page of tenants, ordered by name.
-    async fn tenants(&self, page: &Page) -> Result<Vec<Tenant>, StoreError>;
-
-    /// Returns the tenant's cluster with this name.
-    async fn cluster(&self, tenant: TenantKey, name: &Name) -> Result<Option<Cluster>, StoreError>;
-
-    /// Returns a page of a tenant's clusters, ordered by name.
-    async fn clusters(&self, tenant: TenantKey, page: &Page) -> Result<Vec<Cluster>, StoreError>;
-
-    /// Returns the shards of a cluster with their replicas, ordered by name.
-    async fn shards(&self, cluster: ClusterId) -> Result<Vec<(Shard, Vec<Replica>)>, StoreError>;
+    /// Reads the whole world from the database, without the copy in memory.
+    async fn read_world(&self) -> Result<World, StoreError>;
 
     /// Returns a page of the snapshots of a cluster, newest first.
     async fn snapshots(&self, cluster: ClusterId, page: &Page) -> Result<Vec<ListedSnapshot>, StoreError>;
@@ -88,9 +75,6 @@ pub trait Store: Send + Sync {
 
     /// Returns the module of a plugin version.
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError>;
-
-    /// Returns all data nodes with their latest reports, ordered by number.
-    async fn nodes(&self) -> Result<Vec<(Node, Option<NodeReport>)>, StoreError>;
 
     /// Returns the operation with this id.
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError>;

@@ -89,11 +89,9 @@ pub(crate) async fn put(sql: &mut dyn Transaction, node: &Node, expect: Expect) 
     put_one(written, || node.id.to_string())
 }
 
-/// Renews the leases of these nodes. Ignores nodes that do not exist.
-pub(crate) async fn renew(sql: &mut dyn Transaction, nodes: &[NodeId], at: WallTime) -> Result<(), StoreError> {
-    for node in nodes {
-        sql.change(RENEW, values![*node, at]).await?;
-    }
+/// Renews the lease of a node. Ignores a node that does not exist.
+pub(crate) async fn renew(sql: &mut dyn Transaction, node: NodeId, at: WallTime) -> Result<(), StoreError> {
+    sql.change(RENEW, values![node, at]).await?;
     Ok(())
 }
 

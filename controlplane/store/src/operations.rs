@@ -1,11 +1,10 @@
-//! Operations.
+//! Operations and their locks.
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    Expect, Operation, OperationError, OperationId, OperationKind, OperationState, PluginVersion, ShardId, Step,
-    StepState, TenantKey,
+    Expect, Lock, Operation, OperationError, OperationId, OperationState, Step, StepState, TenantKey,
 };
-use tenure_types::{NodeId, WallTime};
+use tenure_types::WallTime;
 
 use crate::column::{List, word_columns};
 use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, read_one, values};
@@ -20,12 +19,9 @@ SELECT
     tenant,
     cluster,
     kind,
-    kind_shard,
-    kind_node,
-    kind_plugin,
-    kind_version,
-    kind_generation,
-    kind_begun_from,
+    parameters,
+    target,
+    locks,
     state,
     steps,
     error_code,
@@ -71,12 +67,9 @@ INSERT INTO operations (
     tenant,
     cluster,
     kind,
-    kind_shard,
-    kind_node,
-    kind_plugin,
-    kind_version,
-    kind_generation,
-    kind_begun_from,
+    parameters,
+    target,
+    locks,
     state,
     steps,
     error_code,
@@ -85,7 +78,7 @@ INSERT INTO operations (
     finished_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, 1)";
 
 const UPDATE: &str = "
 UPDATE operations
@@ -93,20 +86,28 @@ SET
     tenant = $2,
     cluster = $3,
     kind = $4,
-    kind_shard = $5,
-    kind_node = $6,
-    kind_plugin = $7,
-    kind_version = $8,
-    kind_generation = $9,
-    kind_begun_from = $10,
-    state = $11,
-    steps = $12,
-    error_code = $13,
-    error_detail = $14,
-    created_at = $15,
-    finished_at = $16,
+    parameters = $5,
+    target = $6,
+    locks = $7,
+    state = $8,
+    steps = $9,
+    error_code = $10,
+    error_detail = $11,
+    created_at = $12,
+    finished_at = $13,
     revision = revision + 1
-WHERE id = $1 AND revision = $17";
+WHERE id = $1 AND revision = $14";
+
+const LOCK: &str = "
+INSERT INTO locks (
+    name,
+    operation
+)
+VALUES ($1, $2)";
+
+const UNLOCK: &str = "
+DELETE FROM locks
+WHERE operation = $1";
 
 const FORGET: &str = "
 DELETE FROM operations
@@ -157,11 +158,13 @@ pub(crate) async fn put(sql: &mut dyn Transaction, operation: &Operation, expect
             sql.change(UPDATE, values).await
         }
     };
-    // A conflict may also concern the cluster, which can have only one unfinished operation.
-    put_one(written, || match operation.cluster {
-        Some(cluster) => format!("operation {} on {cluster}", operation.id),
-        None => format!("operation {}", operation.id),
-    })
+    put_one(written, || format!("operation {}", operation.id))?;
+    sql.change(UNLOCK, values![operation.id]).await?;
+    for Lock(name) in operation.locks.iter().filter(|_| !operation.state.is_over()) {
+        let locked = sql.change(LOCK, values![name.as_str(), operation.id]).await;
+        put_one(locked, || format!("lock {name}"))?;
+    }
+    Ok(())
 }
 
 /// Deletes finished operations.
@@ -177,27 +180,6 @@ word_columns! {
         Succeeded => "succeeded",
         Failed => "failed",
     }
-
-    KindWord {
-        CreateCluster => "create-cluster",
-        DeleteCluster => "delete-cluster",
-        Failover => "failover",
-        VerifyLog => "verify-log",
-        AttachPlugin => "attach-plugin",
-        DetachPlugin => "detach-plugin",
-        CreateSnapshots => "create-snapshots",
-    }
-}
-
-/// [`OperationKind`] without its parameters.
-enum KindWord {
-    CreateCluster,
-    DeleteCluster,
-    Failover,
-    VerifyLog,
-    AttachPlugin,
-    DetachPlugin,
-    CreateSnapshots,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -245,27 +227,15 @@ impl StoredStep {
 }
 
 fn columns(operation: &Operation) -> Vec<Value> {
-    let KindColumns {
-        kind,
-        shard,
-        node,
-        plugin,
-        version,
-        generation,
-        begun_from,
-    } = kind_columns(&operation.kind);
     let error = operation.error.as_ref();
     values![
         operation.id,
         operation.tenant,
         operation.cluster,
-        kind,
-        shard,
-        node,
-        plugin,
-        version,
-        generation,
-        begun_from,
+        operation.kind.as_str(),
+        operation.parameters.as_str(),
+        operation.target.as_str(),
+        List(operation.locks.iter().map(|lock| lock.0.clone()).collect()),
         operation.state,
         List(operation.steps.iter().map(StoredStep::of).collect()),
         error.map(|error| error.code.as_str()),
@@ -275,95 +245,22 @@ fn columns(operation: &Operation) -> Vec<Value> {
     ]
 }
 
-/// Columns of an [`OperationKind`].
-struct KindColumns<'a> {
-    kind: KindWord,
-    shard: Option<ShardId>,
-    node: Option<NodeId>,
-    plugin: Option<&'a str>,
-    version: Option<PluginVersion>,
-    generation: Option<u64>,
-    begun_from: Option<WallTime>,
-}
-
-fn kind_columns(kind: &OperationKind) -> KindColumns<'_> {
-    let without_parameters = |kind| KindColumns {
-        kind,
-        shard: None,
-        node: None,
-        plugin: None,
-        version: None,
-        generation: None,
-        begun_from: None,
-    };
-    match kind {
-        OperationKind::CreateCluster => without_parameters(KindWord::CreateCluster),
-        OperationKind::DeleteCluster => without_parameters(KindWord::DeleteCluster),
-        OperationKind::Failover { shard, to } => KindColumns {
-            shard: Some(*shard),
-            node: Some(*to),
-            ..without_parameters(KindWord::Failover)
-        },
-        OperationKind::VerifyLog => without_parameters(KindWord::VerifyLog),
-        OperationKind::AttachPlugin {
-            name,
-            version,
-            generation,
-        } => KindColumns {
-            plugin: Some(name),
-            version: Some(*version),
-            generation: Some(*generation),
-            ..without_parameters(KindWord::AttachPlugin)
-        },
-        OperationKind::DetachPlugin { name, generation } => KindColumns {
-            plugin: Some(name),
-            generation: Some(*generation),
-            ..without_parameters(KindWord::DetachPlugin)
-        },
-        OperationKind::CreateSnapshots { begun_from } => KindColumns {
-            begun_from: Some(*begun_from),
-            ..without_parameters(KindWord::CreateSnapshots)
-        },
-    }
-}
-
 fn operation(row: &Row) -> Result<Operation, SqlError> {
-    let List(steps) = row.get("steps")?;
+    let (List(steps), List(locks)) = (row.get("steps")?, row.get("locks")?);
     Ok(Operation {
         id: row.get("id")?,
         tenant: row.get("tenant")?,
         cluster: row.get("cluster")?,
-        kind: kind(row)?,
+        kind: row.get("kind")?,
+        parameters: row.get("parameters")?,
+        target: row.get("target")?,
+        locks: locks.into_iter().map(Lock).collect(),
         state: row.get("state")?,
         steps: steps.into_iter().map(StoredStep::step).collect(),
         error: error(row)?,
         created_at: row.get("created_at")?,
         finished_at: row.get("finished_at")?,
         revision: row.get("revision")?,
-    })
-}
-
-fn kind(row: &Row) -> Result<OperationKind, SqlError> {
-    Ok(match row.get("kind")? {
-        KindWord::CreateCluster => OperationKind::CreateCluster,
-        KindWord::DeleteCluster => OperationKind::DeleteCluster,
-        KindWord::Failover => OperationKind::Failover {
-            shard: row.get("kind_shard")?,
-            to: row.get("kind_node")?,
-        },
-        KindWord::VerifyLog => OperationKind::VerifyLog,
-        KindWord::AttachPlugin => OperationKind::AttachPlugin {
-            name: row.get("kind_plugin")?,
-            version: row.get("kind_version")?,
-            generation: row.get("kind_generation")?,
-        },
-        KindWord::DetachPlugin => OperationKind::DetachPlugin {
-            name: row.get("kind_plugin")?,
-            generation: row.get("kind_generation")?,
-        },
-        KindWord::CreateSnapshots => OperationKind::CreateSnapshots {
-            begun_from: row.get("kind_begun_from")?,
-        },
     })
 }
 

@@ -7,10 +7,7 @@ use crate::StoreError;
 use crate::column::word_columns;
 use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
 
-macro_rules! select {
-    ($rest:literal) => {
-        concat!(
-            "
+const ALL: &str = "
 SELECT
     shard,
     node,
@@ -19,22 +16,7 @@ SELECT
     why,
     since,
     revision
-FROM replicas
-",
-            $rest
-        )
-    };
-}
-
-const ALL: &str = select!("");
-
-const OF_CLUSTER: &str = select!(
-    "WHERE shard IN (
-    SELECT id
-    FROM shards
-    WHERE cluster = $1
-)"
-);
+FROM replicas";
 
 const INSERT: &str = "
 INSERT INTO replicas (
@@ -72,12 +54,9 @@ WHERE shard IN (
 
 /// Returns all replicas, ordered by shard and node.
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Replica>, StoreError> {
-    read(&sql.rows(ALL, values![]).await?, replica).map(sorted)
-}
-
-/// Returns the replicas of a cluster, ordered by shard and node.
-pub(crate) async fn of_cluster(sql: &mut dyn Transaction, cluster: ClusterId) -> Result<Vec<Replica>, StoreError> {
-    read(&sql.rows(OF_CLUSTER, values![cluster]).await?, replica).map(sorted)
+    let mut replicas = read(&sql.rows(ALL, values![]).await?, replica)?;
+    replicas.sort_by_key(|replica| (replica.shard, replica.node));
+    Ok(replicas)
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, replica: &Replica, expect: Expect) -> Result<(), StoreError> {
@@ -138,9 +117,4 @@ fn replica(row: &Row) -> Result<Replica, SqlError> {
         since: row.get("since")?,
         revision: row.get("revision")?,
     })
-}
-
-fn sorted(mut replicas: Vec<Replica>) -> Vec<Replica> {
-    replicas.sort_by_key(|replica| (replica.shard, replica.node));
-    replicas
 }

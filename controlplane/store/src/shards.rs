@@ -8,10 +8,7 @@ use crate::StoreError;
 use crate::column::{List, word_columns};
 use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, values};
 
-macro_rules! select {
-    ($rest:literal) => {
-        concat!(
-            "
+const ALL: &str = "
 SELECT
     id,
     cluster,
@@ -30,18 +27,7 @@ SELECT
     origin_file,
     revision
 FROM shards
-",
-            $rest
-        )
-    };
-}
-
-const ALL: &str = select!("ORDER BY cluster, name");
-
-const OF_CLUSTER: &str = select!(
-    "WHERE cluster = $1
-ORDER BY name"
-);
+ORDER BY cluster, name";
 
 const INSERT: &str = "
 INSERT INTO shards (
@@ -90,10 +76,6 @@ WHERE cluster = $1";
 
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Shard>, StoreError> {
     read(&sql.rows(ALL, values![]).await?, shard)
-}
-
-pub(crate) async fn of_cluster(sql: &mut dyn Transaction, cluster: ClusterId) -> Result<Vec<Shard>, StoreError> {
-    read(&sql.rows(OF_CLUSTER, values![cluster]).await?, shard)
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, shard: &Shard, expect: Expect) -> Result<(), StoreError> {

@@ -22,6 +22,7 @@ use sqlx::sqlite::{
 };
 use sqlx::{Row as _, SqlSafeStr};
 
+use crate::cache::Cache;
 use crate::sql::{Engine, Fields, Kind, Row, SqlError, Transaction, Value};
 use crate::store::SqlStore;
 use crate::{StoreError, counters};
@@ -44,7 +45,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
 /// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 5] = [
+const MIGRATIONS: [(i64, &str, &str); 6] = [
     (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
     (
         11,
@@ -66,6 +67,7 @@ const MIGRATIONS: [(i64, &str, &str); 5] = [
         "gateway host",
         include_str!("../migrations/sqlite/0014_gateway_host.sql"),
     ),
+    (15, "workflows", include_str!("../migrations/sqlite/0015_workflows.sql")),
 ];
 
 /// Error when opening a database.
@@ -146,7 +148,8 @@ impl SqliteStore {
         let readers = pool(READERS_MAX, options.pragma("query_only", "ON"));
         let readers = readers.await.map_err(|error| unusable(error.into()))?;
         let engine = SqliteEngine { writer, readers };
-        Ok(Self { engine })
+        let cache = Cache::default();
+        Ok(Self { engine, cache })
     }
 
     /// Raises the generation above `generation`. Needed when an older copy of the database replaces a newer one: nodes that know

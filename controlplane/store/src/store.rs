@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, Cluster, ClusterId, Event, FailoverAttempt, ListedSnapshot, Name, Node,
-    NodeReport, Operation, OperationId, Plugin, PluginId, PluginVersion, Remembered, Replica, Shard, Tenant, TenantKey,
-    World, Write,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
+    Plugin, PluginId, PluginVersion, Remembered, TenantKey, World, Write,
 };
-use tenure_types::{NodeId, WallTime};
+use tenure_types::WallTime;
 
+use crate::cache::Cache;
 use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, api_keys, attachments, audit_log, clusters, counters, events, failovers, gateway,
@@ -19,6 +19,7 @@ use crate::{
 #[derive(Debug)]
 pub struct SqlStore<E> {
     pub(crate) engine: E,
+    pub(crate) cache: Cache,
 }
 
 /// Runs code in a read transaction. The transaction is dropped at the end, since there is nothing to commit.
@@ -43,7 +44,10 @@ impl<E: Engine> Store for SqlStore<E> {
         } else {
             counters::generation(sql).await?
         };
+        let version = counters::next_version(sql).await?;
+        let updating = self.cache.update().await;
         transaction.commit().await?;
+        updating.apply(version, &change);
         Ok(generation)
     }
 
@@ -54,54 +58,26 @@ impl<E: Engine> Store for SqlStore<E> {
         Ok(first)
     }
 
-    async fn renew_nodes(&self, nodes: &[NodeId], at: WallTime) -> Result<(), StoreError> {
-        let mut transaction = self.engine.writing().await?;
-        nodes::renew(transaction.as_mut(), nodes, at).await?;
-        Ok(transaction.commit().await?)
-    }
-
     async fn world(&self) -> Result<World, StoreError> {
-        reading!(self, sql => Ok(World {
-            platform: object_store::platform(sql).await?,
-            generation: counters::generation(sql).await?,
-            gateway: gateway::get(sql).await?,
-            tenants: tenants::all(sql).await?,
-            clusters: clusters::all(sql).await?,
-            shards: shards::all(sql).await?,
-            replicas: replicas::all(sql).await?,
-            attachments: attachments::all(sql).await?,
-            nodes: nodes::all(sql).await?,
-            reports: reports::all(sql).await?,
-            operations: operations::unfinished(sql).await?,
-            snapshotters: snapshotters::all(sql).await?,
-            object_store: object_store::get(sql).await?,
-            saved: saved::all(sql).await?,
-            removals: removals::all(sql).await?,
-        }))
-    }
-
-    async fn tenant(&self, name: &Name) -> Result<Option<Tenant>, StoreError> {
-        reading!(self, sql => tenants::by_name(sql, name).await)
-    }
-
-    async fn tenants(&self, page: &Page) -> Result<Vec<Tenant>, StoreError> {
-        reading!(self, sql => tenants::page(sql, page).await)
-    }
-
-    async fn cluster(&self, tenant: TenantKey, name: &Name) -> Result<Option<Cluster>, StoreError> {
-        reading!(self, sql => clusters::by_name(sql, tenant, name).await)
-    }
-
-    async fn clusters(&self, tenant: TenantKey, page: &Page) -> Result<Vec<Cluster>, StoreError> {
-        reading!(self, sql => clusters::page(sql, tenant, page).await)
-    }
-
-    async fn shards(&self, cluster: ClusterId) -> Result<Vec<(Shard, Vec<Replica>)>, StoreError> {
+        let version = reading!(self, sql => counters::version(sql).await)?;
+        if let Some(world) = self.cache.get(version) {
+            return Ok(world);
+        }
+        // The connection is returned first: whoever is updating may need it.
+        let updating = self.cache.update().await;
         reading!(self, sql => {
-            let shards = shards::of_cluster(sql, cluster).await?;
-            let replicas = replicas::of_cluster(sql, cluster).await?;
-            Ok(with_replicas(shards, &replicas))
+            let version = counters::version(sql).await?;
+            if let Some(world) = self.cache.get(version) {
+                return Ok(world);
+            }
+            let world = read_world(sql).await?;
+            updating.set(version, world.clone());
+            Ok(world)
         })
+    }
+
+    async fn read_world(&self) -> Result<World, StoreError> {
+        reading!(self, sql => read_world(sql).await)
     }
 
     async fn snapshots(&self, cluster: ClusterId, page: &Page) -> Result<Vec<ListedSnapshot>, StoreError> {
@@ -127,14 +103,6 @@ impl<E: Engine> Store for SqlStore<E> {
 
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError> {
         reading!(self, sql => plugins::module(sql, plugin).await)
-    }
-
-    async fn nodes(&self) -> Result<Vec<(Node, Option<NodeReport>)>, StoreError> {
-        reading!(self, sql => {
-            let nodes = nodes::all(sql).await?;
-            let reports = reports::all(sql).await?;
-            Ok(with_reports(nodes, reports))
-        })
     }
 
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError> {
@@ -194,7 +162,9 @@ impl<E: Engine> Store for SqlStore<E> {
         events::forget(sql, before).await?;
         failovers::forget(sql, before).await?;
         audit_log::forget(sql, before).await?;
-        snapshotters::forget(sql, before).await?;
+        if snapshotters::forget(sql, before).await? {
+            counters::next_version(sql).await?;
+        }
         api_keys::forget(sql, before).await?;
         Ok(transaction.commit().await?)
     }
@@ -223,6 +193,7 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::DeleteAttachment(cluster, name, revision) => attachments::delete(sql, *cluster, name, *revision).await,
         Write::PutGateway(gateway) => gateway::put(sql, gateway).await,
         Write::PutNode(node, expect) => nodes::put(sql, node, *expect).await,
+        Write::RenewNode(node, at) => nodes::renew(sql, *node, *at).await,
         Write::PutReport(report) => reports::put(sql, report).await,
         Write::PutOperation(operation, expect) => operations::put(sql, operation, *expect).await,
         Write::PutSnapshotter(snapshotter) => snapshotters::put(sql, snapshotter).await,
@@ -240,25 +211,22 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
     }
 }
 
-/// Combines shards with their replicas. `replicas` must be sorted by shard.
-fn with_replicas(shards: Vec<Shard>, replicas: &[Replica]) -> Vec<(Shard, Vec<Replica>)> {
-    let join = |shard: Shard| {
-        let first = replicas.partition_point(|replica| replica.shard < shard.id);
-        let own = replicas.iter().skip(first);
-        let own = own.take_while(|replica| replica.shard == shard.id).cloned();
-        let own = own.collect();
-        (shard, own)
-    };
-    shards.into_iter().map(join).collect()
-}
-
-/// Combines nodes with their reports. Both must be sorted by node.
-fn with_reports(nodes: Vec<Node>, reports: Vec<NodeReport>) -> Vec<(Node, Option<NodeReport>)> {
-    let mut reports = reports.into_iter().peekable();
-    let join = |node: Node| {
-        // Every report belongs to a node: it has a foreign key.
-        let report = reports.next_if(|report| report.node == node.id);
-        (node, report)
-    };
-    nodes.into_iter().map(join).collect()
+async fn read_world(sql: &mut dyn Transaction) -> Result<World, StoreError> {
+    Ok(World {
+        platform: object_store::platform(sql).await?,
+        generation: counters::generation(sql).await?,
+        gateway: gateway::get(sql).await?,
+        tenants: tenants::all(sql).await?.into(),
+        clusters: clusters::all(sql).await?.into(),
+        shards: shards::all(sql).await?.into(),
+        replicas: replicas::all(sql).await?.into(),
+        attachments: attachments::all(sql).await?.into(),
+        nodes: nodes::all(sql).await?.into(),
+        reports: reports::all(sql).await?.into(),
+        operations: operations::unfinished(sql).await?.into(),
+        snapshotters: snapshotters::all(sql).await?.into(),
+        object_store: object_store::get(sql).await?,
+        saved: saved::all(sql).await?.into(),
+        removals: removals::all(sql).await?.into(),
+    })
 }

@@ -1,17 +1,14 @@
 //! Tenants.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Crash, Expect, Name, Revision, Tenant, TenantKey};
+use tenure_control_model::{Crash, Expect, Revision, Tenant, TenantKey};
 use tenure_types::{NodeId, TenantCode, WallTime};
 
+use crate::StoreError;
 use crate::column::List;
-use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, read_one, values};
-use crate::{Page, StoreError};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
 
-macro_rules! select {
-    ($rest:literal) => {
-        concat!(
-            "
+const ALL: &str = "
 SELECT
     id,
     number,
@@ -21,21 +18,7 @@ SELECT
     created_at,
     revision
 FROM tenants
-",
-            $rest
-        )
-    };
-}
-
-const ALL: &str = select!("ORDER BY id");
-
-const BY_NAME: &str = select!("WHERE name = $1");
-
-const PAGE: &str = select!(
-    "WHERE name > $1
-ORDER BY name
-LIMIT $2"
-);
+ORDER BY id";
 
 const INSERT: &str = "
 INSERT INTO tenants (
@@ -66,14 +49,6 @@ WHERE id = $1 AND revision = $2";
 
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Tenant>, StoreError> {
     read(&sql.rows(ALL, values![]).await?, tenant)
-}
-
-pub(crate) async fn by_name(sql: &mut dyn Transaction, name: &Name) -> Result<Option<Tenant>, StoreError> {
-    read_one(&sql.rows(BY_NAME, values![name.clone()]).await?, tenant)
-}
-
-pub(crate) async fn page(sql: &mut dyn Transaction, page: &Page) -> Result<Vec<Tenant>, StoreError> {
-    read(&sql.rows(PAGE, values![page.after(), page.rows_max]).await?, tenant)
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, tenant: &Tenant, expect: Expect) -> Result<(), StoreError> {

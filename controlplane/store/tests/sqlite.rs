@@ -6,9 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{ConnectOptions, Connection};
-use tenure_control_model::{Change, Expect, Revision, Tenant, TenantKey, Write};
+use sqlx::{ConnectOptions, Connection, SqlSafeStr};
+use tenure_control_model::{Change, Expect, Operation, OperationId, Revision, Tenant, TenantKey, Write};
 use tenure_control_store::contract::UnderTest;
 use tenure_control_store::{Counter, OpenError, SqliteStore, Store};
 use tenure_types::{TenantId, TenantSpec, WallTime};
@@ -122,7 +123,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 14: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 15: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }
@@ -148,23 +149,118 @@ fn a_database_of_an_unreleased_build_is_refused_and_not_modified() {
     });
 }
 
+/// Opens a database of schema version 10 with these rows.
+async fn upgraded(folder: &Path, rows: &'static str) -> SqliteStore {
+    let path = folder.join("control.db");
+    let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
+    let mut connection = options.connect().await.unwrap();
+    let init = include_str!("../migrations/sqlite/0010_init.sql").into_sql_str();
+    let init = Migration::new(10, "init".into(), MigrationType::Simple, init, false);
+    Migrator::with_migrations(vec![init])
+        .run(&mut connection)
+        .await
+        .unwrap();
+    sqlx::query(rows).execute(&mut connection).await.unwrap();
+    SqliteStore::open(&path).await.unwrap()
+}
+
 #[test]
 fn tenants_of_an_older_database_get_the_default_settings() {
     run(async {
-        let under_test = SqliteFile::new().await;
-        under_test.store.close().await;
-        let options = SqliteConnectOptions::new().filename(under_test.path());
-        let mut connection = options.connect().await.unwrap();
-        let downgrade = "
-DELETE FROM _sqlx_migrations WHERE version >= 11;
-ALTER TABLE gateway RENAME COLUMN host TO shared_host;
-ALTER TABLE saved_streams DROP COLUMN is_truncated;
-ALTER TABLE tenants DROP COLUMN crashes;
-ALTER TABLE tenants DROP COLUMN spec;
-INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1)";
-        sqlx::query(downgrade).execute(&mut connection).await.unwrap();
-        let store = SqliteStore::open(&under_test.path()).await.unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let rows = "INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1)";
+        let store = upgraded(folder.path(), rows).await;
         assert_eq!(store.world().await.unwrap().tenants[0].spec, TenantSpec::default());
+    });
+}
+
+#[test]
+fn operations_of_an_older_database_keep_their_parameters_and_locks() {
+    run(async {
+        let folder = tempfile::tempdir().unwrap();
+        let rows = r#"
+INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1);
+WITH old (number, kind, shard, node, plugin, version, generation, begun_from) AS (VALUES
+    (1, 'failover', 'shd_x', 2, NULL, NULL, NULL, NULL),
+    (2, 'attach-plugin', NULL, NULL, 'gdsf', '1.0.0', 7, NULL),
+    (3, 'create-snapshots', NULL, NULL, NULL, NULL, NULL, 9),
+    (4, 'verify-log', NULL, NULL, NULL, NULL, NULL, NULL)
+)
+INSERT INTO operations
+SELECT
+    printf('op_%032x', number), iif(number < 4, printf('ten_%032x', 1), NULL), iif(number < 4, printf('clu_%032x', number), NULL),
+    kind, shard, node, plugin, version, generation, begun_from, 'running', '{"format":1,"items":[]}', NULL, NULL, 0, NULL, 1
+FROM old"#;
+        let store = upgraded(folder.path(), rows).await;
+        let world = store.world().await.unwrap();
+        let show = |row: &Operation| format!("{} | {} | {}", row.parameters, row.target, row.locks[0].0);
+        let shown = world
+            .operations
+            .iter()
+            .map(|row| show(row).replace(&"0".repeat(31), ""));
+        let expected = [
+            r#"{"shard":"shd_x","to":2} | demo/clu_1/shd_x to data-2 | cluster/clu_1"#,
+            r#"{"name":"gdsf","version":"1.0.0","generation":7} | demo/clu_2: gdsf@1.0.0 | cluster/clu_2"#,
+            r#"{"begun_from":9} | demo/clu_3 | snapshots/clu_3"#,
+            "{} | all log groups | verify-log",
+        ];
+        assert_eq!(shown.collect::<Vec<_>>(), expected);
+        let mut second = world.operations[0].clone();
+        second.id = OperationId::new(5);
+        let refused = store.apply(Write::PutOperation(second, Expect::Absent).into()).await;
+        assert!(refused.unwrap_err().to_string().starts_with("lock cluster/"));
+    });
+}
+
+fn new_tenant(number: u32) -> Change {
+    let tenant = Tenant {
+        id: TenantKey::new(number.into()),
+        number: TenantId::new(number.into()),
+        name: format!("tenant-{number}").parse().unwrap(),
+        spec: TenantSpec::default(),
+        crashes: Vec::new(),
+        created_at: WallTime::from_unix_millis(0),
+        revision: Revision::FIRST,
+    };
+    Write::PutTenant(tenant, Expect::Absent).into()
+}
+
+#[test]
+fn the_world_has_the_changes_of_other_processes() {
+    run(async {
+        let under_test = SqliteFile::new().await;
+        let (own, other) = (&under_test.store, SqliteStore::open(&under_test.path()).await.unwrap());
+        own.world().await.unwrap();
+        other.apply(new_tenant(1)).await.unwrap();
+        assert_eq!(own.world().await.unwrap().tenants.len(), 1);
+        other.apply(new_tenant(2)).await.unwrap();
+        own.apply(new_tenant(3)).await.unwrap();
+        assert_eq!(
+            own.world().await.unwrap().tenants.len(),
+            3,
+            "the own change must not hide the other"
+        );
+    });
+}
+
+/// A table is dropped behind the back of the store, so reading the world would fail.
+#[test]
+fn the_world_is_not_read_again_after_changes_of_this_process() {
+    run(async {
+        let under_test = SqliteFile::new().await;
+        let store = &under_test.store;
+        store.world().await.unwrap();
+        let options = SqliteConnectOptions::new().filename(under_test.path());
+        let mut other = options.connect().await.unwrap();
+        sqlx::query("DROP TABLE removals").execute(&mut other).await.unwrap();
+        store.read_world().await.unwrap_err();
+        let changes = async {
+            for number in 1..=50 {
+                store.apply(new_tenant(number)).await.unwrap();
+            }
+        };
+        let reads = async { while store.world().await.unwrap().tenants.len() < 50 {} };
+        tokio::join!(changes, reads);
     });
 }
 
@@ -241,11 +337,9 @@ fn a_kill_during_a_change_leaves_all_of_it_or_nothing() {
             let (applied, ()) = tokio::join!(store.apply(change), kill);
             applied.unwrap();
             let after = SqliteStore::open(&copy).await.unwrap();
-            let found = |half| {
-                let (after, row) = (&after, row(half));
-                async move { after.tenant(&row.name).await.unwrap().is_some() }
-            };
-            let halves = (found(0).await, found(1).await);
+            let world = after.world().await.unwrap();
+            let found = |half| world.tenant(row(half).id).is_some();
+            let halves = (found(0), found(1));
             assert_eq!(halves.0, halves.1, "half of change {number}");
             if halves.0 {
                 some += 1

@@ -198,6 +198,12 @@ pub fn get_operation(id: &str, wait: Option<Duration>) -> Call<Operation> {
     get(Target::path(&["operations", id]).with_some("wait", wait.as_deref()))
 }
 
+/// `POST /v1/operations/{id}/cancel`. Returns the operation after its end.
+#[must_use]
+pub fn cancel_operation(id: &str) -> Call<Operation> {
+    post(Target::path(&["operations", id, "cancel"]))
+}
+
 /// `GET /v1/events`. Optionally only events of one tenant, or of one of its clusters.
 #[must_use]
 pub fn list_events(tenant: Option<&str>, cluster: Option<&str>, page: &Page) -> Call<List<Event>> {

@@ -8,7 +8,7 @@ use tenure_types::GroupId;
 
 use crate::Shard;
 
-/// Rerotation a group for each of `count` new shards, given the existing shards. `number` selects the first group among equals. Empty if there
+/// Returns a group for each of `count` new shards, given the existing shards. `number` selects the first group among equals. Empty if there
 /// are no groups.
 pub fn spread(groups: &[GroupId], shards: &[Shard], count: u16, number: u32) -> Vec<GroupId> {
     let mut streams: BTreeMap<GroupId, usize> = groups.iter().map(|group| (*group, 0)).collect();
@@ -17,7 +17,7 @@ pub fn spread(groups: &[GroupId], shards: &[Shard], count: u16, number: u32) -> 
             *streams += 1;
         }
     }
-    // `min_by_key` rerotation the first of equal groups, so the rotation decides among them.
+    // `min_by_key` returns the first of equal groups, so the rotation decides among them.
     let mut rotation: Vec<_> = streams.into_iter().collect();
     let begin = usize::try_from(number).unwrap_or(0).checked_rem(rotation.len());
     rotation.rotate_left(begin.unwrap_or(0));

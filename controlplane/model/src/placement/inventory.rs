@@ -66,8 +66,6 @@ pub(super) struct Member {
 impl Inventory {
     /// Creates the inventory of a world. `alive` tells which nodes are alive.
     pub fn of(world: &World, alive: impl Fn(&Node) -> bool) -> Self {
-        let clusters: BTreeMap<_, _> = world.clusters.iter().map(|cluster| (cluster.id, cluster)).collect();
-        let shards: BTreeMap<_, _> = world.shards.iter().map(|shard| (shard.id, shard)).collect();
         let mut nodes: BTreeMap<NodeId, NodeResources> = world
             .nodes
             .iter()
@@ -78,8 +76,8 @@ impl Inventory {
                 continue;
             };
             node.ports_taken.insert(replica.address.port());
-            let shard = shards.get(&replica.shard);
-            let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, clusters.get(&shard.cluster)?))) else {
+            let shard = world.shard(replica.shard);
+            let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, world.cluster(shard.cluster)?))) else {
                 continue;
             };
             node.promised_bytes += u128::from(cluster.spec.reserved_bytes());

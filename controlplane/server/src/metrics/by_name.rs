@@ -2,54 +2,26 @@
 //! A scrape shows the state that the reconcilers read last, and queries neither the database nor the log. Deleted
 //! resources have no series.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use tenure_admin::ConditionStatus;
-use tenure_control_model::{Cluster, Inventory, Shard, World, largest_shard};
-use tenure_types::{ClusterSpec, NodeId, TenantCode, WallTime};
+use tenure_control_model::{Cluster, ClusterState, Inventory, World, largest_shard};
+use tenure_types::{ClusterSpec, TenantCode};
 
 use super::gauge_value;
-use crate::observed::Observed;
-use crate::show::{Moment, all_conditions, data_node};
-
-/// State that the reconcilers read last.
-#[derive(Debug, Clone)]
-pub(crate) struct LatestState {
-    /// Time of the read.
-    pub(crate) moment: Moment,
-    pub(crate) world: Arc<World>,
-    pub(crate) observed: Arc<Observed>,
-    /// Data nodes that reported within their lease.
-    pub(crate) alive: BTreeSet<NodeId>,
-}
-
-impl Default for LatestState {
-    /// State before the first read.
-    fn default() -> Self {
-        Self {
-            moment: Moment {
-                now: WallTime::from_unix_millis(0),
-                watching_for: Duration::ZERO,
-                node_lease: Duration::ZERO,
-            },
-            world: Arc::default(),
-            observed: Arc::default(),
-            alive: BTreeSet::new(),
-        }
-    }
-}
+use crate::show::{conditions, data_node};
+use crate::view::View;
 
 /// Metric and the function that fills its series from the state.
 pub(super) struct Family {
     name: &'static str,
     help: &'static str,
     labels: &'static [&'static str],
-    fill: fn(&LatestState, &IntGaugeVec),
+    fill: fn(&View, &IntGaugeVec),
 }
 
 /// `ops/docs/metrics.md` describes the same metrics for operators.
@@ -59,7 +31,7 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Name and number of a tenant. The value is always 1.",
         labels: &["tenant", "tenant_id"],
         fill: |seen, gauges| {
-            for tenant in &seen.world.tenants {
+            for tenant in &seen.tenants {
                 add(gauges, &[tenant.name.as_str(), &tenant.number.get().to_string()], 1);
             }
         },
@@ -69,7 +41,7 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Whether crashes of data nodes have turned off the scripts or plugins of a tenant: 1 or 0.",
         labels: &["tenant", "code"],
         fill: |seen, gauges| {
-            for tenant in &seen.world.tenants {
+            for tenant in &seen.tenants {
                 for code in TenantCode::ALL {
                     add(
                         gauges,
@@ -85,17 +57,16 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Whether a condition of an active cluster holds: 1 or 0. There is no series while that is unknown.",
         labels: &["tenant", "cluster", "condition"],
         fill: |seen, gauges| {
-            for (tenant, cluster, condition) in all_conditions(&seen.world, &seen.observed, seen.moment) {
-                let holds = match condition.status {
-                    ConditionStatus::True => 1,
-                    ConditionStatus::False => 0,
-                    ConditionStatus::Unknown => continue,
-                };
-                add(
-                    gauges,
-                    &[&tenant, cluster.as_str(), &format!("{:?}", condition.kind)],
-                    holds,
-                );
+            for (tenant, cluster) in clusters(seen).filter(|(_, cluster)| cluster.state == ClusterState::Active) {
+                for condition in conditions(seen, cluster) {
+                    let holds = match condition.status {
+                        ConditionStatus::True => 1,
+                        ConditionStatus::False => 0,
+                        ConditionStatus::Unknown => continue,
+                    };
+                    let kind = format!("{:?}", condition.kind);
+                    add(gauges, &[tenant, cluster.name.as_str(), &kind], holds);
+                }
             }
         },
     },
@@ -104,7 +75,7 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Memory limit for the keys of all shards of a cluster together. Replicas do not count.",
         labels: &["tenant", "cluster"],
         fill: |seen, gauges| {
-            for (tenant, cluster, _) in clusters(&seen.world) {
+            for (tenant, cluster) in clusters(seen) {
                 let bytes = u64::from(cluster.spec.shards).saturating_mul(cluster.spec.memory_bytes);
                 add(gauges, &[tenant, cluster.name.as_str()], bytes);
             }
@@ -121,11 +92,11 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Time up to which all writes to a cluster are in its snapshots, since the Unix epoch.",
         labels: &["tenant", "cluster"],
         fill: |seen, gauges| {
-            for (tenant, cluster, shards) in clusters(&seen.world) {
-                let unsaved = shards
-                    .iter()
+            for (tenant, cluster) in clusters(seen) {
+                let unsaved = seen
+                    .shards_of(cluster.id)
                     .filter_map(|shard| seen.observed.unsaved.get(&shard.stream));
-                let until = unsaved.map(|unsaved| unsaved.since).min().unwrap_or(seen.moment.now);
+                let until = unsaved.map(|unsaved| unsaved.since).min().unwrap_or(seen.now);
                 add(gauges, &[tenant, cluster.name.as_str()], until.as_unix_millis() / 1000);
             }
         },
@@ -135,7 +106,7 @@ pub(super) const FAMILIES: [Family; 10] = [
         help: "Expiry of the certificate that a cluster presents to its clients, since the Unix epoch.",
         labels: &["tenant", "cluster"],
         fill: |seen, gauges| {
-            for (tenant, cluster, _) in clusters(&seen.world) {
+            for (tenant, cluster) in clusters(seen) {
                 let certificate = cluster.certificate.as_ref().filter(|_| cluster.spec.tls);
                 if let Some(certificate) = certificate {
                     let seconds = certificate.not_after.as_unix_millis() / 1000;
@@ -177,14 +148,14 @@ pub(super) const FAMILIES: [Family; 10] = [
 
 /// Collector of all [`FAMILIES`].
 pub(super) struct ByName {
-    seen: Arc<Mutex<LatestState>>,
+    seen: Arc<Mutex<Option<View>>>,
     /// Gauges in the order of [`FAMILIES`], filled at each scrape.
     gauges: Vec<IntGaugeVec>,
 }
 
 impl ByName {
     /// Adds the metrics to a registry. A scrape shows the current value of `seen`.
-    pub(super) fn register(registry: &Registry, seen: &Arc<Mutex<LatestState>>) -> Result<(), prometheus::Error> {
+    pub(super) fn register(registry: &Registry, seen: &Arc<Mutex<Option<View>>>) -> Result<(), prometheus::Error> {
         let gauges = FAMILIES.map(|family| IntGaugeVec::new(Opts::new(family.name, family.help), family.labels));
         registry.register(Box::new(Self {
             seen: Arc::clone(seen),
@@ -203,7 +174,7 @@ impl Collector for ByName {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let collected = FAMILIES.iter().zip(&self.gauges).flat_map(|(family, gauges)| {
             gauges.reset();
-            (family.fill)(&seen, gauges);
+            seen.iter().for_each(|seen| (family.fill)(seen, gauges));
             gauges.collect()
         });
         collected.collect()
@@ -217,23 +188,18 @@ fn add(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
     }
 }
 
-/// Returns all clusters with the names of their tenants and their shards.
-fn clusters(world: &World) -> impl Iterator<Item = (&str, &Cluster, &[Shard])> {
-    let tenants = world.tenants.iter().map(|tenant| (tenant.id, tenant.name.as_str()));
-    let shards = world.shards.chunk_by(|one, next| one.cluster == next.cluster);
-    let shards = shards.filter_map(|shards| Some((shards.first()?.cluster, shards)));
-    let (tenants, shards): (BTreeMap<_, _>, BTreeMap<_, _>) = (tenants.collect(), shards.collect());
-    world.clusters.iter().filter_map(move |cluster| {
-        let shards = shards.get(&cluster.id).copied().unwrap_or_default();
-        Some((*tenants.get(&cluster.tenant)?, cluster, shards))
-    })
+/// Returns all clusters with the names of their tenants.
+fn clusters(world: &World) -> impl Iterator<Item = (&str, &Cluster)> {
+    let clusters = world.clusters.iter();
+    clusters.filter_map(|cluster| Some((world.tenant(cluster.tenant)?.name.as_str(), cluster)))
 }
 
 /// Adds the files of each cluster. Files of deleted clusters count until they are removed.
-fn stored_bytes(seen: &LatestState, gauges: &IntGaugeVec) {
-    let world = &seen.world;
-    for (tenant, cluster, shards) in clusters(world) {
-        let saved = shards.iter().filter_map(|shard| world.saved_of(shard.stream));
+fn stored_bytes(world: &View, gauges: &IntGaugeVec) {
+    for (tenant, cluster) in clusters(world) {
+        let saved = world
+            .shards_of(cluster.id)
+            .filter_map(|shard| world.saved_of(shard.stream));
         let bytes = saved.map(|saved| saved.stored_bytes).fold(0, u64::saturating_add);
         add(gauges, &[tenant, cluster.name.as_str()], bytes);
     }
@@ -246,29 +212,20 @@ fn stored_bytes(seen: &LatestState, gauges: &IntGaugeVec) {
     }
 }
 
-fn inventory(seen: &LatestState) -> Inventory {
-    Inventory::of(&seen.world, |node| seen.alive.contains(&node.id))
+fn inventory(seen: &View) -> Inventory {
+    Inventory::of(seen, |node| seen.is_alive(node.id))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::Unsaved;
+    use crate::observed::{Observed, Unsaved};
     use crate::testing::{NOW, SHOP, before, observed, removal, stream, world};
     use tenure_control_model::Certificate;
 
     /// Returns all series of a state as Prometheus reads them.
     fn scrape(world: World, observed: Observed) -> Vec<String> {
-        let seen = LatestState {
-            moment: Moment {
-                now: NOW,
-                watching_for: Duration::from_secs(3600),
-                node_lease: Duration::from_secs(3),
-            },
-            alive: world.nodes.iter().map(|node| node.id).collect(),
-            world: Arc::new(world),
-            observed: Arc::new(observed),
-        };
+        let seen = Some(View::of(&world, &observed, &crate::Options::default()));
         let registry = Registry::new();
         ByName::register(&registry, &Arc::new(Mutex::new(seen))).unwrap();
         // The second scrape must not add to the first.
@@ -283,7 +240,7 @@ mod tests {
     #[test]
     fn a_scrape_has_series_for_tenants_clusters_and_nodes() {
         let mut world = world();
-        let mut removals = [removal(8), removal(9)];
+        let mut removals = vec![removal(8), removal(9)];
         removals[1].cluster = "shop".to_owned();
         world.removals = removals.into();
         world.clusters[SHOP].spec.tls = true;

@@ -2,42 +2,27 @@
 
 use tenure_control_model::{Change, ClusterState, Replica, ReplicaState, Write};
 
-use super::View;
-use super::view::change;
+use crate::view::View;
 
-pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
+pub(super) fn plan(view: &View) -> Vec<Change> {
     let is_leaving = |replica: &&Replica| replica.state == ReplicaState::Leaving;
-    let leaving = view.world.replicas.iter().filter(is_leaving);
+    let leaving = view.replicas.iter().filter(is_leaving);
     // Replicas of a deleted cluster are removed with the cluster.
     let remaining = leaving.filter(|replica| {
         let shard = view.shard(replica.shard);
         let cluster = shard.and_then(|shard| view.cluster(shard.cluster));
         cluster.is_some_and(|cluster| cluster.state != ClusterState::Deleting)
     });
-    let removed = remaining.filter(|replica| is_removed(view, replica));
+    let removed = remaining.filter(|replica| view.is_removed(replica));
     removed
-        .map(|replica| change(Write::DeleteReplica(replica.shard, replica.node, replica.revision)))
+        .map(|replica| Change::from(Write::DeleteReplica(replica.shard, replica.node, replica.revision)))
         .collect()
-}
-
-/// Whether the node of a leaving replica reports that it no longer hosts it.
-pub(super) fn is_removed(view: &View<'_>, replica: &Replica) -> bool {
-    let Some(shard) = view.shard(replica.shard) else {
-        return true;
-    };
-    view.report_of(replica.node).is_some_and(|report| {
-        let is_hosted = report.replicas.iter().any(|seen| seen.stream == shard.stream);
-        // The report must be from after the node was told to remove the replica. Its time alone is not enough, because the clock may have
-        // been set back. Its generation alone is not enough either: while other changes go on, every report is behind.
-        let is_recent_enough = report.at > replica.since || report.generation == view.world.generation;
-        is_recent_enough && !is_hosted
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{NOW, before, observed, report, world};
     use tenure_types::NodeId;
 

@@ -2,19 +2,14 @@
 
 use tenure_control_model::{Change, Event, Shard, Write};
 
-use super::View;
-use super::view::{change, put_shard};
 use crate::show::data_node;
+use crate::view::View;
 
-pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
-    view.world
-        .shards
-        .iter()
-        .filter_map(|shard| updated(view, shard))
-        .collect()
+pub(super) fn plan(view: &View) -> Vec<Change> {
+    view.shards.iter().filter_map(|shard| updated(view, shard)).collect()
 }
 
-fn updated(view: &View<'_>, shard: &Shard) -> Option<Change> {
+fn updated(view: &View, shard: &Shard) -> Option<Change> {
     let (epoch, owner) = view.stream(shard)?.owned?;
     if shard.owned.is_some_and(|(known, _)| known >= epoch) {
         return None;
@@ -42,13 +37,13 @@ fn updated(view: &View<'_>, shard: &Shard) -> Option<Change> {
         owned: Some((epoch, owner)),
         ..shard.clone()
     };
-    Some(change(put_shard(shard)).with(Write::AddEvent(event)))
+    Some(Change::from(Write::shard(shard)).with(Write::AddEvent(event)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{observed, owner, stream, world};
     use tenure_types::Epoch;
 

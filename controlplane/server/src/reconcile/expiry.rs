@@ -7,9 +7,8 @@ use std::time::Duration;
 use tenure_control_model::{Change, Event, Write};
 use tenure_types::NodeId;
 
-use super::View;
-use super::view::change;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Remaining validity from which an event is added.
 const SOON: Duration = Duration::from_secs(30 * DAY_SECONDS);
@@ -23,9 +22,9 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let mut changes = Vec::new();
-        for node in view.world.nodes.iter().filter(|node| view.is_alive(node.id)) {
+        for node in view.nodes.iter().filter(|node| view.is_alive(node.id)) {
             let Some(expires_at) = node.certificate_expires_at else {
                 continue;
             };
@@ -45,7 +44,7 @@ impl Expiry {
                 node: Some(node.id),
                 ..view.event("certificate-expiring", None, message)
             };
-            changes.push(change(Write::AddEvent(event)));
+            changes.push(Change::from(Write::AddEvent(event)));
         }
         changes
     }
@@ -54,7 +53,7 @@ impl Expiry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{NOW, observed, world};
     use tenure_types::WallTime;
 

@@ -16,10 +16,11 @@ use tenure_types::{Epoch, LeaseLength, Lsn, NodeId, Owner};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::{View, apply};
+use super::apply;
 use crate::observed::since;
 use crate::shared::Shared;
 use crate::show::data_node;
+use crate::view::{View, new_id};
 
 /// Timeout of a fence. After that, its outcome is read from the log.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,11 +41,11 @@ pub(super) struct Failover {
 }
 
 impl Failover {
-    pub(super) async fn act(&mut self, shared: &Shared, view: &View<'_>) -> Result<(), StoreError> {
+    pub(super) async fn act(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
         self.settle(shared, view).await?;
         // One attempt at a time for each shard. A new owner needs no such protection: it is not silent, so it is not fenced.
         let is_settled = |shard: &&Shard| self.unsettled.iter().all(|attempt| attempt.shard != shard.id);
-        let free = view.world.shards.iter().filter(is_settled);
+        let free = view.shards.iter().filter(is_settled);
         let attempts: Vec<_> = free.filter_map(|shard| attempt(view, shard)).collect();
         if attempts.is_empty() {
             return Ok(());
@@ -71,7 +72,7 @@ impl Failover {
     }
 
     /// Finds the outcome of attempts without an answer, including those of earlier processes.
-    async fn settle(&mut self, shared: &Shared, view: &View<'_>) -> Result<(), StoreError> {
+    async fn settle(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
         if !self.has_read_attempts {
             let page = Page {
                 after: None,
@@ -88,7 +89,7 @@ impl Failover {
     }
 
     /// Writes the known outcomes. An attempt is retained until its outcome is written, so that a failed write loses none.
-    async fn write_outcomes(&mut self, shared: &Shared, view: &View<'_>) -> Result<(), StoreError> {
+    async fn write_outcomes(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
         for attempt in self.unsettled.clone() {
             let Some(settled) = settled(view, &attempt) else {
                 continue;
@@ -105,7 +106,7 @@ impl Failover {
 }
 
 /// Returns an attempt with its outcome according to the log. `None` if that is not known yet.
-fn settled(view: &View<'_>, attempt: &FailoverAttempt) -> Option<FailoverAttempt> {
+fn settled(view: &View, attempt: &FailoverAttempt) -> Option<FailoverAttempt> {
     if attempt.outcome != FailoverOutcome::Unknown {
         return Some(attempt.clone());
     }
@@ -134,7 +135,7 @@ fn settled(view: &View<'_>, attempt: &FailoverAttempt) -> Option<FailoverAttempt
 }
 
 /// Returns the attempt that a shard needs, if any.
-fn attempt(view: &View<'_>, shard: &Shard) -> Option<(FailoverAttempt, LeaseLength)> {
+fn attempt(view: &View, shard: &Shard) -> Option<(FailoverAttempt, LeaseLength)> {
     let cluster = view.cluster(shard.cluster)?;
     if cluster.state == ClusterState::Deleting {
         return None;
@@ -144,7 +145,7 @@ fn attempt(view: &View<'_>, shard: &Shard) -> Option<(FailoverAttempt, LeaseLeng
     let reason = reason(seen, lease)?;
     let to = choose(view, shard, seen, owner, lease)?;
     let attempt = FailoverAttempt {
-        id: FailoverId::new(view.new_id()),
+        id: FailoverId::new(new_id()),
         shard: shard.id,
         expect,
         to,
@@ -171,15 +172,15 @@ pub(crate) fn fence_after(lease: LeaseLength) -> Duration {
 /// Chooses the next owner of a shard. It must have all records; after three leases of silence the most advanced replica is enough. Among
 /// equals the order is: another node than the owner's, no replica with an older engine left behind, the preferred node, another zone than
 /// the owner's. While a replica with an older engine catches up, those with newer engines have to wait.
-fn choose(view: &View<'_>, shard: &Shard, seen: &StreamSeen, owner: Owner, lease: LeaseLength) -> Option<Owner> {
-    let followers = view.wanted_of(shard.id).filter_map(|replica| {
+fn choose(view: &View, shard: &Shard, seen: &StreamSeen, owner: Owner, lease: LeaseLength) -> Option<Owner> {
+    let followers = view.members_of(shard.id).filter_map(|replica| {
         let seen = view.seen(shard, replica.node)?;
         let is_another_incarnation = replica.node != owner.node || seen.incarnation != owner.incarnation;
         (seen.standing == Standing::Replica && is_another_incarnation).then_some((replica.node, seen))
     });
     let followers: Vec<_> = followers.collect();
     let may_own = |node: NodeId| node != owner.node && followers.iter().any(|(follower, _)| *follower == node);
-    let is_newer = |node: NodeId| view.world.left_behind(shard, node, may_own).is_some();
+    let is_newer = |node: NodeId| view.left_behind(shard, node, may_own).is_some();
     let may_lack_records = seen.silent >= lease.as_duration() * 3;
     // The epoch was released for the preferred node, which may still be reading its last records.
     let is_reserved = seen.released && shard.give_up.is_some() && seen.silent < fence_after(lease);
@@ -187,7 +188,7 @@ fn choose(view: &View<'_>, shard: &Shard, seen: &StreamSeen, owner: Owner, lease
         .iter()
         .filter(|(node, _)| !is_reserved || *node == shard.preferred)
         .filter(|(node, replica)| may_lack_records || (replica.lsn >= seen.tail && !is_newer(*node)));
-    let zone = |node: NodeId| view.node(node).map(|node| node.zone.as_str());
+    let zone = |node: NodeId| view.zone_of(node);
     let best = candidates.max_by_key(|(node, replica)| {
         (
             Lsn::count(replica.lsn),
@@ -201,7 +202,7 @@ fn choose(view: &View<'_>, shard: &Shard, seen: &StreamSeen, owner: Owner, lease
     best.map(|(node, replica)| Owner::new(*node, replica.incarnation))
 }
 
-async fn fence(shared: &Shared, view: &View<'_>, attempt: FailoverAttempt, lease: LeaseLength) -> FailoverAttempt {
+async fn fence(shared: &Shared, view: &View, attempt: FailoverAttempt, lease: LeaseLength) -> FailoverAttempt {
     let Some(shard) = view.shard(attempt.shard) else {
         return attempt;
     };
@@ -226,7 +227,7 @@ async fn fence(shared: &Shared, view: &View<'_>, attempt: FailoverAttempt, lease
 }
 
 /// Returns the change that writes the outcome, with an event for a success.
-fn outcome(view: &View<'_>, attempt: FailoverAttempt) -> Change {
+fn outcome(view: &View, attempt: FailoverAttempt) -> Change {
     let event = |epoch: Epoch| {
         let shard = view.shard(attempt.shard)?;
         let reason = match attempt.reason {
@@ -254,7 +255,7 @@ fn outcome(view: &View<'_>, attempt: FailoverAttempt) -> Change {
 mod tests {
     use super::*;
     use crate::observed::Observed;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{L, NOW, before, incarnation, observed, owner, replica_of, seen, stream, world};
     use tenure_control_model::{ReplicaSeen, ShardId, World};
 

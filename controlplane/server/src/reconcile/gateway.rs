@@ -5,22 +5,21 @@ use std::collections::BTreeSet;
 
 use tenure_control_model::{Change, Gateway, Write};
 
-use super::View;
-use super::view::change;
+use crate::view::View;
 
-pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
-    let nodes: BTreeSet<_> = view.world.nodes.iter().map(|node| node.host).collect();
+pub(super) fn plan(view: &View) -> Vec<Change> {
+    let nodes: BTreeSet<_> = view.nodes.iter().map(|node| node.host).collect();
     let gateway = Gateway {
         host: view.options.clients.host.clone(),
         shared_port: view.options.clients.shared_port,
         nodes: nodes.into_iter().collect(),
-        last_port: view.world.gateway.last_port,
+        last_port: view.gateway.last_port,
     };
-    if gateway == view.world.gateway {
+    if gateway == view.gateway {
         return Vec::new();
     }
     // A cluster that was created meanwhile has changed `last_port`.
-    let unchanged = change(Write::ExpectGeneration(view.world.generation));
+    let unchanged = Change::from(Write::ExpectGeneration(view.generation));
     vec![unchanged.with(Write::PutGateway(gateway))]
 }
 
@@ -28,7 +27,7 @@ pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
 mod tests {
     use super::*;
     use crate::Clients;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{observed, world};
 
     #[test]

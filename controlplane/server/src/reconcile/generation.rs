@@ -10,9 +10,8 @@ use tenure_control_model::{Change, Event, Write};
 use tenure_types::NodeId;
 use tracing::error;
 
-use super::View;
-use super::view::change;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Time in which all live nodes have reported after a start. They report at least every two seconds.
 const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,25 +28,21 @@ pub(super) struct Generation {
 impl Generation {
     /// Whether the desired state of nodes may change, which creates a new generation. Not right after a start: the
     /// generations of the nodes are not known yet.
-    pub(super) fn may_change(&mut self, view: &View<'_>) -> bool {
-        let mut nodes = view.world.nodes.iter();
+    pub(super) fn may_change(&mut self, view: &View) -> bool {
+        let mut nodes = view.nodes.iter();
         self.has_reports |=
             view.watching_for >= FIRST_REPORTS_TIMEOUT || nodes.all(|node| view.report_of(node.id).is_some());
-        self.has_reports && view.world.outrun_by().is_none()
+        self.has_reports && view.outrun_by().is_none()
     }
 
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
-        let ahead = view
-            .world
-            .reports
-            .iter()
-            .filter(|report| report.generation > view.world.generation);
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
+        let ahead = view.reports.iter().filter(|report| report.generation > view.generation);
         let mut changes = Vec::new();
         for report in ahead {
             if !self.ahead.insert(report.node) {
                 continue;
             }
-            let (node, reported, known) = (data_node(report.node), report.generation, view.world.generation);
+            let (node, reported, known) = (data_node(report.node), report.generation, view.generation);
             error!(%node, reported, known, "a node has a newer generation than the database, which may be an older copy");
             let message = format!(
                 "{node} has generation {reported} of its desired state, but this database is at {known}, so it seems \
@@ -58,7 +53,7 @@ impl Generation {
                 node: Some(report.node),
                 ..view.event("database-behind", None, message)
             };
-            changes.push(change(Write::AddEvent(event)));
+            changes.push(Change::from(Write::AddEvent(event)));
         }
         changes
     }
@@ -67,7 +62,7 @@ impl Generation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{observed, world};
     use tenure_control_model::World;
 

@@ -9,8 +9,7 @@ use tenure_control_model::{Change, Write};
 use tenure_log::LogStatus;
 use tenure_types::{BootTime, GroupId, NodeId};
 
-use super::View;
-use super::view::change;
+use crate::view::View;
 
 /// Minimum duration of a problem that causes an event.
 const EVENT_AFTER: Duration = Duration::from_secs(3);
@@ -58,7 +57,7 @@ impl Problem {
 }
 
 impl LogNodes {
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let Some(log) = &view.observed.log else {
             return Vec::new();
         };
@@ -78,7 +77,7 @@ impl LogNodes {
                 events.push(problem.begin_event());
             }
         }
-        let event = |(kind, message)| change(Write::AddEvent(view.event(kind, None, message)));
+        let event = |(kind, message)| Change::from(Write::AddEvent(view.event(kind, None, message)));
         events.into_iter().map(event).collect()
     }
 }
@@ -88,7 +87,7 @@ mod tests {
     use tenure_log::GroupStatus;
 
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{observed, world};
 
     #[test]

@@ -8,9 +8,8 @@ use std::time::Duration;
 use tenure_control_model::{Change, Event, Node, Write};
 use tenure_types::{BootTime, NodeId, WallTime};
 
-use super::View;
-use super::view::change;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Maximum gap between two passes. A larger one means that this process was suspended.
 const PASS_GAP_MAX: Duration = Duration::from_secs(2);
@@ -59,9 +58,9 @@ impl Presence {
         self.last_pass = None;
     }
 
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let mut changes = Vec::new();
-        for node in &view.world.nodes {
+        for node in &view.nodes {
             let is_alive = view.is_alive(node.id);
             let (kind, message) = match (self.alive.insert(node.id, is_alive), is_alive) {
                 (Some(true), false) => ("node-lost", "is not responding"),
@@ -72,7 +71,7 @@ impl Presence {
                 node: Some(node.id),
                 ..view.event(kind, None, format!("{} {message}", data_node(node.id)))
             };
-            changes.push(change(Write::AddEvent(event)));
+            changes.push(Change::from(Write::AddEvent(event)));
         }
         changes
     }
@@ -81,7 +80,7 @@ impl Presence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{before, observed, world};
 
     #[test]

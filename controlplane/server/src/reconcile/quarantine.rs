@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tenure_control_model::{Attachment, Change, Cluster, ClusterId, Event, Write};
 use tenure_types::{NodeId, TenantId};
 
-use super::View;
-use super::view::change;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Plugin of a cluster on a node.
 type PluginOnNode = (NodeId, ClusterId, String);
@@ -23,7 +22,7 @@ pub(super) struct Quarantine {
 }
 
 impl Quarantine {
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let attached = attached(view);
         let attached_keys: BTreeSet<_> = attached
             .values()
@@ -32,7 +31,7 @@ impl Quarantine {
         self.known
             .retain(|(_, cluster, name), _| attached_keys.contains(&(*cluster, name.as_str())));
         let mut changes = Vec::new();
-        let reports = view.world.nodes.iter().filter_map(|node| view.report_of(node.id));
+        let reports = view.nodes.iter().filter_map(|node| view.report_of(node.id));
         for (node, seen) in reports.flat_map(|report| report.plugins.iter().map(move |seen| (report.node, seen))) {
             let Some((cluster, attachment)) = attached.get(&(seen.tenant, &*seen.cluster, &*seen.name)) else {
                 continue;
@@ -46,7 +45,7 @@ impl Quarantine {
             // A plugin that is first reported in quarantine was put there since it was attached.
             if self.has_looked && before.unwrap_or(false) != is_quarantined {
                 let event = event(view, node, cluster, attachment, seen.quarantined.as_deref());
-                changes.push(change(Write::AddEvent(event)));
+                changes.push(Change::from(Write::AddEvent(event)));
             }
         }
         self.has_looked = true;
@@ -57,24 +56,18 @@ impl Quarantine {
 /// Attached plugins by the names that nodes use: number of the tenant, name of the cluster, name of the plugin.
 type Attached<'a> = BTreeMap<(TenantId, &'a str, &'a str), (&'a Cluster, &'a Attachment)>;
 
-fn attached<'a>(view: &View<'a>) -> Attached<'a> {
-    let attachments = view.world.attachments.iter();
+fn attached(view: &View) -> Attached<'_> {
+    let attachments = view.attachments.iter();
     let named = attachments.filter_map(|attachment| {
         let cluster = view.cluster(attachment.cluster)?;
-        let tenant = view.tenant_of(cluster)?;
+        let tenant = view.tenant(cluster.tenant)?;
         let key = (tenant.number, cluster.name.as_str(), attachment.name.as_str());
         Some((key, (cluster, attachment)))
     });
     named.collect()
 }
 
-fn event(
-    view: &View<'_>,
-    node: NodeId,
-    cluster: &Cluster,
-    attachment: &Attachment,
-    quarantined: Option<&str>,
-) -> Event {
+fn event(view: &View, node: NodeId, cluster: &Cluster, attachment: &Attachment, quarantined: Option<&str>) -> Event {
     let Attachment { name, version, .. } = attachment;
     let (node_name, cluster_name) = (data_node(node), &cluster.name);
     let (kind, message) = match quarantined {
@@ -96,7 +89,7 @@ fn event(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{attachment, before, observed, world};
     use tenure_control_model::{PluginSeen, World};
 
@@ -107,7 +100,8 @@ mod tests {
             name: "ratelimit".to_owned(),
             sha256: world.attachments[0].sha256,
             quarantined: quarantined.map(str::to_owned),
-        }];
+        }]
+        .into();
     }
 
     fn events_of(quarantine: &mut Quarantine, world: &World) -> Vec<String> {

@@ -5,7 +5,6 @@
 //! Each pass moves at most one replica. While so many nodes look lost that this process may be cut off itself, it
 //! pauses between two moves, and shards without a live replica go first.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tenure_control_model::{
@@ -15,9 +14,9 @@ use tenure_control_model::{
 use tenure_types::{BootTime, NodeId};
 use tracing::debug;
 
-use super::view::{change, put_replica, put_shard};
-use super::{View, fence_after};
+use super::fence_after;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Pause between two moves while many nodes look lost.
 const BRAKED_PAUSE: Duration = Duration::from_secs(10);
@@ -30,12 +29,12 @@ pub(super) struct Replace {
 }
 
 impl Replace {
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let was_braked = std::mem::replace(&mut self.is_braked, is_braked(view));
         let mut changes = Vec::new();
         if self.is_braked && !was_braked {
             let message = "many data nodes are not responding: their replicas are replaced slowly, one at a time";
-            changes.push(change(Write::AddEvent(view.event(
+            changes.push(Change::from(Write::AddEvent(view.event(
                 "placement-braked",
                 None,
                 message.to_owned(),
@@ -44,10 +43,11 @@ impl Replace {
         let is_pausing = self
             .moved_at
             .is_some_and(|last| view.boot.elapsed_since(last) < BRAKED_PAUSE);
-        if self.is_braked && is_pausing {
+        let has_dead = view.nodes.iter().any(|node| view.is_dead(node.id));
+        if !has_dead || self.is_braked && is_pausing {
             return changes;
         }
-        let lost = view.world.shards.iter().filter_map(|shard| {
+        let lost = view.shards.iter().filter_map(|shard| {
             let cluster = view.cluster(shard.cluster)?;
             let is_present = cluster.state != ClusterState::Deleting;
             Some((cluster, shard, lost(view, shard).filter(|_| is_present)?))
@@ -67,27 +67,23 @@ impl Replace {
 
 /// Whether so many nodes look lost that this process may be cut off from the network. A single lost node never counts,
 /// and neither do lost nodes without replicas.
-pub(super) fn is_braked(view: &View<'_>) -> bool {
-    let wanted = view
-        .world
-        .replicas
-        .iter()
-        .filter(|replica| replica.state == ReplicaState::Wanted);
-    let hosts: BTreeSet<NodeId> = wanted.map(|replica| replica.node).collect();
-    let counts = view.world.nodes.iter().map(|node| node.id);
-    let counts: Vec<NodeId> = counts
-        .filter(|node| hosts.contains(node) || view.is_alive(*node))
-        .collect();
+pub(super) fn is_braked(view: &View) -> bool {
+    let hosts = |node| {
+        view.replicas_on(node)
+            .any(|replica| replica.state == ReplicaState::Wanted)
+    };
+    let counts = view.nodes.iter().map(|node| node.id);
+    let counts: Vec<NodeId> = counts.filter(|node| view.is_alive(*node) || hosts(*node)).collect();
     let dead = counts.iter().filter(|node| view.is_dead(**node)).count();
     dead > 1 && dead * 100 >= counts.len() * usize::from(view.options.brake_percent)
 }
 
-fn has_live_replica(view: &View<'_>, shard: &Shard) -> bool {
-    view.wanted_of(shard.id).any(|replica| view.is_alive(replica.node))
+fn has_live_replica(view: &View, shard: &Shard) -> bool {
+    view.members_of(shard.id).any(|replica| view.is_alive(replica.node))
 }
 
 /// Returns a replica of the shard that has been lost for long enough to be replaced.
-fn lost<'a>(view: &View<'a>, shard: &Shard) -> Option<&'a Replica> {
+fn lost<'a>(view: &'a View, shard: &Shard) -> Option<&'a Replica> {
     let is_silent = is_silent(view, shard)?;
     let after = match (has_live_replica(view, shard), is_silent) {
         (false, true) => view.options.rescue_after,
@@ -100,17 +96,17 @@ fn lost<'a>(view: &View<'a>, shard: &Shard) -> Option<&'a Replica> {
         .map(|(_, owner)| owner.node);
     // An owner that only this process cannot reach may still serve clients. They would not be sent to it any more if its replica left.
     let serves = |replica: &Replica| Some(replica.node) == owner && !is_silent;
-    let mut lost = view.wanted_of(shard.id).filter(|replica| view.is_dead(replica.node));
+    let mut lost = view.members_of(shard.id).filter(|replica| view.is_dead(replica.node));
     lost.find(|replica| !serves(replica) && view.silence_of(replica.node) > after)
 }
 
 /// Whether the log has not heard from the owner for so long that it may be fenced. `None` if the log does not answer.
-fn is_silent(view: &View<'_>, shard: &Shard) -> Option<bool> {
+fn is_silent(view: &View, shard: &Shard) -> Option<bool> {
     let seen = view.stream(shard)?;
     Some(seen.lease.is_none_or(|lease| seen.silent >= fence_after(lease)))
 }
 
-fn moved(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Replica) -> Option<Change> {
+fn moved(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica) -> Option<Change> {
     let placed = match place(view, cluster, shard, replica) {
         Ok(placed) => placed,
         Err(no_capacity) => {
@@ -145,11 +141,11 @@ fn moved(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Replica) -
     };
     let preferred = preferred(view, shard, replica.node, placed.node);
     let mut change = Change::default()
-        .with(Write::ExpectGeneration(view.world.generation))
-        .with(put_replica(old))
+        .with(Write::ExpectGeneration(view.generation))
+        .with(Write::replica(old))
         .with(Write::PutReplica(new, Expect::Absent));
     if preferred != shard.preferred {
-        change = change.with(put_shard(Shard {
+        change = change.with(Write::shard(Shard {
             preferred,
             ..shard.clone()
         }));
@@ -158,9 +154,9 @@ fn moved(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Replica) -
 }
 
 /// Finds a node for the new replica, in a zone of its own if possible.
-fn place(view: &View<'_>, cluster: &Cluster, shard: &Shard, lost: &Replica) -> Result<Placed, NoCapacity> {
-    let inventory = Inventory::of(view.world, |node| view.is_alive(node.id));
-    let remaining = view.wanted_of(shard.id).map(|replica| replica.node);
+fn place(view: &View, cluster: &Cluster, shard: &Shard, lost: &Replica) -> Result<Placed, NoCapacity> {
+    let inventory = Inventory::of(view, |node| view.is_alive(node.id));
+    let remaining = view.members_of(shard.id).map(|replica| replica.node);
     let remaining: Vec<NodeId> = remaining.filter(|node| *node != lost.node).collect();
     let excluded: Vec<NodeId> = view
         .replicas_of(shard.id)
@@ -168,7 +164,7 @@ fn place(view: &View<'_>, cluster: &Cluster, shard: &Shard, lost: &Replica) -> R
         .filter(|node| !remaining.contains(node))
         .collect();
     let ask = PlacementRequest {
-        engine_min: view.world.engine_needed(shard),
+        engine_min: view.engine_needed(shard),
         ..PlacementRequest::of(cluster)
     };
     replacement(&inventory, &ask, &remaining, &excluded).or_else(|_| {
@@ -181,11 +177,11 @@ fn place(view: &View<'_>, cluster: &Cluster, shard: &Shard, lost: &Replica) -> R
 }
 
 /// Returns the preferred primary: the same as before, unless it is lost.
-fn preferred(view: &View<'_>, shard: &Shard, lost: NodeId, new: NodeId) -> NodeId {
+fn preferred(view: &View, shard: &Shard, lost: NodeId, new: NodeId) -> NodeId {
     if shard.preferred != lost {
         return shard.preferred;
     }
-    let remaining = view.wanted_of(shard.id).map(|replica| replica.node);
+    let remaining = view.members_of(shard.id).map(|replica| replica.node);
     let alive: Vec<_> = remaining.filter(|node| *node != lost && view.is_alive(*node)).collect();
     let owner = view.stream(shard).and_then(|seen| seen.owned);
     let owner = owner.map(|(_, owner)| owner.node).filter(|owner| alive.contains(owner));
@@ -196,7 +192,7 @@ fn preferred(view: &View<'_>, shard: &Shard, lost: NodeId, new: NodeId) -> NodeI
 mod tests {
     use super::*;
     use crate::observed::Observed;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{before, observed, owner, replica_of, stream, world};
     use tenure_control_model::{Node, World};
     use tenure_types::Epoch;
@@ -305,13 +301,14 @@ mod tests {
     #[test]
     fn under_the_brake_shards_without_a_live_replica_go_first() {
         let (mut world, mut observed) = (world(), observed());
+        let third = world.nodes[2].clone();
         world.nodes.push(Node {
             id: NodeId::new(4),
             zone: "zone-4".to_owned(),
             host: [127, 0, 0, 2].into(),
-            ..world.nodes[2].clone()
+            ..third
         });
-        world.replicas = vec![replica_of(1, 1), replica_of(1, 3), replica_of(2, 2)];
+        world.replicas = vec![replica_of(1, 1), replica_of(1, 3), replica_of(2, 2)].into();
         for node in [0, 1] {
             world.nodes[node].seen_at = before(300_001);
         }
@@ -325,7 +322,7 @@ mod tests {
     #[test]
     fn a_node_is_lost_only_after_this_process_has_waited_for_it() {
         let (mut world, observed, options) = (world(), observed(), Options::default());
-        for node in &mut world.nodes {
+        for node in world.nodes.iter_mut() {
             node.seen_at = before(60_000);
         }
         let mut view = View::of(&world, &observed, &options);

@@ -3,35 +3,33 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tenure_control_model::{Change, Cluster, Write};
+use tenure_control_model::{Change, Write};
+use tenure_types::{StreamId, WallTime};
 
-use super::View;
 use crate::observed::since;
+use crate::view::View;
 
 /// Minimum time between two values that are stored.
 const INTERVAL: Duration = Duration::from_secs(3600);
 
-pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
-    let seen = view.world.reports.iter().flat_map(|report| &report.replicas);
+pub(super) fn plan(view: &View) -> Vec<Change> {
+    let seen = view.reports.iter().flat_map(|report| &report.replicas);
     let mut streams = BTreeMap::new();
     for (stream, at) in seen.filter_map(|seen| Some((seen.stream, seen.slots_crossed_at?))) {
         let newest = streams.entry(stream).or_insert(at);
         *newest = at.max(*newest);
     }
     // Only clusters with a single shard permit it.
-    let shards = view.world.shards.iter();
-    let crossed: BTreeMap<_, _> = shards
-        .filter_map(|shard| Some((shard.cluster, *streams.get(&shard.stream)?)))
-        .collect();
-    let news = |cluster: &Cluster| {
+    let news = |(stream, at): (StreamId, WallTime)| {
+        let cluster = view.cluster(view.shard_of(stream)?.cluster)?;
         // The clock of the node may be ahead.
-        let at = (*crossed.get(&cluster.id)?).min(view.now);
+        let at = at.min(view.now);
         let is_news = cluster
             .slots_crossed_at
             .is_none_or(|known| since(known, at) >= INTERVAL);
         is_news.then_some(Write::PutSlotsCrossed(cluster.id, at))
     };
-    let writes: Vec<_> = view.world.clusters.iter().filter_map(news).collect();
+    let writes: Vec<_> = streams.into_iter().filter_map(news).collect();
     if writes.is_empty() {
         return Vec::new();
     }
@@ -41,7 +39,7 @@ pub(super) fn plan(view: &View<'_>) -> Vec<Change> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{NOW, SHOP, before, observed, world};
 
     #[test]

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use tenure_control_model::{
-    Beginning, Change, Expect, FailoverAttempt, FailoverOutcome, Node, Operation, OperationId, OperationKind,
-    OperationState, Origin, Revision, Snapshotter, Standing, Step, StepState, World, Write,
+    Beginning, Change, Expect, FailoverAttempt, FailoverOutcome, Node, Operation, OperationState, Origin, Snapshotter,
+    Standing, World, Write,
 };
 use tenure_control_store::{Page, SqliteStore, Store, StoreError};
 use tenure_log::{
@@ -22,11 +22,16 @@ use super::Reconcilers;
 use crate::authority::Authority;
 use crate::observe::observe_once;
 use crate::observed::Observed;
-use crate::shared::{Options, Shared};
+use crate::operations::create_snapshots::CreateSnapshots;
+use crate::operations::delete_cluster::DeleteCluster;
+use crate::operations::verify_log::VerifyLog;
+use crate::options::Options;
+use crate::shared::Shared;
 use crate::testing::store::{Fate, FaultyStore};
 use crate::testing::{
     FakePluginCheck, L, create_stream, operation, owner, report, rows, saved, seen, snapshotter, stream, world,
 };
+use crate::workflow::Workflow;
 
 /// Log that records the stored failover attempts at each fence, and can damage what is read.
 struct RecordingLog {
@@ -221,9 +226,10 @@ impl Platform {
             report(2, vec![follows, seen(2, 2, Standing::Primary)]),
             report(3, Vec::new()),
         ];
-        let nodes: Vec<_> = reports.iter().map(|report| report.node).collect();
-        self.store.renew_nodes(&nodes, now).await.unwrap();
-        let writes = reports.map(|report| Write::PutReport(at(report))).into();
+        let writes = |report: tenure_control_model::NodeReport| {
+            [Write::RenewNode(report.node, now), Write::PutReport(at(report))]
+        };
+        let writes = reports.into_iter().flat_map(writes).collect();
         self.store.apply(Change { writes }).await.unwrap();
     }
 }
@@ -231,7 +237,7 @@ impl Platform {
 /// Writes the fixtures to the database. All nodes have reported just now.
 async fn write(store: &SqliteStore, world: &World, now: WallTime) {
     let mut world = world.clone();
-    for node in &mut world.nodes {
+    for node in world.nodes.iter_mut() {
         node.seen_at = now;
     }
     store.apply(rows(&world)).await.unwrap();
@@ -372,26 +378,22 @@ async fn an_older_copy_of_the_database_creates_generations_only_once_accepted() 
     assert_eq!(generation(&platform).await, 9);
 }
 
+/// Starts an operation. All nodes report that they host nothing.
+async fn started(platform: &Platform, workflow: &impl Workflow) -> Operation {
+    let (operation, at) = (operation(workflow), platform.clock.wall());
+    let reported = |node| tenure_control_model::NodeReport {
+        at,
+        generation: 0,
+        ..report(node, Vec::new())
+    };
+    let mut writes = Vec::from([1, 2, 3].map(reported).map(Write::PutReport));
+    writes.push(Write::PutOperation(operation.clone(), Expect::Absent));
+    platform.store.apply(Change { writes }).await.unwrap();
+    operation
+}
+
 async fn verified(platform: &mut Platform) -> Operation {
-    let step = Step {
-        name: "read streams".to_owned(),
-        state: StepState::Pending,
-        detail: String::new(),
-    };
-    let operation = Operation {
-        id: OperationId::new(1),
-        tenant: None,
-        cluster: None,
-        kind: OperationKind::VerifyLog,
-        state: OperationState::Pending,
-        steps: vec![step],
-        error: None,
-        created_at: platform.clock.wall(),
-        finished_at: None,
-        revision: Revision::FIRST,
-    };
-    let requested = Change::default().with(Write::PutOperation(operation.clone(), Expect::Absent));
-    platform.store.apply(requested).await.unwrap();
+    let operation = started(platform, &VerifyLog {}).await;
     loop {
         platform.pass().await;
         let operation = platform.store.operation(operation.id).await.unwrap().unwrap();
@@ -440,11 +442,14 @@ async fn a_restore_survives_every_write_that_fails() {
     let mut shard = platform.store.world().await.unwrap().shards.remove(0);
     let origin = Origin::RdbFile("imports/a.rdb".to_owned());
     shard.beginning = Beginning::Restoring(origin);
+    let mut cluster = platform.store.world().await.unwrap().clusters.remove(0);
+    cluster.state = tenure_control_model::ClusterState::Creating;
     let expect = Expect::Revision(shard.revision);
     let begun_from = platform.clock.wall();
-    let mut requested = operation(OperationKind::CreateSnapshots { begun_from });
+    let mut requested = operation(&CreateSnapshots { begun_from });
     requested.created_at = begun_from;
     let change = Change::default()
+        .with(Write::cluster(cluster))
         .with(Write::PutShard(shard, expect))
         .with(Write::PutOperation(requested.clone(), Expect::Absent));
     platform.store.apply(change).await.unwrap();
@@ -480,4 +485,62 @@ async fn a_restore_survives_every_write_that_fails() {
     assert!(world.generation > generation, "nodes are sent a new state");
     let done = platform.store.operation(requested.id).await.unwrap().unwrap();
     assert_eq!(done.state, OperationState::Succeeded);
+}
+
+/// Starts the deletion of `shop`, whose nodes have removed it.
+async fn deleting(platform: &Platform) -> Operation {
+    let mut cluster = platform.store.world().await.unwrap().clusters.remove(0);
+    cluster.state = tenure_control_model::ClusterState::Deleting;
+    let mut writes = vec![Write::cluster(cluster)];
+    for mut replica in platform.store.world().await.unwrap().replicas {
+        (replica.state, replica.since) = (
+            tenure_control_model::ReplicaState::Leaving,
+            WallTime::from_unix_millis(0),
+        );
+        writes.push(Write::replica(replica));
+    }
+    platform.store.apply(Change { writes }).await.unwrap();
+    started(platform, &DeleteCluster {}).await
+}
+
+async fn owned_streams(platform: &Platform) -> usize {
+    let streams = observe_once(&platform.shared, &[1, 2].map(stream)).await;
+    streams.values().filter(|seen| seen.owned.is_some()).count()
+}
+
+#[tokio::test]
+async fn a_deletion_ends_after_a_restart_at_any_pass() {
+    for restart_at in 0..3 {
+        let mut platform = Platform::new(false).await;
+        let operation = deleting(&platform).await;
+        let mut passes = 0;
+        while !platform.store.world().await.unwrap().operations.is_empty() {
+            if passes == restart_at {
+                platform.restart();
+            }
+            platform.pass().await;
+            passes += 1;
+        }
+        let ended = platform.store.operation(operation.id).await.unwrap().unwrap();
+        assert_eq!(ended.state, OperationState::Succeeded);
+        assert_eq!(platform.store.world().await.unwrap().clusters, []);
+        assert_eq!(owned_streams(&platform).await, 0);
+        assert_eq!(platform.event_messages("cluster-deleted").await.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn an_older_copy_of_the_database_deletes_no_streams() {
+    let mut platform = Platform::new(false).await;
+    deleting(&platform).await;
+    let ahead = tenure_control_model::NodeReport {
+        at: platform.clock.wall(),
+        generation: 99,
+        ..report(3, Vec::new())
+    };
+    platform.store.apply(Write::PutReport(ahead).into()).await.unwrap();
+    for _ in 0..5 {
+        platform.pass().await;
+    }
+    assert_eq!(owned_streams(&platform).await, 2);
 }

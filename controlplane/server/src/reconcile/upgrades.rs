@@ -9,13 +9,12 @@ use tenure_control_model::{Change, Event, Node, ReplicaSeen, Standing, Write};
 use tenure_types::NodeId;
 use tenure_wire::control_v1::{Engines, NodeEngine};
 
-use super::View;
 use super::replace::is_braked;
-use super::view::change;
 use crate::show::data_node;
+use crate::view::View;
 
 /// Returns the engines of all nodes that are not lost, for the nodes.
-pub(super) fn engines(view: &View<'_>) -> Engines {
+pub(super) fn engines(view: &View) -> Engines {
     // A node that only this process cannot reach may still follow the log and take a shard. It counts as lost when its
     // replicas are replaced.
     let is_lost = |node: &Node| view.is_dead(node.id) && view.silence_of(node.id) > view.options.replace_after;
@@ -26,7 +25,7 @@ pub(super) fn engines(view: &View<'_>) -> Engines {
         // Twice the node lease, so that a slow node does not appear and disappear in the topology that clients see.
         is_silent: !may_be_cut_off && view.is_dead(node.id) && view.silence_of(node.id) > view.options.node_lease * 2,
     };
-    let nodes = view.world.nodes.iter().filter(|node| may_be_cut_off || !is_lost(node));
+    let nodes = view.nodes.iter().filter(|node| may_be_cut_off || !is_lost(node));
     Engines {
         nodes: nodes.map(engine).collect(),
     }
@@ -40,9 +39,9 @@ pub(super) struct Upgrades {
 }
 
 impl Upgrades {
-    pub(super) fn plan(&mut self, view: &View<'_>) -> Vec<Change> {
+    pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let mut changes = Vec::new();
-        for node in view.world.nodes.iter().map(|node| node.id) {
+        for node in view.nodes.iter().map(|node| node.id) {
             // The state of a silent node is unknown.
             let Some(report) = view.report_of(node) else {
                 continue;
@@ -59,27 +58,27 @@ impl Upgrades {
     }
 }
 
-fn event(view: &View<'_>, node: NodeId, shards: usize) -> Change {
+fn event(view: &View, node: NodeId, shards: usize) -> Change {
     let name = data_node(node);
     let message = format!("{name} cannot follow {shards} of its shards, which a newer engine writes: upgrade {name}");
     let event = Event {
         node: Some(node),
         ..view.event("node-outdated", None, message)
     };
-    change(Write::AddEvent(event))
+    Change::from(Write::AddEvent(event))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{before, observed, replica_of, seen, world};
     use tenure_control_model::{LeftBehind, World};
 
     #[test]
     fn nodes_are_sent_the_engines_of_all_nodes_that_are_not_lost() {
         let (observed, options) = (observed(), Options::default());
-        let sent = |view: &View<'_>| {
+        let sent = |view: &View| {
             let nodes = engines(view).nodes.into_iter();
             nodes.map(|node| (node.node, node.engine_version)).collect::<Vec<_>>()
         };

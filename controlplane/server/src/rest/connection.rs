@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 use tower::Layer;
 
-use super::rate::Caller;
+use crate::service::rate::Caller;
 
 /// Limits on connections.
 #[derive(Debug, Clone, Copy)]

@@ -1,117 +1,190 @@
 //! OpenAPI document of the REST API: served as `GET /openapi.json`, and committed as `api/admin/openapi.json`.
-//! Authentication, problems and `Idempotency-Key` apply to all endpoints. They are defined once here and added to each.
+//! Made from the routes and the descriptions of their requests. Authentication, problems and `Idempotency-Key` apply to all of them.
 
-use axum::http::StatusCode;
-use tenure_admin::{PROBLEM_JSON, Problem};
+use axum::http::{Method, StatusCode};
+use tenure_admin::{PROBLEM_JSON, Problem, WASM};
 use utoipa::openapi::header::HeaderBuilder;
-use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn, PathItem};
-use utoipa::openapi::schema::{ObjectBuilder, Type};
+use utoipa::openapi::path::{HttpMethod, OperationBuilder, ParameterBuilder, ParameterIn};
+use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    Components, ContentBuilder, InfoBuilder, LicenseBuilder, OpenApi, Ref, RefOr, Required, ResponseBuilder,
+    Components, Content, InfoBuilder, KnownFormat, LicenseBuilder, ObjectBuilder, OpenApi, Paths, Ref, RefOr, Required,
+    ResponseBuilder, Schema, SchemaFormat, Type,
 };
 use utoipa::{PartialSchema, ToSchema};
 
-const SCHEME: &str = "apiKey";
-const READS: [u16; 6] = [400, 401, 403, 404, 429, 503];
-const CHANGES: [u16; 10] = [400, 401, 403, 404, 408, 409, 413, 415, 429, 503];
+use super::gate::JSON;
+use super::health::Health;
+use super::routes::{ROUTES, Route};
+use crate::service::{Argument, Body, Form, Reply, Schemas, Shape};
 
-/// Returns the document without paths.
-pub(super) fn head() -> OpenApi {
+const SCHEME: &str = "apiKey";
+const READS: [u16; 7] = [400, 401, 403, 404, 429, 500, 503];
+const CHANGES: [u16; 4] = [408, 409, 413, 415];
+
+const IDEMPOTENCY_KEY: &str =
+    "1 to 255 visible ASCII characters. A request repeated with the same key within 24 hours is carried out only once.";
+
+/// Description of the variable part of a path that follows each collection.
+const COLLECTIONS: [(&str, &str); 8] = [
+    ("tenants", "The tenant's name."),
+    ("clusters", "The cluster's name."),
+    ("shards", "The shard's name, such as `0001`."),
+    ("plugins", "The plugin's name."),
+    ("versions", "The version, such as `1.0.2`."),
+    ("api-keys", "The key's id, `key_…`."),
+    ("operations", "The operation's id, `op_…`."),
+    ("nodes", "The node's name, such as `data-1`."),
+];
+
+/// Returns the document.
+pub(super) fn document() -> OpenApi {
+    let (mut paths, mut schemas) = (Paths::new(), Schemas::new());
+    Shape::of::<Problem>().0(&mut schemas);
+    for (name, summary, reply) in [
+        (
+            "healthz",
+            "Checks whether the process is running.",
+            "The process answers.",
+        ),
+        (
+            "readyz",
+            "Checks whether the database answers.",
+            "The database answers.",
+        ),
+    ] {
+        let operation = OperationBuilder::new()
+            .operation_id(Some(name))
+            .summary(Some(summary))
+            .tag("health");
+        let operation = with_responses(operation, &[Reply::of::<Health>(200, reply)], &[500, 503], &mut schemas);
+        paths.add_path_operation(format!("/{name}"), vec![HttpMethod::Get], operation);
+    }
+    for route in ROUTES {
+        let method = match *route.method {
+            Method::POST => HttpMethod::Post,
+            Method::PUT => HttpMethod::Put,
+            Method::PATCH => HttpMethod::Patch,
+            Method::DELETE => HttpMethod::Delete,
+            _ => HttpMethod::Get,
+        };
+        paths.add_path_operation(route.path, vec![method], operation(route, &mut schemas));
+    }
     let license = LicenseBuilder::new().name("Apache-2.0").identifier(Some("Apache-2.0"));
     let description = "Creates and manages clusters of Tenure. Errors are problem documents (RFC 9457); the meaning \
                        of a `code` never changes. Within /v1 only optional fields, parameters and paths are added.";
     let info = InfoBuilder::new()
         .title("Tenure")
         .version("v1")
-        .description(Some(description))
-        .license(Some(license.build()));
-    OpenApi::new(info.build(), utoipa::openapi::Paths::new())
-}
-
-/// Adds the parts that apply to all endpoints.
-pub(super) fn finish(mut document: OpenApi) -> OpenApi {
-    let bearer = HttpBuilder::new()
-        .scheme(HttpAuthScheme::Bearer)
-        .description(Some("The token of an API key: `tnr_…`."));
+        .description(Some(description));
+    let mut document = OpenApi::new(info.license(Some(license.build())).build(), paths);
+    let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
+    let bearer = bearer.description(Some("The token of an API key: `tnr_…`."));
     let components = document.components.get_or_insert_with(Components::new);
     components.add_security_scheme(SCHEME, SecurityScheme::Http(bearer.build()));
-    let mut schemas = vec![(Problem::name().into_owned(), Problem::schema())];
-    Problem::schemas(&mut schemas);
     components.schemas.extend(schemas);
-    for (path, item) in &mut document.paths.paths {
-        let is_open = !path.starts_with("/v1/");
-        for (method, operation) in operations_of(item) {
-            if is_open {
-                add_problems(operation, &[500, 503]);
-            } else {
-                finish_operation(method, path, operation);
-            }
-        }
-    }
     document
 }
 
-/// Returns the operations of a path with their methods.
-pub(super) fn operations_of(item: &mut PathItem) -> impl Iterator<Item = (&'static str, &mut Operation)> {
-    let operations = [
-        ("GET", &mut item.get),
-        ("POST", &mut item.post),
-        ("PUT", &mut item.put),
-        ("PATCH", &mut item.patch),
-        ("DELETE", &mut item.delete),
-    ];
-    operations
-        .into_iter()
-        .filter_map(|(method, operation)| operation.as_mut().map(|operation| (method, operation)))
+fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
+    let Route {
+        method, path, request, ..
+    } = *route;
+    let mut doc = request.doc.splitn(2, "\n\n");
+    let mut operation = OperationBuilder::new()
+        .operation_id(Some(request.name))
+        .summary(doc.next())
+        .description(doc.next())
+        .tag(route.tag)
+        .security(SecurityRequirement::new(SCHEME, Vec::<String>::new()));
+    for (collection, part) in path.split('/').zip(path.split('/').skip(1)) {
+        if let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
+            let doc = COLLECTIONS
+                .iter()
+                .find(|(known, _)| *known == collection)
+                .map(|(_, doc)| *doc);
+            let parameter = parameter(name, ParameterIn::Path, String::schema(), doc.unwrap_or_default());
+            operation = operation.parameter(parameter.required(Required::True));
+        }
+    }
+    for Argument(name, form, doc) in request.options {
+        let (place, schema) = match form {
+            Form::Text => (ParameterIn::Query, String::schema()),
+            Form::Flag => (ParameterIn::Query, bool::schema()),
+            Form::Count => (ParameterIn::Query, u32::schema()),
+            Form::Etags => (ParameterIn::Header, String::schema()),
+        };
+        operation = operation.parameter(parameter(name, place, schema, doc));
+    }
+    let mut problems = Vec::from(READS);
+    problems.extend(CHANGES.iter().filter(|_| request.is_change));
+    if [Method::POST, Method::PUT, Method::PATCH].contains(method) {
+        problems.push(422);
+        operation = operation.parameter(parameter(
+            "Idempotency-Key",
+            ParameterIn::Header,
+            String::schema(),
+            IDEMPOTENCY_KEY,
+        ));
+    }
+    if request.options.iter().any(|option| option.1 == Form::Etags) {
+        problems.push(412);
+    }
+    problems.extend(request.problems);
+    let body = |media_type, schema, required| {
+        let body = RequestBodyBuilder::new().content(media_type, Content::new(Some(schema)));
+        Some(body.required(Some(required)).build())
+    };
+    let bytes = ObjectBuilder::new().schema_type(Type::String);
+    let bytes = bytes.format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
+    operation = operation.request_body(match request.body {
+        Body::Empty => None,
+        Body::Json(shape) => body(JSON, shape.0(schemas), Required::True),
+        Body::Optional(shape) => body(JSON, shape.0(schemas), Required::False),
+        Body::Module => body(
+            WASM,
+            bytes.description(Some("The module, at most 4 MiB.")).into(),
+            Required::True,
+        ),
+    });
+    with_responses(operation, request.replies, &problems, schemas)
 }
 
-fn finish_operation(method: &str, path: &str, operation: &mut Operation) {
-    operation.security = Some(vec![SecurityRequirement::new(SCHEME, Vec::<String>::new())]);
-    match method {
-        "GET" => add_problems(operation, &READS),
-        _ => add_problems(operation, &CHANGES),
-    }
-    if matches!(method, "POST" | "PUT" | "PATCH") {
-        add_problems(operation, &[422]);
-        let parameter = ParameterBuilder::new()
-            .name("Idempotency-Key")
-            .parameter_in(ParameterIn::Header)
-            .required(Required::False)
-            .description(Some(
-                "1 to 255 visible ASCII characters. A request repeated with the same key within 24 hours is carried out only once.",
-            ))
-            .schema(Some(ObjectBuilder::new().schema_type(Type::String).build()));
-        operation
-            .parameters
-            .get_or_insert_default()
-            .push(RefOr::T(parameter.build()));
-    }
-    if path == "/v1/tenants/{tenant}/clusters" && method == "POST" {
-        add_problems(operation, &[507]);
-    }
-    if matches!(method, "DELETE" | "PUT" | "PATCH") {
-        add_problems(operation, &[412]);
-    }
-    add_problems(operation, &[500]);
+fn parameter(name: &str, place: ParameterIn, schema: RefOr<Schema>, doc: &str) -> ParameterBuilder {
+    let parameter = ParameterBuilder::new().name(name).parameter_in(place);
+    parameter
+        .required(Required::False)
+        .schema(Some(schema))
+        .description(Some(doc))
 }
 
-fn add_problems(operation: &mut Operation, statuses: &[u16]) {
-    for status in statuses {
+fn with_responses(
+    mut operation: OperationBuilder,
+    replies: &[Reply],
+    problems: &[u16],
+    schemas: &mut Schemas,
+) -> OperationBuilder {
+    for Reply(status, doc, shape) in replies {
+        let mut response = ResponseBuilder::new().description(*doc);
+        if let Some(shape) = shape {
+            response = response.content(JSON, Content::new(Some(shape.0(schemas))));
+        }
+        operation = operation.response(status.to_string(), response);
+    }
+    for status in problems {
         let words = StatusCode::from_u16(*status)
             .ok()
             .and_then(|status| status.canonical_reason());
-        let content = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name())));
         let mut response = ResponseBuilder::new()
             .description(words.unwrap_or("Problem"))
-            .content(PROBLEM_JSON, content.build());
+            .content(PROBLEM_JSON, Content::new(Some(Ref::from_schema_name(Problem::name()))));
         if matches!(*status, 429 | 503) {
             let seconds = HeaderBuilder::new()
                 .description(Some("Seconds to wait."))
                 .schema(Some(ObjectBuilder::new().schema_type(Type::Integer).build()));
             response = response.header("Retry-After", seconds.build());
         }
-        let responses = &mut operation.responses.responses;
-        responses.insert(status.to_string(), RefOr::T(response.build()));
+        operation = operation.response(status.to_string(), response);
     }
+    operation
 }

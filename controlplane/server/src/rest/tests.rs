@@ -14,6 +14,7 @@ mod operations;
 mod platform;
 mod plugins;
 mod random_requests;
+mod scale;
 mod snapshots;
 mod surface;
 mod tenants;

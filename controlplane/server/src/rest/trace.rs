@@ -16,13 +16,11 @@ use tokio::time::timeout;
 use tracing::{error, info};
 
 use super::Rest;
-use super::problem::{ApiError, Code};
+use crate::service::{ApiError, Code, truncated};
+use crate::view::new_id;
 
 /// Header with the id of a request, a UUID.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-
-/// Maximum length of a path in the logs, in bytes. All paths of the API are shorter.
-const PATH_BYTES_MAX: usize = 256;
 
 /// Time after which a response is sent without a turn. Bounds the queue, because a connection that has lost its seat may still be in it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,11 +31,12 @@ pub(super) struct Admitted;
 
 /// Middleware around all endpoints.
 pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next) -> Response {
-    let id = uuid::Uuid::from_u128(rest.shared.new_id()).to_string();
+    let shared = &rest.service.shared;
+    let id = uuid::Uuid::from_u128(new_id()).to_string();
     let (method, path) = (request.method().clone(), truncated(request.uri().path()).to_owned());
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let started = rest.shared.clock.boot();
-    // A panic cannot leave a lock in a wrong state: handlers share data only through SQL.
+    let started = shared.clock.boot();
+    // A panic cannot leave a lock in a wrong state: handlers share data only through the store.
     let answered = AssertUnwindSafe(next.run(request)).catch_unwind().await;
     let response = answered.unwrap_or_else(|_| {
         error!(request = %id, "a handler panicked");
@@ -48,9 +47,9 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
         tokio::task::yield_now().await;
     }
     let (response, code) = finish(response, &id, &method);
-    let duration = rest.shared.clock.boot().elapsed_since(started);
+    let duration = shared.clock.boot().elapsed_since(started);
     let route = route.as_ref().map(MatchedPath::as_str);
-    rest.shared
+    shared
         .metrics
         .record_request(route, &method, response.status(), duration);
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -59,41 +58,44 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
     response
 }
 
-/// Truncates a path to the maximum length in the logs.
-pub(super) fn truncated(path: &str) -> &str {
-    let ends = 0..=PATH_BYTES_MAX.min(path.len());
-    // Characters may have several bytes.
-    let end = ends.rev().find(|end| path.is_char_boundary(*end));
-    end.and_then(|end| path.get(..end)).unwrap_or_default()
-}
-
-/// Returns the kind of the error in a response, including errors made by a library.
-pub(super) fn code_of(response: &Response) -> Option<Code> {
-    let status = response.status();
-    let own = || response.extensions().get::<ApiError>().map(|error| error.code);
-    is_problem(status).then(|| own().unwrap_or_else(|| library_error(status).code))
-}
-
-const fn is_problem(status: StatusCode) -> bool {
-    status.as_u16() >= 400
-}
-
-fn finish(mut response: Response, id: &str, method: &Method) -> (Response, Option<Code>) {
-    let code = code_of(&response);
-    if let Some(code) = code {
-        let own = response.extensions_mut().remove::<ApiError>();
-        let error = own.unwrap_or_else(|| library_error(response.status()));
-        *response.status_mut() = code.status();
-        let headers = response.headers_mut();
-        headers.remove(header::CONTENT_LENGTH);
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
-        error.write_headers(headers);
-        let body = serde_json::to_vec(&error.into_problem(id.to_owned())).unwrap_or_default();
-        let is_head = method == Method::HEAD;
-        *response.body_mut() = if is_head { Body::empty() } else { Body::from(body) };
+impl IntoResponse for ApiError {
+    /// Returns a response without a body, which [`trace`] adds, because it has the request's id.
+    fn into_response(self) -> Response {
+        let mut response = StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        response.extensions_mut().insert(self);
+        response
     }
+}
+
+/// Completes a response. Returns the kind of its error, also of one that a library has made.
+fn finish(mut response: Response, id: &str, method: &Method) -> (Response, Option<Code>) {
     set_headers(response.headers_mut(), id);
-    (response, code)
+    if response.status().as_u16() < 400 {
+        return (response, None);
+    }
+    let own = response.extensions_mut().remove::<ApiError>();
+    let error = own.unwrap_or_else(|| library_error(response.status()));
+    let code = error.code;
+    *response.status_mut() = StatusCode::from_u16(code.status()).unwrap_or(response.status());
+    let headers = response.headers_mut();
+    headers.remove(header::CONTENT_LENGTH);
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
+    if let Some(seconds) = error.retry_after {
+        headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+    }
+    if code == Code::Unauthenticated {
+        headers.insert(
+            header::WWW_AUTHENTICATE,
+            HeaderValue::from_static("Bearer realm=\"tenure\""),
+        );
+    }
+    let body = serde_json::to_vec(&error.into_problem(id.to_owned())).unwrap_or_default();
+    *response.body_mut() = if method == Method::HEAD {
+        Body::empty()
+    } else {
+        Body::from(body)
+    };
+    (response, Some(code))
 }
 
 fn set_headers(headers: &mut HeaderMap, id: &str) {

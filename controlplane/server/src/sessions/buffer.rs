@@ -172,16 +172,14 @@ pub(crate) async fn store_reports(
 
 async fn write(store: &dyn Store, reports: &[NodeReport]) -> Result<(), StoreError> {
     // A lease counts from the arrival of the report, not from now: an outage of the database must not prolong it.
-    let mut arrivals: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
-    for report in reports {
-        arrivals.entry(report.at).or_default().push(report.node);
-    }
-    for (at, nodes) in arrivals {
-        store.renew_nodes(&nodes, at).await?;
-    }
-    let writes = reports.iter().cloned().map(Write::PutReport).collect();
-    store.apply(Change { writes }).await?;
-    Ok(())
+    let writes = |report: &NodeReport| {
+        [
+            Write::RenewNode(report.node, report.at),
+            Write::PutReport(report.clone()),
+        ]
+    };
+    let writes = reports.iter().flat_map(writes).collect();
+    store.apply(Change { writes }).await.map(drop)
 }
 
 #[cfg(test)]
@@ -236,7 +234,8 @@ mod tests {
             ..report(1, Vec::new())
         };
         write(&store, std::slice::from_ref(&receive)).await.unwrap();
-        let (node, reported) = store.nodes().await.unwrap().remove(0);
+        let world = store.world().await.unwrap();
+        let (node, reported) = (&world.nodes[0], world.reports.first().cloned());
         assert_eq!((node.seen_at, reported), (receive.at, Some(receive)));
     }
 

@@ -6,6 +6,7 @@ use tenure_types::TenantId;
 
 use crate::shared::Shared;
 use crate::show::{data_node, time};
+use crate::view::new_id;
 
 /// Returns the change that records these crashes, with events.
 pub(super) fn blame(shared: &Shared, world: &World, crashes: &[(TenantId, Crash)]) -> Change {
@@ -14,7 +15,7 @@ pub(super) fn blame(shared: &Shared, world: &World, crashes: &[(TenantId, Crash)
         let mut after = before.clone();
         for (_, crash) in crashes.iter().filter(|(tenant, _)| *tenant == before.number) {
             let events = events(&mut after, *crash).into_iter().map(|(kind, message)| Event {
-                id: EventId::new(shared.new_id()),
+                id: EventId::new(new_id()),
                 at: shared.now(),
                 kind: kind.to_owned(),
                 message,

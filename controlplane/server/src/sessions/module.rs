@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use crate::authority::data_node_name;
     use crate::observed::Observed;
-    use crate::shared::Options;
+    use crate::options::Options;
     use crate::testing::{FakePluginCheck, SHOP, attachment, world};
 
     fn peer(node: u64) -> Peer {

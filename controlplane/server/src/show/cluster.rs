@@ -6,13 +6,14 @@ use tenure_control_model::{Cluster, ClusterState};
 use super::conditions::conditions;
 use super::plugin::plugins_of;
 use super::snapshot::restorable;
-use super::{View, etag, time};
+use super::{etag, time};
+use crate::view::View;
 
 /// Returns the current state of a cluster.
-pub(crate) fn cluster(view: &View<'_>, cluster: &Cluster) -> api::Cluster {
-    let ca_pem = cluster.spec.tls.then(|| view.authority_pem.to_owned());
+pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
+    let ca_pem = cluster.spec.tls.then(|| view.authority_pem.to_string());
     let tenant = view.tenant_name(cluster.tenant);
-    let sni_url = view.clients.sni_url(&tenant, cluster);
+    let sni_url = view.options.clients.sni_url(&tenant, cluster);
     api::Cluster {
         id: cluster.id.to_string(),
         tenant,
@@ -24,7 +25,7 @@ pub(crate) fn cluster(view: &View<'_>, cluster: &Cluster) -> api::Cluster {
         },
         conditions: conditions(view, cluster),
         spec: cluster.spec,
-        url: view.clients.url(view.world, cluster).or_else(|| sni_url.clone()),
+        url: view.options.clients.url(view, cluster).or_else(|| sni_url.clone()),
         sni_url,
         endpoints: endpoints(view, cluster),
         users: cluster.users.iter().map(|user| user.name.clone()).collect(),
@@ -32,14 +33,16 @@ pub(crate) fn cluster(view: &View<'_>, cluster: &Cluster) -> api::Cluster {
         restorable: restorable(view, cluster),
         ca_pem,
         slots_crossed_at: cluster.slots_crossed_at.map(time),
-        operation: view.operation_of(cluster.id).map(|operation| operation.id.to_string()),
+        operation: view
+            .operations_of(cluster.id)
+            .next()
+            .map(|operation| operation.id.to_string()),
         created_at: time(cluster.created_at),
         etag: etag(cluster.revision),
     }
 }
 
-fn endpoints(view: &View<'_>, cluster: &Cluster) -> Vec<String> {
-    let shards = view.shards_of(cluster.id).iter();
-    let members = shards.flat_map(|shard| view.members_of(shard.id));
+fn endpoints(view: &View, cluster: &Cluster) -> Vec<String> {
+    let members = view.members_of_cluster(cluster.id);
     members.map(|replica| replica.address.to_string()).collect()
 }

@@ -4,20 +4,19 @@
 use std::collections::BTreeSet;
 
 use tenure_admin::{Condition, ConditionStatus, ConditionType, ReplicaRole};
-use tenure_control_model::{Cluster, ClusterState, Name, Shard, Standing, World};
+use tenure_control_model::{Cluster, Shard, Standing};
 use tenure_log::GroupStatus;
 use tenure_types::GroupId;
 
+use super::data_node;
 use super::shard::role;
 use super::text::log_node;
-use super::{Moment, View, data_node};
-use crate::clients::Clients;
-use crate::observed::Observed;
 use crate::snapshots::{Freshness, Stale, freshness, short_window};
+use crate::view::View;
 
 /// Returns all conditions of a cluster, always in the same order.
-pub(super) fn conditions(view: &View<'_>, cluster: &Cluster) -> Vec<Condition> {
-    let shards = view.shards_of(cluster.id);
+pub(crate) fn conditions(view: &View, cluster: &Cluster) -> Vec<Condition> {
+    let shards = &Vec::from_iter(view.shards_of(cluster.id));
     vec![
         condition(ConditionType::Available, available(view, shards)),
         condition(ConditionType::Durable, durable(view, shards)),
@@ -27,24 +26,6 @@ pub(super) fn conditions(view: &View<'_>, cluster: &Cluster) -> Vec<Condition> {
         condition(ConditionType::SnapshotsFresh, snapshots_fresh(view, shards)),
         condition(ConditionType::RestoreWindowKept, window_kept(view, cluster, shards)),
     ]
-}
-
-/// Returns the conditions of all active clusters, with the names of tenant and cluster.
-pub(crate) fn all_conditions(world: &World, observed: &Observed, moment: Moment) -> Vec<(String, Name, Condition)> {
-    // Conditions show neither the authority nor addresses.
-    let clients = Clients::default();
-    let view = View::new(world, observed, moment, "", &clients);
-    let active = world
-        .clusters
-        .iter()
-        .filter(|cluster| cluster.state == ClusterState::Active);
-    let of_cluster = |cluster: &Cluster| {
-        let tenant = view.tenant_name(cluster.tenant);
-        let conditions = conditions(&view, cluster).into_iter();
-        let named = conditions.map(|condition| (tenant.clone(), cluster.name.clone(), condition));
-        named.collect::<Vec<_>>()
-    };
-    active.flat_map(of_cluster).collect()
 }
 
 /// Status, reason and message of a condition.
@@ -67,7 +48,7 @@ fn worst(findings: impl Iterator<Item = Option<Finding>>, fine: Finding) -> Find
     first.cloned().unwrap_or(fine)
 }
 
-fn available(view: &View<'_>, shards: &[&Shard]) -> Finding {
+fn available(view: &View, shards: &[&Shard]) -> Finding {
     let fine = (
         ConditionStatus::True,
         "AllShardsAnswer",
@@ -76,10 +57,10 @@ fn available(view: &View<'_>, shards: &[&Shard]) -> Finding {
     worst(shards.iter().map(|shard| unavailable(view, shard)), fine)
 }
 
-fn unavailable(view: &View<'_>, shard: &Shard) -> Option<Finding> {
+fn unavailable(view: &View, shard: &Shard) -> Option<Finding> {
     let name = &shard.name;
     let failed = |reason, message| Some((ConditionStatus::False, reason, message));
-    let Some(stream) = view.stream(shard.stream) else {
+    let Some(stream) = view.last_stream(shard) else {
         let message = format!("the log has not reported shard {name} yet");
         return Some((ConditionStatus::Unknown, "NotObserved", message));
     };
@@ -101,7 +82,7 @@ fn unavailable(view: &View<'_>, shard: &Shard) -> Option<Finding> {
         );
         return failed("PrimarySilent", message);
     }
-    let standing = view.seen(owner.node, shard.stream).map(|seen| seen.standing);
+    let standing = view.last_seen(shard, owner.node).map(|seen| seen.standing);
     if standing == Some(Standing::Primary) {
         return None;
     }
@@ -111,7 +92,7 @@ fn unavailable(view: &View<'_>, shard: &Shard) -> Option<Finding> {
     )
 }
 
-fn durable(view: &View<'_>, shards: &[&Shard]) -> Finding {
+fn durable(view: &View, shards: &[&Shard]) -> Finding {
     let Some(log) = &view.observed.log else {
         let message = "the log does not answer the control plane".to_owned();
         return (ConditionStatus::Unknown, "LogNotObserved", message);
@@ -141,7 +122,7 @@ fn durable(view: &View<'_>, shards: &[&Shard]) -> Finding {
     worst(shards.iter().map(without_leader).chain(silent), fine)
 }
 
-fn replicas_ready(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding {
+fn replicas_ready(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
     let fine = (
         ConditionStatus::True,
         "AllReplicasFollow",
@@ -150,7 +131,7 @@ fn replicas_ready(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Find
     worst(shards.iter().map(|shard| not_ready(view, cluster, shard)), fine)
 }
 
-fn not_ready(view: &View<'_>, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
+fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
     let failed = |reason, message| Some((ConditionStatus::False, reason, message));
     let name = &shard.name;
     let mut members = 0;
@@ -183,7 +164,7 @@ fn not_ready(view: &View<'_>, cluster: &Cluster, shard: &Shard) -> Option<Findin
     None
 }
 
-fn zone_redundant(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding {
+fn zone_redundant(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
     if cluster.spec.replicas == 0 {
         let message = "the cluster has no replicas: a shard is unavailable if its zone fails".to_owned();
         return (ConditionStatus::False, "NoReplicas", message);
@@ -196,7 +177,7 @@ fn zone_redundant(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Find
     worst(shards.iter().map(|shard| shares_zone(view, shard)), fine)
 }
 
-fn shares_zone(view: &View<'_>, shard: &Shard) -> Option<Finding> {
+fn shares_zone(view: &View, shard: &Shard) -> Option<Finding> {
     let mut zones = BTreeSet::new();
     for replica in view.members_of(shard.id) {
         let Some(zone) = view.zone_of(replica.node) else {
@@ -222,10 +203,9 @@ fn shares_zone(view: &View<'_>, shard: &Shard) -> Option<Finding> {
     None
 }
 
-fn snapshots_fresh(view: &View<'_>, shards: &[&Shard]) -> Finding {
-    let moment = view.moment;
+fn snapshots_fresh(view: &View, shards: &[&Shard]) -> Finding {
     let shards = shards.iter().copied();
-    match freshness(view.world, view.observed, moment.now, moment.watching_for, shards) {
+    match freshness(view, &view.observed, view.now, view.watching_for, shards) {
         Freshness::Fresh => (
             ConditionStatus::True,
             "SnapshotsMade",
@@ -248,8 +228,8 @@ fn snapshots_fresh(view: &View<'_>, shards: &[&Shard]) -> Finding {
     }
 }
 
-fn window_kept(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding {
-    match short_window(view.world, cluster, shards.iter().copied(), view.moment.now) {
+fn window_kept(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
+    match short_window(view, cluster, shards.iter().copied(), view.now) {
         Some(message) => (ConditionStatus::False, "ArchiveFull", message),
         None => (
             ConditionStatus::True,
@@ -259,7 +239,7 @@ fn window_kept(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding
     }
 }
 
-fn scheduled(view: &View<'_>, cluster: &Cluster, shards: &[&Shard]) -> Finding {
+fn scheduled(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
     let fine = (
         ConditionStatus::True,
         "AllReplicasPlaced",

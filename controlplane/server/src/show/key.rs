@@ -1,15 +1,15 @@
 //! Response bodies for API keys, without their secrets.
 
 use tenure_admin as api;
-use tenure_control_model::{ApiKey, Role};
+use tenure_control_model::{ApiKey, Role, World};
 
 use super::time;
 
-/// Returns an API key. `tenant` is the name of its tenant.
-pub(crate) fn api_key(key: &ApiKey, tenant: Option<String>) -> api::ApiKey {
+/// Returns an API key.
+pub(crate) fn api_key(world: &World, key: &ApiKey) -> api::ApiKey {
     api::ApiKey {
         id: key.id.to_string(),
-        tenant,
+        tenant: key.tenant.map(|id| world.tenant_name(id)),
         name: key.name.clone(),
         role: match key.role {
             Role::Owner => api::Role::Owner,

@@ -4,13 +4,14 @@ use tenure_admin as api;
 use tenure_control_model::Shard;
 use tenure_log::LogStatus;
 
+use super::data_node;
 use super::text::log_node;
-use super::{View, data_node};
+use crate::view::View;
 
 /// Returns the owner and lease of a shard. `None` if its cluster was deleted.
-pub(crate) fn lease(view: &View<'_>, shard: &Shard) -> Option<api::Lease> {
+pub(crate) fn lease(view: &View, shard: &Shard) -> Option<api::Lease> {
     let cluster = view.cluster(shard.cluster)?;
-    let stream = view.stream(shard.stream);
+    let stream = view.last_stream(shard);
     let owned = view.owned(shard);
     let silent = stream.map(|stream| view.silent(stream).as_millis());
     Some(api::Lease {

@@ -4,10 +4,11 @@ use tenure_admin as api;
 use tenure_control_model::{Node, NodePolicy, Replica};
 
 use super::shard::role;
-use super::{View, data_node, time};
+use super::{data_node, time};
+use crate::view::View;
 
 /// Returns the current state of a data node.
-pub(crate) fn node(view: &View<'_>, node: &Node) -> api::Node {
+pub(crate) fn node(view: &View, node: &Node) -> api::Node {
     let ports = node.ports.iter().map(|range| format!("{}-{}", range.first, range.last));
     api::Node {
         name: data_node(node.id),
@@ -25,7 +26,7 @@ pub(crate) fn node(view: &View<'_>, node: &Node) -> api::Node {
         version: node.version.clone(),
         memory_bytes: node.memory_bytes,
         promised_bytes: promised_bytes(view, node),
-        generation: view.report_of(node.id).map_or(0, |report| report.generation),
+        generation: view.last_report(node.id).map_or(0, |report| report.generation),
         replicas: view
             .replicas_on(node.id)
             .filter_map(|replica| show_replica(view, replica))
@@ -34,7 +35,7 @@ pub(crate) fn node(view: &View<'_>, node: &Node) -> api::Node {
 }
 
 /// Returns the memory that is reserved on a node. Leaving replicas count until they are removed.
-fn promised_bytes(view: &View<'_>, node: &Node) -> u64 {
+fn promised_bytes(view: &View, node: &Node) -> u64 {
     let of_replica = |replica: &Replica| {
         let cluster = view.shard(replica.shard).and_then(|shard| view.cluster(shard.cluster));
         cluster.map_or(0, |cluster| cluster.spec.reserved_bytes())
@@ -42,7 +43,7 @@ fn promised_bytes(view: &View<'_>, node: &Node) -> u64 {
     view.replicas_on(node.id).map(of_replica).fold(0, u64::saturating_add)
 }
 
-fn show_replica(view: &View<'_>, replica: &Replica) -> Option<api::NodeReplica> {
+fn show_replica(view: &View, replica: &Replica) -> Option<api::NodeReplica> {
     let shard = view.shard(replica.shard)?;
     let cluster = view.cluster(shard.cluster)?;
     Some(api::NodeReplica {

@@ -9,10 +9,12 @@ use tenure_plugin_abi::Manifest;
 use tenure_types::NodeId;
 use tracing::error;
 
-use super::{View, data_node, time};
+use super::{data_node, time};
+use crate::view::View;
 
 /// Returns a version of a plugin, with its manifest. `None` if the database has an unreadable manifest, which is logged.
-pub(crate) fn plugin(plugin: &Plugin, tenant: &str, clusters: Vec<String>) -> Option<api::Plugin> {
+pub(crate) fn plugin(view: &View, plugin: &Plugin) -> Option<api::Plugin> {
+    let clusters = view.clusters_with(plugin.id).map(|cluster| cluster.name.to_string());
     let unreadable = |error: &dyn std::error::Error| {
         error!(plugin = %plugin.id, %error, "a manifest in the database cannot be read");
     };
@@ -21,24 +23,23 @@ pub(crate) fn plugin(plugin: &Plugin, tenant: &str, clusters: Vec<String>) -> Op
     let shown = serde_json::to_value(&manifest);
     Some(api::Plugin {
         id: plugin.id.to_string(),
-        tenant: tenant.to_owned(),
+        tenant: view.tenant_name(plugin.tenant),
         name: plugin.name.clone(),
         version: plugin.version.to_string(),
         sha256: hex(&plugin.sha256),
         bytes: plugin.bytes,
         description: manifest.description.clone(),
         commands: manifest.commands.iter().map(|command| command.name.clone()).collect(),
-        clusters,
+        clusters: BTreeSet::from_iter(clusters).into_iter().collect(),
         created_at: time(plugin.created_at),
         manifest: Some(shown.inspect_err(|error| unreadable(error)).ok()?),
     })
 }
 
 /// Returns the plugins of a cluster by name, with their state.
-pub(super) fn plugins_of(view: &View<'_>, cluster: &Cluster) -> Vec<api::ClusterPlugin> {
-    let shards = view.shards_of(cluster.id).iter();
-    let nodes: BTreeSet<NodeId> = shards
-        .flat_map(|shard| view.members_of(shard.id))
+pub(super) fn plugins_of(view: &View, cluster: &Cluster) -> Vec<api::ClusterPlugin> {
+    let nodes: BTreeSet<NodeId> = view
+        .members_of_cluster(cluster.id)
         .map(|replica| replica.node)
         .collect();
     let attachments = view.attachments_of(cluster.id);
@@ -47,12 +48,7 @@ pub(super) fn plugins_of(view: &View<'_>, cluster: &Cluster) -> Vec<api::Cluster
         .collect()
 }
 
-fn of_cluster(
-    view: &View<'_>,
-    cluster: &Cluster,
-    attachment: &Attachment,
-    nodes: &BTreeSet<NodeId>,
-) -> api::ClusterPlugin {
+fn of_cluster(view: &View, cluster: &Cluster, attachment: &Attachment, nodes: &BTreeSet<NodeId>) -> api::ClusterPlugin {
     let mut problems = Vec::new();
     let mut is_pending = false;
     for node in nodes {
@@ -88,13 +84,13 @@ enum OnNode {
     Problem(api::PluginProblemKind, String),
 }
 
-fn problem(view: &View<'_>, cluster: &Cluster, attachment: &Attachment, node: NodeId) -> OnNode {
+fn problem(view: &View, cluster: &Cluster, attachment: &Attachment, node: NodeId) -> OnNode {
     if !view.is_alive(node) {
         let reason = "the node is not responding".to_owned();
         return OnNode::Problem(api::PluginProblemKind::Lost, reason);
     }
-    let tenant = view.tenant_number(cluster.tenant);
-    let report = view.report_of(node).zip(tenant);
+    let tenant = view.tenant(cluster.tenant).map(|tenant| tenant.number);
+    let report = view.last_report(node).zip(tenant);
     match report.map(|(report, tenant)| report.plugin(tenant, &cluster.name, attachment)) {
         Some(PluginStanding::Runs) => OnNode::Running,
         Some(PluginStanding::Quarantined(reason)) => {

@@ -3,24 +3,25 @@
 use tenure_admin as api;
 use tenure_control_model::{Cluster, Replica, ReplicaState, Shard, Standing};
 
+use super::data_node;
 use super::text::slots;
-use super::{View, data_node};
+use crate::view::View;
 
 /// Returns all shards of a cluster by name.
-pub(crate) fn shards(view: &View<'_>, cluster: &Cluster) -> Vec<api::Shard> {
-    let shards = view.shards_of(cluster.id).iter();
+pub(crate) fn shards(view: &View, cluster: &Cluster) -> Vec<api::Shard> {
+    let shards = view.shards_of(cluster.id);
     shards.map(|shard| show(view, cluster, shard)).collect()
 }
 
 /// Returns the current role of a replica.
-pub(super) fn role(view: &View<'_>, shard: &Shard, replica: &Replica) -> api::ReplicaRole {
+pub(super) fn role(view: &View, shard: &Shard, replica: &Replica) -> api::ReplicaRole {
     if !view.is_alive(replica.node) {
         return api::ReplicaRole::Lost;
     }
     if replica.state == ReplicaState::Leaving {
         return api::ReplicaRole::Leaving;
     }
-    match view.seen(replica.node, shard.stream).map(|seen| seen.standing) {
+    match view.last_seen(shard, replica.node).map(|seen| seen.standing) {
         None => api::ReplicaRole::Pending,
         Some(Standing::Loading) => api::ReplicaRole::Loading,
         // The report may be older than the loss of the epoch: the log is authoritative.
@@ -34,16 +35,16 @@ pub(super) fn role(view: &View<'_>, shard: &Shard, replica: &Replica) -> api::Re
 }
 
 /// Whether the replica's node owns the shard. Also true while the owner is unknown.
-fn is_owner(view: &View<'_>, shard: &Shard, replica: &Replica) -> bool {
+fn is_owner(view: &View, shard: &Shard, replica: &Replica) -> bool {
     view.owned(shard).is_none_or(|(_, owner)| owner.node == replica.node)
 }
 
-fn show(view: &View<'_>, cluster: &Cluster, shard: &Shard) -> api::Shard {
+fn show(view: &View, cluster: &Cluster, shard: &Shard) -> api::Shard {
     let owned = view.owned(shard);
-    let stream = view.stream(shard.stream);
+    let stream = view.last_stream(shard);
     let silent = stream.map(|stream| view.silent(stream));
     let tail = stream.and_then(|stream| stream.tail).map_or(0, |tail| tail.get());
-    let replicas = view.replicas_of(shard.id).iter();
+    let replicas = view.replicas_of(shard.id);
     api::Shard {
         id: shard.id.to_string(),
         name: shard.name.clone(),
@@ -60,8 +61,8 @@ fn show(view: &View<'_>, cluster: &Cluster, shard: &Shard) -> api::Shard {
     }
 }
 
-fn show_replica(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Replica, tail: u64) -> api::Replica {
-    let seen = view.seen(replica.node, shard.stream);
+fn show_replica(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica, tail: u64) -> api::Replica {
+    let seen = view.last_seen(shard, replica.node);
     let lsn = seen.and_then(|seen| seen.lsn).map_or(0, |lsn| lsn.get());
     api::Replica {
         node: data_node(replica.node),
@@ -78,18 +79,6 @@ fn show_replica(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Rep
         memory_bytes: seen.map_or(0, |seen| seen.memory_bytes),
         clients: seen.map_or(0, |seen| seen.clients),
         why: replica.why.clone(),
-        problem: problem(view, cluster, shard, replica),
+        problem: view.last_refusal(cluster, shard, replica.node).map(str::to_owned),
     }
-}
-
-fn problem(view: &View<'_>, cluster: &Cluster, shard: &Shard, replica: &Replica) -> Option<String> {
-    let refusals = &view.report_of(replica.node)?.refusals;
-    let of_shard = refusals.iter().find(|refusal| refusal.stream == Some(shard.stream));
-    let of_cluster = || {
-        let tenant = view.tenant_number(cluster.tenant)?;
-        refusals
-            .iter()
-            .find(|refusal| refusal.is_of_whole(tenant, &cluster.name))
-    };
-    of_shard.or_else(of_cluster).map(|refusal| refusal.reason.clone())
 }

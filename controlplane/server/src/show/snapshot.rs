@@ -4,7 +4,8 @@ use tenure_admin as api;
 use tenure_control_model::{Cluster, ListedSnapshot, Moments};
 use tenure_types::Lsn;
 
-use super::{View, time};
+use super::time;
+use crate::view::View;
 
 /// Returns a snapshot, as the snapshotter reported it.
 pub(crate) fn snapshot(listed: ListedSnapshot) -> api::Snapshot {
@@ -21,9 +22,9 @@ pub(crate) fn snapshot(listed: ListedSnapshot) -> api::Snapshot {
 }
 
 /// Returns the time range that all shards have in common.
-pub(super) fn restorable(view: &View<'_>, cluster: &Cluster) -> Option<api::Restorable> {
-    let shards = view.shards_of(cluster.id).iter();
-    let moments = Moments::shared(shards.map(|shard| view.world.saved_of(shard.stream)?.restorable))?;
+pub(super) fn restorable(view: &View, cluster: &Cluster) -> Option<api::Restorable> {
+    let shards = view.shards_of(cluster.id);
+    let moments = Moments::shared(shards.map(|shard| view.saved_of(shard.stream)?.restorable))?;
     Some(api::Restorable {
         from: time(moments.from.max(cluster.created_at)),
         to: time(moments.to),

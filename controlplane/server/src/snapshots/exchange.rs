@@ -107,7 +107,7 @@ fn first_store(world: &World, snapshotter: &Snapshotter) -> Option<Write> {
 /// Returns the change for a report of a stream. `None` if the stream has neither a shard nor a pending removal.
 fn change_for(world: &World, reported: StreamReport) -> Option<Write> {
     let stream = reported.saved.stream;
-    if world.shards.iter().any(|shard| shard.stream == stream) {
+    if world.shard_of(stream).is_some() {
         return Some(match reported.snapshots {
             Some(snapshots) => Write::PutSaved(reported.saved, snapshots),
             None => Write::PutSavedFailure(stream, reported.saved.failure),
@@ -160,8 +160,8 @@ mod tests {
     /// Returns a database with two shards and the pending removal of a third stream, without snapshotters.
     async fn database() -> TestDatabase {
         let mut world = crate::testing::world();
-        (world.snapshotters, world.saved) = (Vec::new(), Vec::new());
-        world.removals = vec![removal(9)];
+        (world.snapshotters, world.saved) = Default::default();
+        world.removals = vec![removal(9)].into();
         TestDatabase::new(&world).await
     }
 

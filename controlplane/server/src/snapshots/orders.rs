@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
-    Beginning, Cluster, ClusterId, ClusterState, Operation, OperationKind, Origin, Removal, Shard, SlotRange,
-    Snapshotter, Tenant, TenantKey, World, removals_over_quota,
+    Beginning, Cluster, ClusterId, ClusterState, Origin, Removal, Shard, SlotRange, Snapshotter, World,
+    removals_over_quota,
 };
 use tenure_types::{Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::{refusal, responding};
+use crate::operations::create_snapshots::CreateSnapshots;
+use crate::workflow::running;
 
 /// Step in which the restore window of a source grows while a restore from it waits, so that orders do not change all the time.
 const NEEDED_STEP_SECONDS: u64 = 3600;
@@ -31,18 +33,15 @@ pub(super) fn orders(world: &World, now: WallTime) -> Vec<wire::StreamOrder> {
     orders
 }
 
-/// Index of the database by key: there may be thousands of shards, and orders are computed every second.
+/// Facts about all streams that the order for each one depends on.
 struct Index<'a> {
-    tenants: BTreeMap<TenantKey, &'a Tenant>,
-    clusters: BTreeMap<ClusterId, &'a Cluster>,
+    world: &'a World,
     /// Earliest begin of the snapshots that were requested of a cluster.
     requested_from: BTreeMap<ClusterId, WallTime>,
     /// Times when slow writes made a snapshot of a stream due.
     due_at: BTreeMap<StreamId, WallTime>,
     /// Streams that new clusters are restored from, and the necessary restore window in seconds.
     needed: BTreeMap<StreamId, u64>,
-    /// Streams that began with data.
-    began_with_data: BTreeSet<StreamId>,
     /// Clusters whose creation has failed. Their data is not restored.
     abandoned: BTreeSet<ClusterId>,
     /// Streams of deleted clusters that their tenant may not keep.
@@ -51,13 +50,9 @@ struct Index<'a> {
 
 impl<'a> Index<'a> {
     fn of(world: &'a World, now: WallTime) -> Self {
-        let mut requested_from = BTreeMap::new();
-        for operation in &world.operations {
-            if let (OperationKind::CreateSnapshots { begun_from }, Some(cluster)) = (&operation.kind, operation.cluster)
-            {
-                requested_from.insert(cluster, *begun_from);
-            }
-        }
+        let requested = running::<CreateSnapshots>(world);
+        let requested_from =
+            requested.filter_map(|(operation, snapshots)| Some((operation.cluster?, snapshots.begun_from)));
         let mut due_at = BTreeMap::new();
         for seen in world.reports.iter().flat_map(|report| &report.replicas) {
             // A snapshot that is ordered for a later time would count for every request until then.
@@ -66,15 +61,9 @@ impl<'a> Index<'a> {
                 *newest = at.max(*newest);
             }
         }
-        let is_created = |operation: &&Operation| operation.kind == OperationKind::CreateCluster;
-        let created: BTreeSet<_> = world
-            .operations
-            .iter()
-            .filter(is_created)
-            .filter_map(|one| one.cluster)
-            .collect();
-        let is_abandoned =
-            |cluster: &&Cluster| cluster.state == ClusterState::Creating && !created.contains(&cluster.id);
+        let is_abandoned = |cluster: &&Cluster| {
+            cluster.state == ClusterState::Creating && world.operations_of(cluster.id).next().is_none()
+        };
         let abandoned: BTreeSet<_> = world
             .clusters
             .iter()
@@ -90,14 +79,11 @@ impl<'a> Index<'a> {
                 *longest = seconds.max(*longest);
             }
         }
-        let began_with_data = world.shards.iter().filter(|shard| shard.beginning != Beginning::Empty);
         Self {
-            tenants: world.tenants.iter().map(|tenant| (tenant.id, tenant)).collect(),
-            clusters: world.clusters.iter().map(|cluster| (cluster.id, cluster)).collect(),
-            requested_from,
+            world,
+            requested_from: requested_from.collect(),
             due_at,
             needed,
-            began_with_data: began_with_data.map(|shard| shard.stream).collect(),
             abandoned,
             over_quota: removals_over_quota(world),
         }
@@ -105,7 +91,7 @@ impl<'a> Index<'a> {
 
     /// Returns the order to make snapshots of a shard. `None` if there are none to make. Existing snapshots stay.
     fn order(&self, shard: &Shard) -> Option<wire::StreamOrder> {
-        let cluster = self.clusters.get(&shard.cluster)?;
+        let cluster = self.world.cluster(shard.cluster)?;
         if cluster.state == ClusterState::Deleting || self.abandoned.contains(&cluster.id) {
             return None;
         }
@@ -117,7 +103,7 @@ impl<'a> Index<'a> {
         let archives = if needed > 0 { 2 } else { 1 };
         Some(wire::StreamOrder {
             stream: shard.stream.to_bits(),
-            tenant: self.tenants.get(&cluster.tenant)?.number.get(),
+            tenant: self.world.tenant(cluster.tenant)?.number.get(),
             cluster: cluster.name.to_string(),
             shard: shard.name.clone(),
             slots: shard.slots.iter().map(slots).collect(),
@@ -137,7 +123,10 @@ impl<'a> Index<'a> {
             Beginning::Restoring(Origin::Moment { stream, at, upto }) => wire::origin::Origin::Moment(wire::Moment {
                 stream: stream.to_bits(),
                 at_millis: at.as_unix_millis(),
-                begins_with_snapshot: self.began_with_data.contains(stream),
+                begins_with_snapshot: self
+                    .world
+                    .shard_of(*stream)
+                    .is_some_and(|source| source.beginning != Beginning::Empty),
                 upto_lsn: upto.map_or(0, Lsn::get),
             }),
             Beginning::Restoring(Origin::RdbFile(file)) => wire::origin::Origin::RdbFile(file.clone()),
@@ -192,7 +181,7 @@ mod tests {
         let is_chosen = |world: &World, id| works(world, &snapshotter(id), NOW);
         for (silent_millis, second_works) in [(200, false), (10_000, false), (10_001, true)] {
             early.seen_at = before(silent_millis);
-            world.snapshotters = vec![early.clone(), snapshotter(2), snapshotter(3)];
+            world.snapshotters = vec![early.clone(), snapshotter(2), snapshotter(3)].into();
             assert!(is_chosen(&world, 1), "it has just reported");
             assert_eq!(is_chosen(&world, 2), second_works, "{silent_millis}");
             assert!(!is_chosen(&world, 3));
@@ -234,7 +223,7 @@ mod tests {
     fn a_cluster_whose_creation_failed_is_not_restored_and_its_source_can_be_removed() {
         let mut world = world();
         let source = removal(9);
-        world.removals = vec![source.clone()];
+        world.removals = vec![source.clone()].into();
         world.clusters[SHOP].state = ClusterState::Creating;
         world.shards[0].beginning = Beginning::Restoring(Origin::Moment {
             stream: source.stream,
@@ -245,7 +234,7 @@ mod tests {
             let orders = orders(world, NOW);
             orders.iter().map(|order| order.remove).collect::<Vec<_>>()
         };
-        world.operations = vec![operation(OperationKind::CreateCluster)];
+        world.operations = vec![operation(&crate::operations::create_cluster::CreateCluster {})].into();
         assert_eq!(ordered(&world), [false, false]);
         world.operations.clear();
         assert_eq!(ordered(&world), [true], "its source can be removed");
@@ -255,7 +244,7 @@ mod tests {
     fn requested_snapshots_must_begin_after_the_request() {
         let mut world = world();
         let begun_from = before(500);
-        world.operations = vec![operation(OperationKind::CreateSnapshots { begun_from })];
+        world.operations = vec![operation(&CreateSnapshots { begun_from })].into();
         assert!(
             orders(&world, NOW)
                 .iter()
@@ -282,7 +271,7 @@ mod tests {
         let mut world = world();
         world.clusters[SHOP].spec.restore_window_seconds = 60;
         let source = removal(9);
-        world.removals = vec![source.clone()];
+        world.removals = vec![source.clone()].into();
         let is_removed = |world: &World| orders(world, NOW).iter().any(|order| order.remove);
         assert!(is_removed(&world));
         let origin = |stream, at, upto| Beginning::Restoring(Origin::Moment { stream, at, upto });
@@ -303,7 +292,7 @@ mod tests {
         let windows = [sent[0].restore_window_seconds, sent[1].restore_window_seconds];
         assert_eq!(windows, [4 * 3600, 60], "longer than the configured window");
         assert_eq!(sent[0].archive_bytes_max, 2 * sent[1].archive_bytes_max);
-        for shard in &mut world.shards {
+        for shard in world.shards.iter_mut() {
             shard.beginning = Beginning::Restored;
         }
         assert!(is_removed(&world));

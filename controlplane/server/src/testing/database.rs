@@ -12,7 +12,8 @@ use tokio::sync::{Notify, watch};
 use super::store::FaultyStore;
 use super::{FakePluginCheck, NOW};
 use crate::observed::Observed;
-use crate::shared::{Options, Shared};
+use crate::options::Options;
+use crate::shared::Shared;
 
 /// Database file, and the dependencies of a control plane that works on it.
 pub(crate) struct TestDatabase {

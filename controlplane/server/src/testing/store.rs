@@ -4,12 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, Cluster, ClusterId, Event, FailoverAttempt, ListedSnapshot, Name, Node,
-    NodeReport, Operation, OperationId, Plugin, PluginId, PluginVersion, Remembered, Replica, Shard, Tenant, TenantKey,
-    World, Write,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
+    Plugin, PluginId, PluginVersion, Remembered, TenantKey, World, Write,
 };
 use tenure_control_store::{Counter, Page, Store, StoreError};
-use tenure_types::{NodeId, WallTime};
+use tenure_types::WallTime;
 
 /// Decides the fate of a change before it is applied.
 type Interceptor = Box<dyn FnMut(&Change) -> Fate + Send>;
@@ -79,32 +78,12 @@ impl Store for FaultyStore {
         self.inner.allocate(counter, count).await
     }
 
-    async fn renew_nodes(&self, nodes: &[NodeId], at: WallTime) -> Result<(), StoreError> {
-        self.inner.renew_nodes(nodes, at).await
-    }
-
     async fn world(&self) -> Result<World, StoreError> {
         self.inner.world().await
     }
 
-    async fn tenant(&self, name: &Name) -> Result<Option<Tenant>, StoreError> {
-        self.inner.tenant(name).await
-    }
-
-    async fn tenants(&self, page: &Page) -> Result<Vec<Tenant>, StoreError> {
-        self.inner.tenants(page).await
-    }
-
-    async fn cluster(&self, tenant: TenantKey, name: &Name) -> Result<Option<Cluster>, StoreError> {
-        self.inner.cluster(tenant, name).await
-    }
-
-    async fn clusters(&self, tenant: TenantKey, page: &Page) -> Result<Vec<Cluster>, StoreError> {
-        self.inner.clusters(tenant, page).await
-    }
-
-    async fn shards(&self, cluster: ClusterId) -> Result<Vec<(Shard, Vec<Replica>)>, StoreError> {
-        self.inner.shards(cluster).await
+    async fn read_world(&self) -> Result<World, StoreError> {
+        self.inner.read_world().await
     }
 
     async fn snapshots(&self, cluster: ClusterId, page: &Page) -> Result<Vec<ListedSnapshot>, StoreError> {
@@ -130,10 +109,6 @@ impl Store for FaultyStore {
 
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError> {
         self.inner.module(plugin).await
-    }
-
-    async fn nodes(&self) -> Result<Vec<(Node, Option<NodeReport>)>, StoreError> {
-        self.inner.nodes().await
     }
 
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError> {

@@ -58,7 +58,7 @@ pub async fn a_dropped_change_is_applied_completely_or_not_at_all(under_test: &m
         let (tenant, node) = (before.tenants[0].clone(), before.nodes[0].clone());
         let change = single(Write::PutTenant(tenant.clone(), Expect::Revision(tenant.revision)))
             .with(Write::PutNode(node.clone(), Expect::Revision(node.revision)));
-        let change = pin!(store.apply(change));
+        let change = store.apply(change);
         let enough = pin!(yielding(polls * polls / 4));
         let waited = matches!(future::select(change, enough).await, Either::Left(_));
         let after = store.world().await.unwrap();
@@ -242,8 +242,7 @@ pub async fn the_store_counts_revisions_itself(under_test: &mut impl UnderTest) 
     apply(&store, single(Write::PutTenant(tenant.clone(), Expect::Absent))).await;
     for number in 1..4 {
         let revision = Revision::new(number);
-        let stored = store.tenant(&tenant.name).await.unwrap().unwrap();
-        assert_eq!(stored.revision, revision);
+        assert_eq!(store.world().await.unwrap().tenants[0].revision, revision);
         let write = Write::PutTenant(tenant.clone(), Expect::Revision(revision));
         apply(&store, single(write)).await;
     }

@@ -1,9 +1,6 @@
 //! Rules for references between rows and for unique values.
 
-use tenure_control_model::{
-    Cluster, ClusterId, Expect, OperationKind, OperationState, Remembered, Replica, Revision, Shard, Tenant, TenantKey,
-    Write,
-};
+use tenure_control_model::{Cluster, Expect, Lock, Remembered, Replica, Revision, Shard, Tenant, Write};
 use tenure_types::TenantId;
 
 use super::UnderTest;
@@ -27,7 +24,6 @@ pub async fn deleting_a_cluster_deletes_its_shards_and_replicas(under_test: &mut
     assert_eq!(clusters, [remaining.id]);
     assert_eq!(world.shards, [shard.clone()]);
     assert_eq!(world.replicas, [replica(&shard, 1)]);
-    assert_eq!(store.shards(deleted.id).await.unwrap(), []);
     assert_eq!(store.events(None, Some(deleted.id), &all()).await.unwrap(), [event(1)]);
 }
 
@@ -41,7 +37,7 @@ pub async fn an_idempotency_key_is_stored_once_per_caller(under_test: &mut impl 
     };
     let change = single(Write::PutTenant(tenant(1), Expect::Absent)).with(Write::Remember(again.clone()));
     assert_conflict(store.apply(change).await, "key 1");
-    assert_eq!(store.tenants(&all()).await.unwrap(), []);
+    assert_eq!(store.world().await.unwrap().tenants, []);
     let by = api_key(2).id;
     apply(&store, single(Write::Remember(Remembered { by, ..again }))).await;
     assert_eq!(
@@ -91,7 +87,7 @@ pub async fn a_tenant_in_use_cannot_be_deleted(under_test: &mut impl UnderTest) 
     )
     .await;
     delete().await.unwrap();
-    assert_eq!(store.tenants(&all()).await.unwrap(), []);
+    assert_eq!(store.world().await.unwrap().tenants, []);
     assert!(
         store.operation(operation.id).await.unwrap().is_some(),
         "the history is kept"
@@ -182,33 +178,21 @@ pub async fn names_numbers_streams_and_ports_are_unique(under_test: &mut impl Un
     assert_conflict(store.apply(change).await, "cluster cluster-1");
 }
 
-/// Operations that create snapshots exclude only each other.
-pub async fn a_cluster_has_one_unfinished_operation_at_a_time(under_test: &mut impl UnderTest) {
+/// An operation gets all its locks or none, and its end releases them.
+pub async fn a_lock_has_one_unfinished_operation_at_a_time(under_test: &mut impl UnderTest) {
     let store = under_test.store();
-    let (first, mut second, mut elsewhere) = (operation(1), operation(2), operation(3));
-    second.cluster = first.cluster;
-    second.state = OperationState::Pending;
-    elsewhere.cluster = None;
-    elsewhere.tenant = Some(TenantKey::new(1));
-    apply(&store, single(Write::PutOperation(first.clone(), Expect::Absent))).await;
-    let put = |operation: &tenure_control_model::Operation| {
-        store.apply(single(Write::PutOperation(operation.clone(), Expect::Absent)))
+    let locking = |number, names: &[&str]| {
+        let mut operation = operation(number);
+        operation.locks = names.iter().map(|name| Lock((*name).to_owned())).collect();
+        Write::PutOperation(operation, Expect::Absent)
     };
-    assert_conflict(put(&second).await, "operation op_");
-    put(&elsewhere).await.unwrap();
-    elsewhere.id = operation(4).id;
-    put(&elsewhere).await.unwrap();
-    let mut snapshots = operation(6);
-    (snapshots.cluster, snapshots.kind) = (first.cluster, OperationKind::CreateSnapshots { begun_from: at(1) });
-    put(&snapshots).await.unwrap();
-    snapshots.id = operation(7).id;
-    assert_conflict(put(&snapshots).await, "operation op_");
-    second.cluster = Some(ClusterId::new(99));
-    put(&second).await.unwrap();
-    let mut third = operation(5);
-    third.cluster = first.cluster;
-    let over = finished_operation(1, at(1));
-    let change = single(Write::PutOperation(over, Expect::Revision(Revision::FIRST)))
-        .with(Write::PutOperation(third, Expect::Absent));
-    apply(&store, change).await;
+    apply(&store, single(locking(1, &["a", "b"]))).await;
+    assert_conflict(store.apply(single(locking(2, &["c", "b"]))).await, "lock b");
+    apply(
+        &store,
+        single(locking(3, &["c"])).with(locking(4, &[])).with(locking(5, &[])),
+    )
+    .await;
+    let over = Write::PutOperation(finished_operation(1, at(1)), Expect::Revision(Revision::FIRST));
+    apply(&store, single(over).with(locking(2, &["b"])).with(locking(6, &["a"]))).await;
 }

@@ -38,9 +38,10 @@ pub async fn a_list_of_one_tenant_has_no_rows_of_others(under_test: &mut impl Un
 
     for number in [1, 2] {
         let tenant = TenantKey::new(number);
-        let cluster = store.cluster(tenant, &name("shop")).await.unwrap().unwrap();
+        let world = store.world().await.unwrap();
+        let cluster = world.cluster_named(tenant, "shop").unwrap();
         assert_eq!((cluster.id, cluster.tenant), (ClusterId::new(number), tenant));
-        assert_eq!(store.clusters(tenant, &all()).await.unwrap(), [cluster]);
+        assert!(world.clusters_of(tenant).eq([cluster]));
         let operations = store.operations(Some(tenant), &all()).await.unwrap();
         assert_eq!(ids(&operations, |row| row.id.get()), [number]);
         let api_keys = store.api_keys(Some(tenant), &all()).await.unwrap();
@@ -119,12 +120,6 @@ pub async fn pages_hold_every_row_once_and_in_order(under_test: &mut impl UnderT
     apply(&store, change).await;
     let one = Some(TenantKey::new(1));
     for rows_max in 1..=8 {
-        let page = async |page| store.tenants(&page).await.unwrap();
-        assert_pages(rows_max, page, |row| row.name.to_string(), true).await;
-        for tenant in [1, 2] {
-            let page = async |page| store.clusters(TenantKey::new(tenant), &page).await.unwrap();
-            assert_pages(rows_max, page, |row| row.name.to_string(), true).await;
-        }
         for tenant in [None, one] {
             let page = async |page| store.operations(tenant, &page).await.unwrap();
             assert_pages(rows_max, page, |row| row.id.to_string(), false).await;

@@ -10,17 +10,17 @@ use super::sample::*;
 pub async fn changing_a_node_keeps_a_newer_lease(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    let mut read = store.nodes().await.unwrap()[0].0.clone();
-    store.renew_nodes(&[read.id], at(500)).await.unwrap();
+    let mut read = store.world().await.unwrap().nodes[0].clone();
+    apply(&store, single(Write::RenewNode(read.id, at(500)))).await;
     read.policy = NodePolicy::Cordoned;
     apply(&store, single(Write::PutNode(read, Expect::Revision(Revision::FIRST)))).await;
-    let mut stored = store.nodes().await.unwrap()[0].0.clone();
+    let mut stored = store.world().await.unwrap().nodes[0].clone();
     assert_eq!((stored.policy, stored.seen_at), (NodePolicy::Cordoned, at(500)));
     // A change with a later time renews the lease, as at the beginning of a session.
     stored.seen_at = at(900);
     let revision = stored.revision;
     apply(&store, single(Write::PutNode(stored, Expect::Revision(revision)))).await;
-    assert_eq!(store.nodes().await.unwrap()[0].0.seen_at, at(900));
+    assert_eq!(store.world().await.unwrap().nodes[0].seen_at, at(900));
 }
 
 /// The previous report is removed completely.
@@ -32,13 +32,11 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
         node: NodeId::new(2),
         at: at(1),
         generation: 0,
-        replicas: Vec::new(),
+        replicas: Default::default(),
         refusals: Vec::new(),
-        plugins: Vec::new(),
+        plugins: Default::default(),
     };
     apply(&store, single(Write::PutReport(short.clone()))).await;
-    let nodes = store.nodes().await.unwrap();
-    assert_eq!(nodes, [(node(1), None), (node(2), Some(short.clone()))]);
     assert_eq!(store.world().await.unwrap().reports, [short]);
 }
 
@@ -46,8 +44,9 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
 pub async fn renewing_a_lease_keeps_the_revision(under_test: &mut impl UnderTest) {
     let store = under_test.store();
     apply_base(&store).await;
-    let renewed = [NodeId::new(1), NodeId::new(7)];
-    store.renew_nodes(&renewed, at(500)).await.unwrap();
+    for node in [1, 7] {
+        apply(&store, single(Write::RenewNode(NodeId::new(node), at(500)))).await;
+    }
     let [mut first, second] = [node(1), node(2)];
     first.seen_at = at(500);
     let world = store.world().await.unwrap();

@@ -2,9 +2,9 @@
 
 use tenure_control_model::{
     ApiKey, AuditRow, Beginning, Cluster, ClusterState, Event, Expect, FailoverAttempt, FailoverOutcome,
-    FailoverReason, NodePolicy, Operation, OperationKind, OperationState, Origin, ReplicaState, Role, ShardId, Write,
+    FailoverReason, NodePolicy, Operation, OperationState, Origin, ReplicaState, Role, Write,
 };
-use tenure_types::{Epoch, NodeId};
+use tenure_types::Epoch;
 
 use super::UnderTest;
 use super::sample::*;
@@ -87,54 +87,33 @@ pub async fn every_row_is_read_back_as_it_was_written(under_test: &mut impl Unde
     shard_2.revision = shard_2.revision.next();
     replica_1.revision = replica_1.revision.next();
 
-    let tenant = tenant(1);
-    assert_eq!(store.tenant(&tenant.name).await.unwrap(), Some(tenant.clone()));
-    for cluster in [&full, &bare] {
-        let stored = store.cluster(tenant.id, &cluster.name).await.unwrap();
-        assert_eq!(stored.as_ref(), Some(cluster));
-    }
-    let shards = store.shards(full.id).await.unwrap();
-    let expected = [
-        (shard_1.clone(), vec![replica_1, replica(&shard_1, 2)]),
-        (shard_2.clone(), vec![replica(&shard_2, 1), replica(&shard_2, 2)]),
+    let world = store.read_world().await.unwrap();
+    assert_eq!(world.tenants, [tenant(1)]);
+    assert_eq!(world.clusters, [full, bare]);
+    let replicas = [
+        replica_1,
+        replica(&shard_1, 2),
+        replica(&shard_2, 1),
+        replica(&shard_2, 2),
     ];
-    assert_eq!(shards, expected);
-    let nodes = store.nodes().await.unwrap();
-    assert_eq!(nodes, [(node(1), Some(report(1))), (node(2), None), (far, None)]);
-    assert_eq!(store.world().await.unwrap().gateway, gateway());
+    assert_eq!(world.replicas, replicas);
+    assert_eq!(world.shards, [shard_1, shard_2]);
+    assert_eq!(world.nodes, [node(1), node(2), far]);
+    assert_eq!(world.reports, [report(1)]);
+    assert_eq!(world.gateway, gateway());
     records_are_read_back(&store).await;
 }
 
-/// Writes and reads operations, keys and events with all kinds, states and roles.
+/// Writes and reads operations, keys and events with all states and roles.
 async fn records_are_read_back(store: &std::sync::Arc<dyn crate::Store>) {
-    let kinds = [
-        OperationKind::CreateCluster,
-        OperationKind::DeleteCluster,
-        OperationKind::Failover {
-            shard: ShardId::new(u128::MAX),
-            to: NodeId::new(u64::MAX),
-        },
-        OperationKind::VerifyLog,
-        OperationKind::AttachPlugin {
-            name: "ratelimit".to_owned(),
-            version: "1.0.2".parse().unwrap(),
-            generation: u64::MAX,
-        },
-        OperationKind::DetachPlugin {
-            name: "ratelimit".to_owned(),
-            generation: 1,
-        },
-        OperationKind::CreateSnapshots { begun_from: at(17) },
-    ];
     let states = [
         OperationState::Pending,
         OperationState::Running,
         OperationState::Succeeded,
         OperationState::Failed,
     ];
-    for ((kind, state), number) in kinds.into_iter().zip(states.into_iter().cycle()).zip(1..) {
+    for (state, number) in states.into_iter().zip(1..) {
         let operation = Operation {
-            kind,
             state,
             ..finished_operation(number, at(7))
         };
@@ -183,8 +162,7 @@ pub async fn the_time_of_crossed_slots_is_set_without_a_new_revision(under_test:
         single(Write::PutCluster(read.clone(), Expect::Revision(read.revision))),
     )
     .await;
-    let stored = store.cluster(read.tenant, &read.name).await.unwrap().unwrap();
-    assert_eq!(stored.slots_crossed_at, Some(at(50)));
+    assert_eq!(store.world().await.unwrap().clusters[0].slots_crossed_at, Some(at(50)));
 }
 
 /// Clients use it for ever.
@@ -203,13 +181,9 @@ pub async fn the_port_of_a_cluster_never_changes(under_test: &mut impl UnderTest
 /// A missing row is not an error.
 pub async fn missing_rows_are_not_found(under_test: &mut impl UnderTest) {
     let store = under_test.store();
-    assert_eq!(store.tenant(&name("a")).await.unwrap(), None);
-    assert_eq!(store.cluster(tenant(1).id, &name("a")).await.unwrap(), None);
-    assert_eq!(store.shards(cluster(1).id).await.unwrap(), []);
     assert_eq!(store.operation(operation(1).id).await.unwrap(), None);
     assert_eq!(store.api_key(api_key(1).id).await.unwrap(), None);
     assert_eq!(store.remembered(api_key(1).id, "key").await.unwrap(), None);
-    assert_eq!(store.nodes().await.unwrap(), []);
     let world = store.world().await.unwrap();
     let empty = tenure_control_model::World {
         platform: world.platform.clone(),

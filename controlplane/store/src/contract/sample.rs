@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, AuditId, AuditRow, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState,
-    Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Gateway, Loading, Moments,
-    Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationKind, OperationState, Origin,
+    Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Gateway, Loading, Lock,
+    Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationState, Origin,
     Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal, Replica, ReplicaSeen,
     ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot, SnapshotFailure,
     Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
@@ -193,7 +193,8 @@ pub(super) fn report(node: u64) -> NodeReport {
             seen(Standing::Lapsed, Lsn::new(2)),
             seen(Standing::Broken, Lsn::new(3)),
             seen(Standing::Outdated, Lsn::new(4)),
-        ],
+        ]
+        .into(),
         refusals: vec![
             Refusal {
                 stream: None,
@@ -225,7 +226,8 @@ pub(super) fn report(node: u64) -> NodeReport {
                 sha256: [0x3d; 32],
                 quarantined: None,
             },
-        ],
+        ]
+        .into(),
     }
 }
 
@@ -339,7 +341,10 @@ pub(super) fn operation(number: u64) -> Operation {
         id: OperationId::new(number.into()),
         tenant: Some(TenantKey::new(1)),
         cluster: Some(ClusterId::new(number.into())),
-        kind: OperationKind::CreateCluster,
+        kind: "failover".to_owned(),
+        parameters: r#"{"to":2}"#.to_owned(),
+        target: "démo/shop".to_owned(),
+        locks: vec![Lock::cluster(ClusterId::new(number.into()))],
         state: OperationState::Running,
         steps: vec![
             step("place shards", StepState::Done),
@@ -450,8 +455,12 @@ pub(super) fn single(write: Write) -> Change {
     Change::default().with(write)
 }
 
+/// Checks that the world in memory follows the database.
 pub(super) async fn apply(store: &Arc<dyn Store>, change: Change) -> u64 {
-    store.apply(change).await.unwrap()
+    store.world().await.unwrap();
+    let generation = store.apply(change).await.unwrap();
+    assert_eq!(store.world().await.unwrap(), store.read_world().await.unwrap());
+    generation
 }
 
 /// Adds tenant 1 and the nodes 1 and 2.

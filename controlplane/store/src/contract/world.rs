@@ -23,7 +23,7 @@ pub async fn all_data_survives_a_restart(under_test: &mut impl UnderTest) {
         .with(Write::PutFailover(failover(1)))
         .with(Write::Remember(remembered(1)));
     apply(&store, change).await;
-    store.renew_nodes(&[node(1).id], at(99)).await.unwrap();
+    apply(&store, single(Write::RenewNode(node(1).id, at(99)))).await;
     let before = store.world().await.unwrap();
     drop(store);
     under_test.restart().await;
@@ -124,13 +124,17 @@ pub async fn the_world_is_sorted(under_test: &mut impl UnderTest) {
     assert_eq!(saved, (4, 6, 4));
     let counts = (world.shards.len(), world.replicas.len(), world.nodes.len());
     assert_eq!(counts, (6, 18, 4));
-    for cluster in world.clusters {
-        let shards = store.shards(cluster.id).await.unwrap();
-        assert!(shards.is_sorted_by_key(|(shard, _)| shard.name.clone()));
-        for (shard, replicas) in shards {
-            assert_eq!(replicas.len(), 3);
-            assert!(replicas.iter().all(|replica| replica.shard == shard.id));
-            assert!(replicas.is_sorted_by_key(|replica| replica.node));
+    for cluster in &world.clusters {
+        assert!(
+            world
+                .shards_of(cluster.id)
+                .map(|shard| &shard.name)
+                .eq(["0007", "0008"])
+        );
+        for shard in world.shards_of(cluster.id) {
+            let nodes = world.replicas_of(shard.id).map(|replica| replica.node.get());
+            assert!(nodes.eq([1, 2, u64::MAX]));
+            assert_eq!([world.shard(shard.id), world.shard_of(shard.stream)], [Some(shard); 2]);
         }
     }
 }

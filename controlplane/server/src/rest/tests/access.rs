@@ -11,41 +11,28 @@ use tokio::sync::Notify;
 use super::platform::{PASSWORD, Reply, TestPlatform};
 use super::store::Fate;
 use crate::Options;
-use crate::rest::access::{RULES, Rule, Scope};
-use crate::rest::openapi::operations_of;
-use crate::rest::{Rest, endpoints};
+use crate::rest::routes::ROUTES;
+use crate::service::Scope;
 
-const ROLES: [Role; 5] = [Role::Owner, Role::Admin, Role::Operator, Role::Viewer, Role::Metrics];
-
-fn rest_of(platform: &TestPlatform) -> Rest {
-    crate::rest::rest(platform.shared.clone())
+#[test]
+fn only_requests_with_a_safe_method_are_spared_the_audit_log() {
+    for route in ROUTES {
+        assert_eq!(route.request.is_change, !route.method.is_safe(), "{route:?}");
+        assert!(
+            !route.request.doc.is_empty() && !route.request.replies.is_empty(),
+            "{route:?}"
+        );
+    }
 }
 
-#[tokio::test]
-async fn every_route_has_a_rule_and_every_rule_a_route() {
-    let platform = TestPlatform::new().await;
-    let (_, mut document) = endpoints(&rest_of(&platform));
-    let mut routes = Vec::new();
-    for (path, item) in &mut document.paths.paths {
-        for (method, operation) in operations_of(item) {
-            let parameters = serde_json::to_value(&operation.parameters).unwrap();
-            let in_query = |parameter: &&serde_json::Value| parameter["in"] == "query";
-            let query: Vec<String> = parameters
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter(in_query)
-                .map(|parameter| parameter["name"].as_str().unwrap().to_owned())
-                .collect();
-            routes.push((method.to_owned(), path.clone(), sorted(query)));
-        }
+#[test]
+fn only_requests_that_name_a_tenant_have_its_scope() {
+    for route in ROUTES {
+        assert!(
+            route.request.scope != Scope::Tenant || route.path.contains("{tenant}"),
+            "{route:?}"
+        );
     }
-    routes.retain(|(_, path, _)| path.starts_with("/v1/"));
-    let rule = |rule: &Rule| {
-        let query = rule.query.iter().map(|name| (*name).to_owned()).collect();
-        (rule.method.to_string(), rule.path.to_owned(), sorted(query))
-    };
-    assert_eq!(sorted(routes), sorted(RULES.iter().map(rule).collect()));
 }
 
 #[tokio::test]
@@ -61,11 +48,11 @@ async fn every_role_may_do_what_the_table_says_and_no_more() {
         .find(|tenant| tenant.id != other)
         .unwrap()
         .id;
-    for role in ROLES {
+    for role in Role::ALL {
         let holders = [(None, "platform"), (Some(demo), "own"), (Some(other), "foreign")];
         for (tenant, holder) in holders {
             let token = platform.key(tenant, role).await;
-            for rule in RULES {
+            for rule in ROUTES {
                 // The named resources do not exist, so nothing is deleted. The tenant exists and is in use.
                 let path = rule
                     .path
@@ -81,7 +68,7 @@ async fn every_role_may_do_what_the_table_says_and_no_more() {
                 if holder == "foreign" && names_tenant {
                     assert_eq!(reply.is(), (404, "not-found"), "{asked}");
                     assert!(reply.text.contains("there is no tenant"), "{asked}");
-                } else if role > rule.least || (rule.scope == Scope::Platform && tenant.is_some()) {
+                } else if role > rule.request.least || (rule.request.scope == Scope::Platform && tenant.is_some()) {
                     assert_eq!(reply.is(), (403, "forbidden"), "{asked}");
                 } else {
                     assert!(![401, 403].contains(&reply.status.as_u16()), "{asked}");
@@ -261,9 +248,4 @@ async fn a_change_continues_after_its_caller_disconnects() {
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-}
-
-fn sorted<T: Ord>(mut list: Vec<T>) -> Vec<T> {
-    list.sort();
-    list
 }

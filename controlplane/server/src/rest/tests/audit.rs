@@ -7,7 +7,7 @@ use tenure_control_model::{Change, Role, Write};
 
 use super::platform::TestPlatform;
 use super::store::{Fate, is_audit};
-use crate::rest::trace::truncated;
+use crate::service::truncated;
 
 #[tokio::test]
 async fn every_change_has_a_row_with_its_outcome() {

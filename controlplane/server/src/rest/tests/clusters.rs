@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{
-    Change, ClusterState, Expect, OperationKind, OperationState, PortRange, ReplicaState, StepState, Write,
-};
+use tenure_control_model::{Change, ClusterState, Expect, OperationState, PortRange, ReplicaState, StepState, Write};
 use tenure_control_store::{Counter, Store};
-use tenure_types::{GroupId, NodeId, StreamId, TenantId};
+use tenure_types::{GroupId, StreamId, TenantId};
 
 use super::platform::{PASSWORD, TestPlatform};
 use super::store::{Fate, is_audit};
@@ -216,7 +214,7 @@ async fn without_capacity_no_cluster_is_created() {
     let body = json!({"name": "shop", "password": PASSWORD});
     assert_eq!(platform.post(CLUSTERS, &body).await.is(), (507, "no-capacity"));
     let after = platform.world().await;
-    assert_eq!((after.clusters, after.operations), (Vec::new(), Vec::new()));
+    assert_eq!((after.clusters, after.operations), Default::default());
     assert_eq!(after.generation, before.generation);
 }
 
@@ -432,11 +430,10 @@ async fn deletion_cancels_a_creation_and_is_refused_during_other_operations() {
     assert_eq!(creation["steps"][1]["state"], "FAILED");
 
     let platform = TestPlatform::new().await;
-    let (cluster, shard) = platform.shop().await;
-    let to = NodeId::new(2);
+    let (cluster, _) = platform.shop().await;
     let mut operation = platform.store.operations(None, &page()).await.unwrap()[0].clone();
     operation.id = tenure_control_model::OperationId::new(5);
-    operation.kind = OperationKind::Failover { shard: shard.id, to };
+    operation.kind = "failover".to_owned();
     operation.state = OperationState::Running;
     operation.finished_at = None;
     platform

@@ -9,16 +9,16 @@ use serde_json::json;
 use tenure_control_model::Role;
 
 use super::platform::{PASSWORD, TestPlatform};
-use crate::rest::CHANGES_MAX;
-use crate::rest::concurrency::{RUNNING_PER_TENANT_MAX, WAITING_PER_CALLER_MAX};
-use crate::rest::rate::Caller;
+use crate::service::CHANGES_MAX;
+use crate::service::concurrency::{RUNNING_PER_TENANT_MAX, WAITING_PER_CALLER_MAX};
+use crate::service::rate::Caller;
 
 #[tokio::test]
 async fn a_change_without_a_permit_is_refused() {
     let platform = TestPlatform::new().await;
     let body = json!({"name": "demo"});
     let all = u32::try_from(CHANGES_MAX).unwrap();
-    let permits = platform.rest.changes.acquire_many(all).await.unwrap();
+    let permits = platform.rest.service.changes.acquire_many(all).await.unwrap();
     let refused = platform.post("/v1/tenants", &body).await;
     assert_eq!((refused.is(), refused.header("retry-after")), ((503, "busy"), "1"));
     assert_eq!(platform.get("/v1/audit-log").await.body["items"], json!([]));
@@ -33,7 +33,7 @@ async fn a_change_that_waits_too_long_to_be_planned_is_refused_and_a_dry_run_is_
     platform.tenant("demo").await;
     let body = json!({"name": "shop", "password": PASSWORD});
     let path = "/v1/tenants/demo/clusters";
-    let permit = platform.rest.deciding.acquire().await.unwrap();
+    let permit = platform.rest.service.deciding.acquire().await.unwrap();
     assert_eq!(platform.post(&format!("{path}?dry_run=true"), &body).await.status, 200);
     let refused = platform.post(path, &body).await;
     assert_eq!((refused.is(), refused.header("retry-after")), ((503, "busy"), "1"));
@@ -79,6 +79,7 @@ async fn the_requests_of_a_tenant_wait_for_its_own_and_delay_no_others() {
     let permit = || {
         platform
             .rest
+            .service
             .running_callers
             .acquire(Caller::Tenant(busy), RUNNING_PER_TENANT_MAX)
     };

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_control_model::{Cluster, ClusterState, Expect, NodeReport, OperationKind, Standing, Write};
+use tenure_control_model::{Cluster, ClusterState, Expect, NodeReport, Standing, Write};
 use tenure_types::NodeId;
 
 use super::platform::TestPlatform;
+use crate::operations::failover::Failover;
+use crate::workflow;
 
 const FAILOVER: &str = "/v1/tenants/demo/clusters/shop/shards/0001/failover";
 
@@ -39,7 +41,7 @@ async fn the_most_advanced_replica_is_the_next_primary() {
     assert_eq!(begun.body["operation"]["target"], "demo/shop/0001 to data-2");
     let world = platform.world().await;
     let (shard, to) = (world.shards[0].id, NodeId::new(2));
-    assert_eq!(world.operations[0].kind, OperationKind::Failover { shard, to });
+    assert_eq!(workflow::of(&world.operations[0]), Some(Failover { shard, to }));
     let steps: Vec<_> = world.operations[0]
         .steps
         .iter()

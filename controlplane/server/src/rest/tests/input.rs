@@ -7,9 +7,8 @@ use axum::http::{HeaderMap, Request};
 use serde_json::{Value, json};
 
 use super::platform::{PASSWORD, Reply, TestPlatform};
-use crate::rest::access::BodyKind;
 use crate::rest::gate::{BODY_BYTES_MAX, read_body};
-use crate::rest::problem::Code;
+use crate::service::Code;
 
 const CLUSTERS: &str = "/v1/tenants/demo/clusters";
 
@@ -179,7 +178,7 @@ async fn a_body_that_does_not_arrive_times_out() {
     let headers = HeaderMap::new();
     let body = read_body(
         &headers,
-        BodyKind::Json,
+        crate::service::Body::Empty,
         Body::from_stream(never),
         Duration::from_millis(1),
     );

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::platform::TestPlatform;
-use crate::rest::access::RULES;
-use crate::rest::problem::Code;
+use crate::rest::routes::ROUTES;
+use crate::service::Code;
 
 fn in_tree(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
@@ -40,7 +40,7 @@ async fn every_operation_names_its_problems_and_its_key() {
         let name = reference.strip_prefix("#/components/schemas/").unwrap();
         assert!(schemas.contains_key(name), "{reference} leads nowhere");
     }
-    for rule in RULES {
+    for rule in ROUTES {
         let operation = &document["paths"][rule.path][rule.method.as_str().to_lowercase()];
         assert_eq!(
             operation["security"][0]["apiKey"],
@@ -76,7 +76,7 @@ fn the_documentation_explains_every_error_code() {
         .collect();
     let codes: Vec<(&str, String)> = Code::ALL
         .iter()
-        .map(|code| (code.text(), code.status().as_u16().to_string()))
+        .map(|code| (code.text(), code.status().to_string()))
         .collect();
     let codes: Vec<(&str, &str)> = codes.iter().map(|(text, status)| (*text, status.as_str())).collect();
     assert_eq!(documented, codes);

@@ -5,7 +5,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::platform::TestPlatform;
+use tenure_control_model::{Role, Write};
+use tenure_control_store::Store;
+
+use super::platform::{PASSWORD, Reply, TestPlatform};
+use crate::testing::drive;
 
 const VERIFY: &str = "/v1/admin/log-groups/verify";
 
@@ -78,4 +82,99 @@ async fn a_waiting_request_does_not_take_the_wake_up_of_the_reconcilers() {
     tokio::time::timeout(Duration::from_secs(5), platform.shared.wake.notified())
         .await
         .unwrap();
+}
+
+const SHOP: &str = "/v1/tenants/demo/clusters/shop";
+
+async fn cancel(platform: &TestPlatform, token: &str, operation: &serde_json::Value) -> Reply {
+    let path = format!("/v1/operations/{}/cancel", operation["id"].as_str().unwrap());
+    platform.send("POST", &path, token, &[], None).await
+}
+
+#[tokio::test]
+async fn a_cancelled_operation_has_ended_and_blocks_no_other() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    for path in [
+        VERIFY,
+        &format!("{SHOP}/snapshots"),
+        &format!("{SHOP}/shards/0001/failover"),
+    ] {
+        let begun = platform.post(path, &json!({})).await.body;
+        let operation = begun.get("operation").unwrap_or(&begun);
+        assert_eq!(
+            platform.post(path, &json!({})).await.is(),
+            (409, "operation-in-progress")
+        );
+        let cancelled = cancel(&platform, &platform.owner, operation).await;
+        assert_eq!(cancelled.status, 200, "{}", cancelled.text);
+        let ended = (&cancelled.body["state"], &cancelled.body["error"]["code"]);
+        assert_eq!(ended, (&json!("FAILED"), &json!("cancelled")));
+        assert_eq!(cancel(&platform, &platform.owner, operation).await.body, cancelled.body);
+        assert_eq!(platform.post(path, &json!({})).await.status, 202, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_cancelled_failover_withdraws_its_order() {
+    let platform = TestPlatform::new().await;
+    let (_, before) = platform.shop().await;
+    let begun = platform.post(&format!("{SHOP}/shards/0001/failover"), &json!({})).await;
+    let order = drive(&platform.rest.service.view().await.unwrap()).remove(0);
+    platform.store.apply(order).await.unwrap();
+    assert!(platform.world().await.shards[0].give_up.is_some());
+    cancel(&platform, &platform.owner, &begun.body["operation"]).await;
+    let after = &platform.world().await.shards[0];
+    assert_eq!((after.give_up, after.preferred), (None, before.preferred));
+}
+
+#[tokio::test]
+async fn a_step_that_was_planned_before_a_cancellation_is_refused() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    let begun = platform.post(&format!("{SHOP}/snapshots"), &json!({})).await;
+    let step = drive(&platform.rest.service.view().await.unwrap()).remove(0);
+    cancel(&platform, &platform.owner, &begun.body["operation"]).await;
+    platform.store.apply(step).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn an_operation_that_cannot_be_cancelled_says_what_to_do_instead() {
+    let platform = TestPlatform::new().await;
+    platform.tenant("demo").await;
+    let body = json!({"name": "shop", "password": PASSWORD});
+    let begun = platform.post("/v1/tenants/demo/clusters", &body).await.body;
+    let refused = cancel(&platform, &platform.owner, &begun["operation"]).await;
+    assert_eq!(refused.is(), (409, "not-cancellable"));
+    let detail = "create-cluster of demo/shop cannot be cancelled: delete the cluster instead";
+    assert_eq!(refused.body["detail"], detail);
+    assert_eq!(platform.world().await.operations.len(), 1);
+}
+
+#[tokio::test]
+async fn a_tenant_cancels_only_its_own_operations() {
+    let platform = TestPlatform::new().await;
+    let (shop, _) = platform.shop().await;
+    let own = platform.key(Some(shop.tenant), Role::Operator).await;
+    let other = platform.key(Some(platform.tenant("other").await), Role::Owner).await;
+    let snapshots = &platform.post(&format!("{SHOP}/snapshots"), &json!({})).await.body["operation"];
+    let verification = &platform.post(VERIFY, &json!({})).await.body;
+    assert_eq!(cancel(&platform, &other, snapshots).await.is(), (404, "not-found"));
+    assert_eq!(cancel(&platform, &own, verification).await.is(), (404, "not-found"));
+    assert_eq!(platform.world().await.operations.len(), 2);
+    assert_eq!(cancel(&platform, &own, snapshots).await.status, 200);
+}
+
+#[tokio::test]
+async fn an_operation_of_a_newer_control_plane_is_left_as_it_is() {
+    let platform = TestPlatform::new().await;
+    let begun = platform.post(VERIFY, &json!({})).await;
+    let mut operation = platform.world().await.operations.remove(0);
+    operation.kind = "of-tomorrow".to_owned();
+    platform.put(Write::operation(operation)).await;
+    assert_eq!(drive(&platform.rest.service.view().await.unwrap()), []);
+    assert_eq!(
+        cancel(&platform, &platform.owner, &begun.body).await.is(),
+        (409, "not-cancellable")
+    );
 }

@@ -14,13 +14,15 @@ use tenure_control_model::{
 };
 use tenure_control_store::{SqliteStore, Store};
 use tenure_log::{GroupStatus, LogStatus, ManualClock, MemoryLog, MemoryOptions};
-use tenure_types::{Clock, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner};
+use tenure_types::{Clock, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, WallTime};
 use tokio::sync::{Notify, watch};
 use tower::ServiceExt;
 
 use super::store::FaultyStore;
-use crate::rest::{Rest, Token, WAITING_MAX, rest, router_of};
+use crate::rest::{Rest, rest, router_of};
+use crate::service::{Token, WAITING_MAX};
 use crate::testing::FakePluginCheck;
+use crate::view::new_id;
 use crate::{Observed, Options, Shared};
 
 /// Valid password.
@@ -113,7 +115,7 @@ impl TestPlatform {
 
     /// Creates a key directly in the database, and returns its token.
     pub(super) async fn key(&self, tenant: Option<TenantKey>, role: Role) -> String {
-        let token = Token::mint(ApiKeyId::new(self.shared.new_id()), [7; 32]);
+        let token = Token::mint(ApiKeyId::new(new_id()), [7; 32]);
         let key = ApiKey {
             id: token.id(),
             tenant,
@@ -227,17 +229,14 @@ impl TestPlatform {
             slots_crossed_at: None,
             snapshot_due_at: None,
         };
-        let hosts = |shard: &&Shard| {
-            let mut replicas = world.replicas.iter();
-            replicas.any(|replica| replica.shard == shard.id && replica.node == node)
-        };
+        let hosts = |shard: &&Shard| world.replicas_of(shard.id).any(|replica| replica.node == node);
         self.put(Write::PutReport(NodeReport {
             node,
             at: self.clock.wall(),
             generation: world.generation,
             replicas: world.shards.iter().filter(hosts).map(of_shard).collect(),
             refusals: Vec::new(),
-            plugins: self.plugins_seen(world),
+            plugins: self.plugins_seen(world).into(),
         }))
         .await;
     }
@@ -297,12 +296,18 @@ impl TestPlatform {
     pub(super) async fn advance(&self, by: Duration, alive: &[u64]) {
         self.clock.advance(by);
         let alive: Vec<NodeId> = alive.iter().copied().map(NodeId::new).collect();
-        self.store.renew_nodes(&alive, self.clock.wall()).await.unwrap();
+        self.renew(&alive, self.clock.wall()).await;
+    }
+
+    pub(super) async fn renew(&self, nodes: &[NodeId], at: WallTime) {
+        for node in nodes {
+            self.put(Write::RenewNode(*node, at)).await;
+        }
     }
 
     /// Returns the number of requests that wait for the end of an operation.
     pub(super) fn waiting(&self) -> usize {
-        WAITING_MAX - self.rest.waiting.available_permits()
+        WAITING_MAX - self.rest.service.waiting.available_permits()
     }
 
     pub(super) async fn put(&self, write: Write) {

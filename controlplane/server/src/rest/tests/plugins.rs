@@ -4,8 +4,7 @@ use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Change, NodeReport, OperationKind, OperationState, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId,
-    Refusal, Write,
+    Change, NodeReport, OperationState, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, Refusal, Write,
 };
 use tenure_control_store::{Page, Store};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
@@ -13,8 +12,9 @@ use tenure_types::NodeId;
 
 use super::platform::{PASSWORD, Reply, TestPlatform};
 use super::store::{Fate, is_audit};
-use crate::rest::concurrency::MODULES_PER_CALLER_MAX;
-use crate::rest::{CHECKS_MAX, MODULES_MAX};
+use crate::operations::plugins::AttachPlugin;
+use crate::service::concurrency::MODULES_PER_CALLER_MAX;
+use crate::service::{CHECKS_MAX, MODULES_MAX};
 
 const PLUGINS: &str = "/v1/tenants/demo/plugins";
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
@@ -268,7 +268,7 @@ async fn concurrent_pushes_of_one_version_store_one_module() {
 fn plugin_of(platform: &TestPlatform, tenant: tenure_control_model::TenantKey, version: &str, bytes: &[u8]) -> Plugin {
     use sha2::{Digest, Sha256};
     Plugin {
-        id: PluginId::new(platform.shared.new_id()),
+        id: PluginId::new(crate::view::new_id()),
         tenant,
         name: "a".to_owned(),
         version: version.parse().unwrap(),
@@ -308,6 +308,7 @@ async fn the_number_of_modules_in_memory_and_in_checks_is_limited() {
     platform.tenant("demo").await;
     let permits = platform
         .rest
+        .service
         .modules
         .try_acquire_many(u32::try_from(MODULES_MAX).unwrap())
         .unwrap();
@@ -316,6 +317,7 @@ async fn the_number_of_modules_in_memory_and_in_checks_is_limited() {
     drop(permits);
     let checks = platform
         .rest
+        .service
         .checks
         .try_acquire_many(u32::try_from(CHECKS_MAX).unwrap())
         .unwrap();
@@ -335,7 +337,7 @@ async fn the_number_of_modules_in_memory_and_in_checks_is_limited() {
     let slow: Vec<_> = (0..MODULES_PER_CALLER_MAX)
         .map(|_| begun(platform.router.clone()))
         .collect();
-    while platform.rest.modules.available_permits() > MODULES_MAX - MODULES_PER_CALLER_MAX {
+    while platform.rest.service.modules.available_permits() > MODULES_MAX - MODULES_PER_CALLER_MAX {
         tokio::task::yield_now().await;
     }
     let refused = push(&platform, "a", "1.0.0").await;
@@ -373,8 +375,7 @@ async fn a_plugin_is_attached_swapped_and_detached_by_operations() {
     );
     let world = platform.world().await;
     assert_eq!(world.generation, before.generation + 1);
-    let kind = |world: &tenure_control_model::World| world.operations[0].kind.clone();
-    assert!(matches!(kind(&world), OperationKind::AttachPlugin { generation, .. } if generation == world.generation));
+    assert_eq!(awaited_generation(&world), world.generation);
     assert_eq!(world.attachments[0].version.to_string(), "1.0.0");
 
     // One operation at a time.
@@ -433,10 +434,7 @@ async fn attaching_the_same_version_again_only_waits_for_the_nodes() {
     );
     assert_eq!(world.clusters, before.clusters);
     assert_eq!(world.operations.len(), 1);
-    assert!(matches!(
-        world.operations[0].kind,
-        OperationKind::AttachPlugin { generation, .. } if generation == before.generation
-    ));
+    assert_eq!(awaited_generation(&world), before.generation);
     assert_eq!(world.operations[0].state, OperationState::Pending);
 }
 
@@ -630,4 +628,9 @@ async fn a_cluster_shows_on_which_nodes_a_plugin_does_not_run_and_why() {
     platform.advance(std::time::Duration::from_secs(60), &[1]).await;
     let plugin = platform.get(SHOP).await.body["plugins"][0].clone();
     assert_eq!(plugin["problems"][1]["kind"], "LOST");
+}
+
+fn awaited_generation(world: &tenure_control_model::World) -> u64 {
+    let attach: AttachPlugin = crate::workflow::of(&world.operations[0]).unwrap();
+    attach.generation
 }

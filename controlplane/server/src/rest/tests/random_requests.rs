@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 
 use super::platform::{PASSWORD, TestPlatform};
-use crate::rest::access::RULES;
+use crate::rest::routes::ROUTES;
 
 const REQUESTS: usize = 400;
 
@@ -73,7 +73,7 @@ async fn no_request_causes_an_internal_error() {
 }
 
 fn request(rng: &mut StdRng, token: &str) -> Request<Body> {
-    let rule = RULES.choose(rng).unwrap();
+    let rule = ROUTES.choose(rng).unwrap();
     let segments = rule.path.split('/').map(|segment| {
         let is_random = segment.starts_with('{') || rng.random_ratio(1, 20);
         if is_random {

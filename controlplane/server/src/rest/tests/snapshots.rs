@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Beginning, Cluster, ClusterState, Expect, Moments, OperationKind, Origin, Role, SavedPoint, SavedStream, Shard,
-    Snapshot, StepState, Write,
+    Beginning, Cluster, ClusterState, Expect, Moments, Origin, Role, SavedPoint, SavedStream, Shard, Snapshot,
+    StepState, Write,
 };
-use tenure_control_store::Store;
 use tenure_types::{Clock, Epoch, Lsn, NodeId, WallTime};
 
 use super::platform::{PASSWORD, TestPlatform, owner_of};
 use super::store::{Fate, is_audit};
+use crate::operations::create_snapshots::CreateSnapshots;
 use crate::show::time;
 use crate::testing::create_stream;
 
@@ -74,7 +74,7 @@ async fn shop_of_two() -> TestPlatform {
     platform.put_shop(|shop| shop.state = ClusterState::Active).await;
     platform.clock.advance(Duration::from_secs(3600));
     let nodes: Vec<_> = platform.world().await.nodes.iter().map(|node| node.id).collect();
-    platform.store.renew_nodes(&nodes, platform.clock.wall()).await.unwrap();
+    platform.renew(&nodes, platform.clock.wall()).await;
     platform
 }
 
@@ -293,11 +293,8 @@ async fn an_existing_snapshot_does_not_satisfy_a_request() {
     let begun_from = async || {
         let asked = platform.send("POST", SNAPSHOTS, &platform.owner, &[], None).await;
         assert_eq!(asked.status, 202, "{}", asked.text);
-        let kind = platform.world().await.operations[0].kind.clone();
+        let CreateSnapshots { begun_from } = crate::workflow::of(&platform.world().await.operations[0]).unwrap();
         platform.finish().await;
-        let OperationKind::CreateSnapshots { begun_from } = kind else {
-            panic!("{kind:?}");
-        };
         begun_from
     };
     platform.save(&shards[0], &[(1, 60)]).await;

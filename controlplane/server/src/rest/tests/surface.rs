@@ -100,3 +100,36 @@ async fn a_panic_in_a_handler_becomes_a_problem() {
             .contains("urn:tenure:problem:internal")
     );
 }
+
+#[tokio::test]
+async fn prometheus_is_told_the_host_by_which_it_has_asked() {
+    let platform = TestPlatform::with(crate::Options {
+        metrics: "0.0.0.0:7402".parse().ok(),
+        ..crate::Options::default()
+    })
+    .await;
+    let host = [("host", "control.example:7400")];
+    let targets = platform
+        .send("GET", "/v1/sd/prometheus", &platform.owner, &host, None)
+        .await;
+    assert_eq!(targets.body[0]["targets"][0], "control.example:7402");
+}
+
+#[test]
+fn requests_and_workflows_do_not_know_http() {
+    let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let rooms = ["service", "requests", "operations", "workflow"];
+    let mut paths = Vec::from_iter(
+        rooms
+            .iter()
+            .flat_map(|room| [source.join(room), source.join(format!("{room}.rs"))]),
+    );
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else {
+            let text = std::fs::read_to_string(&path).unwrap();
+            assert!(!text.contains("axum") && !text.contains("rest::"), "{}", path.display());
+        }
+    }
+}

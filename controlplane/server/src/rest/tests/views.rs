@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::{Expect, Loading, Node, NodeReport, Refusal, Replica, ReplicaState, Standing, Write};
-use tenure_control_store::Store;
 use tenure_types::{Clock, LeaseLength, NodeId, WallTime};
 
 use super::platform::{TestPlatform, log_status};
@@ -311,7 +310,7 @@ async fn a_node_with_a_contact_in_the_future_is_not_alive() {
     let path = format!("/v1/admin/nodes/data-{}", nodes[0].get());
     assert_eq!(platform.get(&path).await.body["alive"], true);
     let ahead = WallTime::from_unix_millis(platform.clock.wall().as_unix_millis() + 600_000);
-    platform.store.renew_nodes(&nodes[..1], ahead).await.unwrap();
+    platform.renew(&nodes[..1], ahead).await;
     assert_eq!(platform.get(&path).await.body["alive"], false);
 }
 

@@ -1,0 +1,114 @@
+//! Applies a change to a world in memory.
+//! Guarantees the same result as reading the database after the change: the store's contract suite compares the two after each change.
+//! The store checks whether the change is allowed.
+
+use std::collections::BTreeSet;
+
+use crate::{Change, Cluster, ClusterId, Expect, Node, Revision, SavedStream, World, Write};
+
+impl World {
+    /// Applies a change that the store has accepted, or would accept.
+    pub fn apply(&mut self, change: &Change) {
+        for write in &change.writes {
+            self.write(write);
+        }
+        self.generation += u64::from(change.changes_what_nodes_host());
+    }
+
+    fn write(&mut self, write: &Write) {
+        /// Returns a row with the revision that the store gives it.
+        macro_rules! revised {
+            ($row:expr, $expect:expr) => {{
+                let mut row = $row.clone();
+                row.revision = revision_after(*$expect);
+                row
+            }};
+        }
+        match write {
+            Write::PutTenant(row, expect) => self.tenants.put(revised!(row, expect), |row| row.id),
+            Write::DeleteTenant(id, _) => self.tenants.delete(|row| row.id == *id),
+            Write::PutCluster(row, expect) => self.put_cluster(revised!(row, expect)),
+            Write::PutSlotsCrossed(id, at) => {
+                let cross = |row: &mut Cluster| row.slots_crossed_at = Some(*at);
+                self.clusters.update(*id, |row| row.id, cross);
+            }
+            Write::DeleteCluster(id, _) => self.delete_cluster(*id),
+            Write::PutShard(row, expect) => self
+                .shards
+                .put(revised!(row, expect), |row| (row.cluster, row.name.clone())),
+            Write::PutReplica(row, expect) => self.replicas.put(revised!(row, expect), |row| (row.shard, row.node)),
+            Write::DeleteReplica(shard, node, _) => {
+                self.replicas.delete(|row| (row.shard, row.node) == (*shard, *node))
+            }
+            Write::PutAttachment(row, expect) => {
+                let row = revised!(row, expect);
+                self.attachments.put(row, |row| (row.cluster, row.name.clone()));
+            }
+            Write::DeleteAttachment(cluster, name, _) => {
+                self.attachments
+                    .delete(|row| row.cluster == *cluster && row.name == *name);
+            }
+            Write::PutGateway(gateway) => self.gateway = gateway.clone(),
+            Write::PutNode(row, expect) => self.put_node(revised!(row, expect)),
+            Write::RenewNode(id, at) => self.nodes.update(*id, |row| row.id, |row| row.seen_at = *at),
+            Write::PutReport(row) => self.reports.put(row.clone(), |row| row.node),
+            Write::PutOperation(row, _) if row.state.is_over() => self.operations.delete(|other| other.id == row.id),
+            Write::PutOperation(row, expect) => self.operations.put(revised!(row, expect), |row| row.id),
+            Write::PutSnapshotter(row) => self.snapshotters.put(row.clone(), |row| row.id),
+            Write::PutObjectStore(name) => self.object_store = Some(name.clone()),
+            Write::PutSaved(row, _) => self.saved.put(row.clone(), |row| row.stream),
+            Write::PutSavedFailure(stream, failure) => {
+                let known = self.saved.find(*stream, |row| row.stream).cloned();
+                let row = SavedStream {
+                    failure: failure.clone(),
+                    ..known.unwrap_or(SavedStream::empty(*stream))
+                };
+                self.saved.put(row, |row| row.stream);
+            }
+            Write::AddRemoval(row) => self.removals.put(row.clone(), |row| row.stream),
+            Write::DeleteRemoval(stream) => self.removals.delete(|row| row.stream == *stream),
+            // Rows that are not part of the world.
+            Write::ExpectGeneration(_)
+            | Write::AddPlugin(..)
+            | Write::DeletePlugin(_)
+            | Write::PutApiKey(..)
+            | Write::RevokeApiKey(..)
+            | Write::PutFailover(_)
+            | Write::AddEvent(_)
+            | Write::PutAudit(_)
+            | Write::Remember(_) => {}
+        }
+    }
+
+    /// Keeps the columns that an update does not change.
+    fn put_cluster(&mut self, mut row: Cluster) {
+        if let Some(known) = self.clusters.find(row.id, |row| row.id) {
+            (row.port, row.slots_crossed_at) = (known.port, known.slots_crossed_at);
+        }
+        self.clusters.put(row, |row| row.id);
+    }
+
+    /// Never moves the lease back.
+    fn put_node(&mut self, mut row: Node) {
+        if let Some(known) = self.nodes.find(row.id, |row| row.id) {
+            row.seen_at = row.seen_at.max(known.seen_at);
+        }
+        self.nodes.put(row, |row| row.id);
+    }
+
+    fn delete_cluster(&mut self, id: ClusterId) {
+        let (shards, streams): (BTreeSet<_>, BTreeSet<_>) = self.shards_of(id).map(|row| (row.id, row.stream)).unzip();
+        self.replicas.delete(|row| shards.contains(&row.shard));
+        self.saved.delete(|row| streams.contains(&row.stream));
+        self.shards.delete(|row| row.cluster == id);
+        self.attachments.delete(|row| row.cluster == id);
+        self.clusters.delete(|row| row.id == id);
+    }
+}
+
+const fn revision_after(expect: Expect) -> Revision {
+    match expect {
+        Expect::Absent => Revision::FIRST,
+        Expect::Revision(before) => before.next(),
+    }
+}

@@ -1,0 +1,511 @@
+//! Operations that attach and detach plugins. After the response the desired state of the nodes has the change, and the operation waits
+//! until every node of the cluster reports it.
+//! A node that could not load a plugin tries again by itself, so a refusal is shown and waited for. The wait is limited, because the
+//! operation blocks others on the cluster. A failed operation does not revert the requested change.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tenure_admin::{self as api, ClusterChange};
+use tenure_control_model::{
+    Attachment, Change, Cluster, Expect, NodeReport, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginStanding, PluginVersion,
+    Role, World, Write,
+};
+use tenure_control_store::Limit;
+use tenure_types::TenantId;
+
+use crate::service::body::Field;
+use crate::service::{Answer, ApiError, Body, Call, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached};
+use crate::show::data_node;
+use crate::view::View;
+use crate::workflow::{self, Progress, Run, Workflow};
+
+/// Timeout of an operation.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+const LOAD: &str = "load on nodes";
+const UNLOAD: &str = "unload on nodes";
+
+const UNCHANGEABLE: &str = "its plugins cannot be changed";
+const IRREVOCABLE: &str = "the nodes have the change already; it ends within a minute, and can then be reverted";
+
+pub(crate) const ATTACH: Request = Request {
+    name: "attach_plugin",
+    doc: "Attaches a version of a plugin to a cluster.\n\n\
+          Another version of the same plugin is replaced, and so is the cluster's eviction policy by a plugin that is \
+          one. If the cluster already has this version, the operation only waits until all nodes run it.",
+    options: &[IF_MATCH],
+    body: Body::Json(Shape::of::<api::AttachPlugin>()),
+    replies: &[Reply::started::<ClusterChange>()],
+    run: |call| Box::pin(attach(call)),
+    ..Request::change(Role::Admin, Scope::Tenant)
+};
+
+const FIELDS: &[Field] = &[Field {
+    name: "version",
+    optional: false,
+    rule: "the version of a plugin that was pushed, three numbers, such as 1.0.2",
+    is_valid: |value| value.as_str().is_some_and(|text| text.parse::<PluginVersion>().is_ok()),
+}];
+
+async fn attach(call: &Call) -> Result<Answer, ApiError> {
+    let requested: api::AttachPlugin = call.read(FIELDS)?;
+    // Looked up first, so that a wrong name of a cluster is reported as such.
+    call.cluster(&call.view)?;
+    let plugin = call.plugin(call.name("name")?, &requested.version).await?;
+    call.decide(|view| plan_attach(call, view, &plugin)).await
+}
+
+fn plan_attach(call: &Call, view: &View, plugin: &Plugin) -> Result<Decision, ApiError> {
+    let cluster = call.cluster(view)?;
+    call.require_idle(view, cluster, UNCHANGEABLE)?;
+    let before = view.attachment(cluster.id, &plugin.name);
+    // A cluster has only one eviction policy.
+    let is_replaced = |other: &&Attachment| plugin.evicts && other.evicts && other.name != plugin.name;
+    let replaced = view.attachments_of(cluster.id).find(is_replaced);
+    if before.or(replaced).is_none() && view.attachments_of(cluster.id).count() as u64 >= PLUGINS_OF_CLUSTER_MAX {
+        return Err(limit_reached(Limit::PluginsOfCluster));
+    }
+    let (name, version) = (plugin.name.clone(), plugin.version.to_string());
+    let mut change = Change::default();
+    if before.is_none_or(|before| before.plugin != plugin.id) {
+        let mut message = format!(
+            "cluster {} will run plugin {name}@{version}",
+            view.cluster_path(cluster)
+        );
+        if let Some(other) = replaced {
+            message += &format!(" instead of {}@{}", other.name, other.version);
+            // Deleted first to stay within the limit of plugins.
+            change = change.with(Write::DeleteAttachment(cluster.id, other.name.clone(), other.revision));
+        }
+        let expect = before.map_or(Expect::Absent, |before| Expect::Revision(before.revision));
+        change = change
+            .with(Write::PutAttachment(plugin.attached_to(cluster.id, view.now), expect))
+            // Changes the etag.
+            .with(Write::cluster(cluster.clone()))
+            .with(Write::AddEvent(view.event("plugin-attaching", Some(cluster), message)));
+    }
+    // The change creates the next generation. It is refused if another change did so first.
+    let generation = view.generation + u64::from(change.changes_what_nodes_host());
+    let operation = workflow::new(
+        view,
+        Some(cluster),
+        &AttachPlugin {
+            name,
+            version,
+            generation,
+        },
+    );
+    Decision::start(view, change, &operation)
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AttachPlugin {
+    name: String,
+    version: String,
+    /// Generation of the desired states in which the plugin was attached.
+    pub(crate) generation: u64,
+}
+
+impl Workflow for AttachPlugin {
+    const KIND: &'static str = "attach-plugin";
+    const STEPS: &'static [&'static str] = &[LOAD];
+
+    fn target(&self, _: &World, cluster: String) -> String {
+        format!("{cluster}: {}@{}", self.name, self.version)
+    }
+
+    fn advance(&self, run: &mut Run<'_>) -> Progress {
+        let (view, Self { name, version, .. }) = (run.view, self);
+        let Some(cluster) = run.cluster() else {
+            return no_longer_exists("the cluster");
+        };
+        let Some(attachment) = view.attachment(cluster.id, name) else {
+            return no_longer_exists("the attachment");
+        };
+        let state_on = |report: &NodeReport, tenant| match report.plugin(tenant, &cluster.name, attachment) {
+            // A plugin in quarantine was loaded, and failed only afterwards.
+            PluginStanding::Runs | PluginStanding::Quarantined(_) => OnNode::Done,
+            PluginStanding::Refused(reason) => OnNode::Refused(reason.to_owned()),
+            PluginStanding::NotYet => OnNode::NotYet,
+        };
+        let progress = progress(run, cluster, LOAD, self.generation, "run it", state_on);
+        if matches!(progress, Progress::Done(_)) {
+            run.event(
+                "plugin-attached",
+                format!("cluster {} runs plugin {name}@{version}", cluster.name),
+            );
+        }
+        progress
+    }
+
+    fn cancel(&self, _: &View) -> Result<Change, &'static str> {
+        Err(IRREVOCABLE)
+    }
+}
+
+pub(crate) const DETACH: Request = Request {
+    name: "detach_plugin",
+    doc: "Detaches a plugin from a cluster.\n\nIts commands become unknown. The data that they wrote stays.",
+    options: &[IF_MATCH],
+    replies: &[Reply::started::<ClusterChange>()],
+    run: |call| Box::pin(call.decide(|view| plan_detach(call, view))),
+    ..Request::change(Role::Admin, Scope::Tenant)
+};
+
+fn plan_detach(call: &Call, view: &View) -> Result<Decision, ApiError> {
+    let (cluster, name) = (call.cluster(view)?, call.name("name")?.to_owned());
+    let attachment = view.attachment(cluster.id, &name);
+    let attachment = attachment.ok_or_else(|| ApiError::not_found("plugin of the cluster", &name))?;
+    call.require_idle(view, cluster, UNCHANGEABLE)?;
+    let message = format!(
+        "cluster {} will no longer run plugin {name}",
+        view.cluster_path(cluster)
+    );
+    let change = Change::from(Write::DeleteAttachment(cluster.id, name.clone(), attachment.revision))
+        // Changes the etag.
+        .with(Write::cluster(cluster.clone()))
+        .with(Write::AddEvent(view.event("plugin-detaching", Some(cluster), message)));
+    // The change creates the next generation. It is refused if another change did so first.
+    let generation = view.generation + 1;
+    Decision::start(
+        view,
+        change,
+        &workflow::new(view, Some(cluster), &DetachPlugin { name, generation }),
+    )
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DetachPlugin {
+    name: String,
+    /// Generation of the desired states in which the plugin was detached.
+    generation: u64,
+}
+
+impl Workflow for DetachPlugin {
+    const KIND: &'static str = "detach-plugin";
+    const STEPS: &'static [&'static str] = &[UNLOAD];
+
+    fn target(&self, _: &World, cluster: String) -> String {
+        format!("{cluster}: {}", self.name)
+    }
+
+    fn advance(&self, run: &mut Run<'_>) -> Progress {
+        let Some(cluster) = run.cluster() else {
+            return no_longer_exists("the cluster");
+        };
+        let state_on = |report: &NodeReport, tenant| {
+            let is_detached = report
+                .plugins_of(tenant, &cluster.name)
+                .all(|plugin| plugin.name != self.name);
+            if is_detached { OnNode::Done } else { OnNode::NotYet }
+        };
+        let progress = progress(run, cluster, UNLOAD, self.generation, "no longer run it", state_on);
+        if matches!(progress, Progress::Done(_)) {
+            run.event(
+                "plugin-detached",
+                format!("cluster {} no longer runs plugin {}", cluster.name, self.name),
+            );
+        }
+        progress
+    }
+
+    fn cancel(&self, _: &View) -> Result<Change, &'static str> {
+        Err(IRREVOCABLE)
+    }
+}
+
+/// State of the operation on one node.
+enum OnNode {
+    Done,
+    NotYet,
+    Refused(String),
+}
+
+/// Returns the progress of the only step. `state_on` gets the report of a node once it has this generation.
+fn progress(
+    run: &Run<'_>,
+    cluster: &Cluster,
+    step: &'static str,
+    generation: u64,
+    done: &str,
+    state_on: impl Fn(&NodeReport, TenantId) -> OnNode,
+) -> Progress {
+    let view = run.view;
+    let Some(tenant) = view.tenant(cluster.tenant) else {
+        return no_longer_exists("the tenant");
+    };
+    let (mut finished, mut lost) = (0, Vec::new());
+    let (mut waiting, mut refused) = (None, None);
+    let nodes = BTreeSet::from_iter(view.members_of_cluster(cluster.id).map(|replica| replica.node));
+    for node in &nodes {
+        let name = data_node(*node);
+        let report = view.report_of(*node).filter(|report| report.generation >= generation);
+        match report.map_or(OnNode::NotYet, |report| state_on(report, tenant.number)) {
+            OnNode::Done => finished += 1,
+            // The node applies the change when it returns.
+            OnNode::NotYet if view.silence_of(*node) > view.options.rescue_after => lost.push(name),
+            OnNode::NotYet if view.is_alive(*node) => waiting = waiting.or(Some(format!("waiting for {name}"))),
+            OnNode::NotYet => waiting = waiting.or(Some(format!("{name} is not responding"))),
+            OnNode::Refused(reason) => refused = refused.or(Some(format!("{name} failed: {reason}"))),
+        }
+    }
+    let all = nodes.len();
+    let code = if refused.is_some() {
+        "plugin-refused"
+    } else {
+        "too-slow"
+    };
+    // At least one node must have applied the change.
+    let nothing_done = || {
+        let reason = if lost.is_empty() {
+            "the cluster has no replicas yet".to_owned()
+        } else {
+            format!("not responding: {}", lost.join(", "))
+        };
+        (finished == 0).then_some(reason)
+    };
+    match refused.or(waiting).or_else(nothing_done) {
+        Some(detail) if run.is_late(TIMEOUT) => Progress::failed(code, detail),
+        Some(detail) => Progress::At(step, format!("{finished} of {all} nodes {done}; {detail}")),
+        None if lost.is_empty() => Progress::Done(format!("{finished} of {all} nodes {done}")),
+        None => Progress::Done(format!(
+            "{finished} of {all} nodes {done}; not responding, and updated when they return: {}",
+            lost.join(", ")
+        )),
+    }
+}
+
+fn no_longer_exists(what: &str) -> Progress {
+    Progress::failed("plugin-gone", format!("{what} no longer exists"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Options;
+    use crate::testing::{attachment, before, drive, observed, operation, world};
+    use tenure_control_model::{OperationState, PluginSeen, Refusal};
+
+    fn requested(workflow: &impl Workflow, millis_ago: u64) -> World {
+        let mut world = world();
+        world.operations.push(operation(workflow));
+        world.operations[0].created_at = before(millis_ago);
+        world
+    }
+
+    fn attaching(millis_ago: u64) -> World {
+        let attach = AttachPlugin {
+            name: "ratelimit".to_owned(),
+            version: "1.0.0".to_owned(),
+            generation: 7,
+        };
+        let mut world = requested(&attach, millis_ago);
+        world.attachments.push(attachment("ratelimit", 1));
+        world
+    }
+
+    fn detaching(millis_ago: u64) -> World {
+        let name = "ratelimit".to_owned();
+        requested(&DetachPlugin { name, generation: 7 }, millis_ago)
+    }
+
+    fn running_plugin(number: u8) -> PluginSeen {
+        PluginSeen {
+            tenant: TenantId::new(1),
+            cluster: "shop".to_owned(),
+            name: "ratelimit".to_owned(),
+            sha256: [number; 32],
+            quarantined: None,
+        }
+    }
+
+    /// Sets the plugin that nodes 1 and 2 report.
+    fn report_on_both(world: &mut World, seen: PluginSeen) {
+        for report in &mut world.reports[..2] {
+            report.plugins = vec![seen.clone()].into();
+        }
+    }
+
+    /// Returns the operation after a pass: its state, the detail of its step or its error, and the event.
+    fn after_pass(world: &World) -> Option<(OperationState, String, Option<String>)> {
+        let (observed, options) = (observed(), Options::default());
+        let change = drive(&View::of(world, &observed, &options)).pop()?;
+        let Write::PutOperation(operation, _) = &change.writes[0] else {
+            panic!("{change:?}");
+        };
+        let event = change.writes.get(1).map(|write| {
+            let Write::AddEvent(event) = write else {
+                panic!("{write:?}");
+            };
+            format!("{}: {}", event.kind, event.message)
+        });
+        let error = operation
+            .error
+            .as_ref()
+            .map(|error| format!("{}: {}", error.code, error.detail));
+        let message = error.unwrap_or_else(|| operation.steps[0].detail.clone());
+        Some((operation.state, message, event))
+    }
+
+    fn waiting(text: &str) -> Option<(OperationState, String, Option<String>)> {
+        Some((OperationState::Running, text.to_owned(), None))
+    }
+
+    #[test]
+    fn a_plugin_is_attached_once_every_node_of_the_cluster_runs_this_version() {
+        let mut world = attaching(1000);
+        assert_eq!(after_pass(&world), waiting("0 of 2 nodes run it; waiting for data-1"));
+        report_on_both(&mut world, running_plugin(2));
+        assert_eq!(
+            after_pass(&world),
+            waiting("0 of 2 nodes run it; waiting for data-1"),
+            "another version"
+        );
+        report_on_both(&mut world, running_plugin(1));
+        let done = after_pass(&world).unwrap();
+        assert_eq!(
+            (done.0, done.1.as_str()),
+            (OperationState::Succeeded, "2 of 2 nodes run it")
+        );
+        assert_eq!(
+            done.2.unwrap(),
+            "plugin-attached: cluster shop runs plugin ratelimit@1.0.0"
+        );
+        // A plugin in quarantine was loaded all the same.
+        world.reports[0].plugins[0].quarantined = Some("it trapped".to_owned());
+        assert_eq!(after_pass(&world).unwrap().0, OperationState::Succeeded);
+        // A plugin with the same name of another tenant does not count.
+        world.reports[1].plugins[0].tenant = TenantId::new(2);
+        assert_eq!(after_pass(&world), waiting("1 of 2 nodes run it; waiting for data-2"));
+    }
+
+    #[test]
+    fn reports_of_an_older_generation_do_not_count() {
+        for mut world in [attaching(1000), detaching(1000)] {
+            if !world.attachments.is_empty() {
+                report_on_both(&mut world, running_plugin(1));
+            }
+            world.reports[1].generation = 6;
+            let (state, message, _) = after_pass(&world).unwrap();
+            assert_eq!(state, OperationState::Running);
+            assert!(
+                message.starts_with("1 of 2 nodes") && message.ends_with("waiting for data-2"),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_refusal_is_shown_and_fails_the_operation_after_a_minute() {
+        let refused = |world: &mut World| {
+            report_on_both(world, running_plugin(2));
+            world.reports[0].plugins = vec![running_plugin(1)].into();
+            world.reports[1].refusals.push(Refusal {
+                stream: None,
+                tenant: TenantId::new(1),
+                cluster: "shop".to_owned(),
+                reason: "the module does not start".to_owned(),
+                plugin: Some("ratelimit".to_owned()),
+            });
+        };
+        let mut world = attaching(60_000);
+        refused(&mut world);
+        let message = "1 of 2 nodes run it; data-2 failed: the module does not start";
+        assert_eq!(after_pass(&world), waiting(message));
+        let mut late = attaching(60_001);
+        refused(&mut late);
+        let message = "plugin-refused: data-2 failed: the module does not start".to_owned();
+        assert_eq!(after_pass(&late), Some((OperationState::Failed, message, None)));
+        // An older refusal does not count once the plugin runs.
+        late.reports[1].plugins = vec![running_plugin(1)].into();
+        assert_eq!(after_pass(&late).unwrap().0, OperationState::Succeeded);
+        let message = "too-slow: waiting for data-1".to_owned();
+        assert_eq!(
+            after_pass(&attaching(60_001)),
+            Some((OperationState::Failed, message, None))
+        );
+    }
+
+    #[test]
+    fn time_without_a_control_plane_does_not_count_against_the_timeout() {
+        let (world, observed, options) = (attaching(600_000), observed(), Options::default());
+        let state = |watching_for| {
+            let mut view = View::of(&world, &observed, &options);
+            view.watching_for = watching_for;
+            let change = drive(&view).pop().unwrap();
+            let Write::PutOperation(operation, _) = &change.writes[0] else {
+                panic!("{change:?}");
+            };
+            operation.state
+        };
+        assert_eq!(state(TIMEOUT), OperationState::Running);
+        assert_eq!(state(TIMEOUT + Duration::from_millis(1)), OperationState::Failed);
+    }
+
+    #[test]
+    fn a_lost_node_is_not_waited_for_and_a_briefly_silent_one_is() {
+        let mut world = attaching(1000);
+        report_on_both(&mut world, running_plugin(1));
+        world.nodes[1].seen_at = before(4000);
+        assert_eq!(
+            after_pass(&world),
+            waiting("1 of 2 nodes run it; data-2 is not responding")
+        );
+        world.nodes[1].seen_at = before(10_001);
+        let (state, message, _) = after_pass(&world).unwrap();
+        assert_eq!(state, OperationState::Succeeded);
+        assert_eq!(
+            message,
+            "1 of 2 nodes run it; not responding, and updated when they return: data-2"
+        );
+    }
+
+    #[test]
+    fn a_change_that_no_node_applied_is_not_done() {
+        let lost = |world: &mut World| {
+            for node in world.nodes.iter_mut() {
+                node.seen_at = before(10_001);
+            }
+        };
+        let unplaced = |world: &mut World| world.replicas.clear();
+        type Case = (fn(&mut World), &'static str, &'static str);
+        let cases: [Case; 2] = [
+            (lost, "0 of 2 nodes", "not responding: data-1, data-2"),
+            (unplaced, "0 of 0 nodes", "the cluster has no replicas yet"),
+        ];
+        for (change, counts, reason) in cases {
+            for (requested, done) in [
+                (attaching as fn(u64) -> World, "run it"),
+                (detaching as fn(u64) -> World, "no longer run it"),
+            ] {
+                let (mut world, mut late) = (requested(60_000), requested(60_001));
+                change(&mut world);
+                change(&mut late);
+                assert_eq!(after_pass(&world), waiting(&format!("{counts} {done}; {reason}")));
+                let message = format!("too-slow: {reason}");
+                assert_eq!(after_pass(&late), Some((OperationState::Failed, message, None)));
+            }
+        }
+    }
+
+    #[test]
+    fn a_plugin_is_detached_once_no_node_of_the_cluster_runs_any_version() {
+        let mut world = detaching(1000);
+        report_on_both(&mut world, running_plugin(9));
+        let message = "0 of 2 nodes no longer run it; waiting for data-1";
+        assert_eq!(after_pass(&world), waiting(message));
+        world.reports[0].plugins.clear();
+        world.reports[1].plugins[0].name = "counter".to_owned();
+        let done = after_pass(&world).unwrap();
+        assert_eq!(done.0, OperationState::Succeeded);
+        assert_eq!(
+            done.2.unwrap(),
+            "plugin-detached: cluster shop no longer runs plugin ratelimit"
+        );
+        world.clusters.clear();
+        let message = "plugin-gone: the cluster no longer exists".to_owned();
+        assert_eq!(after_pass(&world), Some((OperationState::Failed, message, None)));
+    }
+}

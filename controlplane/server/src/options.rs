@@ -1,0 +1,43 @@
+//! Configuration of a control plane.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::clients::Clients;
+
+/// Configuration of a control plane.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Options {
+    /// Time without a report after which a data node counts as lost. Default 3 s: nodes report once a second. Since 0.1.
+    pub node_lease: Duration,
+    /// Time after which a replica on a lost node is replaced if its shard has other live replicas. Default 5 min: a
+    /// restart is faster than another copy. Since 0.1.
+    pub replace_after: Duration,
+    /// Time after which a replica on a lost node is replaced if its shard has no live replica. Default 10 s. Since 0.1.
+    pub rescue_after: Duration,
+    /// Percentage of lost data nodes from which this process suspects its own network. It then pauses between
+    /// replacements, and replaces replicas of shards without a live replica first. Only nodes that host replicas or are
+    /// alive count. Default 50. Since 0.1.
+    pub brake_percent: u8,
+    /// Requests per second, and size of a burst, for all API keys of a tenant together or for one key of the platform.
+    /// Default 50. Since 0.1.
+    pub requests_per_second: u32,
+    /// Addresses at which applications connect to clusters.
+    pub clients: Clients,
+    /// Address on which this process serves metrics to Prometheus. Default none. Since 0.1.
+    pub metrics: Option<SocketAddr>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            node_lease: Duration::from_secs(3),
+            replace_after: Duration::from_secs(300),
+            rescue_after: Duration::from_secs(10),
+            brake_percent: 50,
+            requests_per_second: 50,
+            clients: Clients::default(),
+            metrics: None,
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Requests that are complete when they are answered, one file for each resource. Requests that start an operation are in
+//! `operations`.
+
+pub(crate) mod api_keys;
+pub(crate) mod clusters;
+pub(crate) mod discovery;
+pub(crate) mod nodes;
+pub(crate) mod operations;
+pub(crate) mod plugins;
+pub(crate) mod records;
+pub(crate) mod tenants;

@@ -1,0 +1,73 @@
+//! Reads of clusters, their shards and their snapshots.
+
+use tenure_admin as api;
+use tenure_control_model::{Name, Role};
+
+use crate::service::{Answer, ApiError, Call, PAGED, Paging, Reply, Request, Scope};
+use crate::show;
+
+pub(crate) const GET: Request = Request {
+    name: "get_cluster",
+    doc: "Gets a cluster.",
+    replies: &[Reply::current::<api::Cluster>()],
+    run: |call| Box::pin(get(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn get(call: &Call) -> Result<Answer, ApiError> {
+    let cluster = call.cluster(&call.view)?;
+    Ok(Answer::ok(&show::cluster(&call.view, cluster))?.with_etag(cluster.revision))
+}
+
+pub(crate) const LIST: Request = Request {
+    name: "list_clusters",
+    doc: "Lists the clusters of a tenant, ordered by name.",
+    options: PAGED,
+    replies: &[Reply::page::<api::Cluster>()],
+    run: |call| Box::pin(list(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn list(call: &Call) -> Result<Answer, ApiError> {
+    let (view, paging) = (&call.view, Paging::read(call, |key| key.parse::<Name>().is_ok())?);
+    let clusters = view.clusters_from(call.tenant(view)?.id, paging.after());
+    paging.answer(clusters, |row| row.name.to_string(), |row| show::cluster(view, row))
+}
+
+pub(crate) const LIST_SHARDS: Request = Request {
+    name: "list_shards",
+    doc: "Lists the shards of a cluster with their replicas, ordered by name.",
+    options: PAGED,
+    replies: &[Reply::page::<api::Shard>()],
+    run: |call| Box::pin(list_shards(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn list_shards(call: &Call) -> Result<Answer, ApiError> {
+    let paging = Paging::read(call, |key| {
+        key.len() == 4 && key.bytes().all(|byte| byte.is_ascii_digit())
+    })?;
+    let shards = show::shards(&call.view, call.cluster(&call.view)?).into_iter();
+    let following = shards.filter(|shard| shard.name.as_str() > paging.after());
+    paging.answer(following, |shard| shard.name.clone(), |shard| shard)
+}
+
+pub(crate) const LIST_SNAPSHOTS: Request = Request {
+    name: "list_snapshots",
+    doc: "Lists the snapshots of a cluster's shards, newest first.",
+    options: PAGED,
+    replies: &[Reply::page::<api::Snapshot>()],
+    run: |call| Box::pin(list_snapshots(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn list_snapshots(call: &Call) -> Result<Answer, ApiError> {
+    // The id of a snapshot in the store consists of hexadecimal numbers with dashes.
+    let is_id = |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    let paging = Paging::read(call, is_id)?;
+    let snapshots = call
+        .store()
+        .snapshots(call.cluster(&call.view)?.id, &paging.page())
+        .await?;
+    paging.answer(snapshots, |listed| listed.id.clone(), show::snapshot)
+}

@@ -1,0 +1,186 @@
+//! Requests about tenants.
+
+use serde_json::Value;
+use tenure_admin::{self as api, CreateTenant, UpdateTenant};
+use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write};
+use tenure_control_store::Counter;
+use tenure_types::{TenantCode, TenantId, TenantSpec};
+
+use crate::service::body::{Field, is_whole};
+use crate::service::{
+    Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, PAGED, Paging, Reply, Request, Scope, Shape, rules,
+};
+use crate::show;
+use crate::view::{View, new_id};
+
+pub(crate) const GET: Request = Request {
+    name: "get_tenant",
+    doc: "Gets a tenant.",
+    replies: &[Reply::current::<api::Tenant>()],
+    run: |call| Box::pin(async { answer(call.tenant(&call.view)?) }),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+pub(crate) const LIST: Request = Request {
+    name: "list_tenants",
+    doc: "Lists tenants, ordered by name.",
+    options: PAGED,
+    replies: &[Reply::page::<api::Tenant>()],
+    run: |call| Box::pin(list(call)),
+    ..Request::read(Role::Viewer, Scope::Platform)
+};
+
+async fn list(call: &Call) -> Result<Answer, ApiError> {
+    let paging = Paging::read(call, |key| key.parse::<Name>().is_ok())?;
+    let tenants = call.view.tenants_from(paging.after());
+    paging.answer(tenants, |tenant| tenant.name.to_string(), show::tenant)
+}
+
+pub(crate) const CREATE: Request = Request {
+    name: "create_tenant",
+    doc: "Creates a tenant.",
+    body: Body::Json(Shape::of::<CreateTenant>()),
+    replies: &[Reply::of::<api::Tenant>(201, "Created.")],
+    run: |call| Box::pin(create(call)),
+    ..Request::change(Role::Admin, Scope::Platform)
+};
+
+async fn create(call: &Call) -> Result<Answer, ApiError> {
+    let CreateTenant { name } = call.read(&[rules::NAME_FIELD])?;
+    let check_name = |view: &View| {
+        let detail = format!("there is a tenant {name:?} already: choose another name");
+        let taken = view.tenant_named(&name);
+        taken.map_or(Ok(()), |_| Err(ApiError::new(Code::AlreadyExists, detail)))
+    };
+    // Numbers are never reused, so none is allocated for a name that is taken.
+    check_name(&call.view)?;
+    let tenant = Tenant {
+        id: TenantKey::new(new_id()),
+        name: rules::name(&name)?,
+        number: TenantId::new(call.store().allocate(Counter::Tenant, 1).await?),
+        spec: TenantSpec::default(),
+        crashes: Vec::new(),
+        created_at: call.view.now,
+        revision: Revision::FIRST,
+    };
+    let plan = |view: &View| {
+        check_name(view)?;
+        let answer = Answer::json(201, &show::tenant(&tenant))?;
+        Ok(Decision::new(Write::PutTenant(tenant.clone(), Expect::Absent), answer))
+    };
+    call.decide(plan).await
+}
+
+pub(crate) const UPDATE: Request = Request {
+    name: "update_tenant",
+    doc: "Changes the settings of a tenant.\n\n\
+          Settings that the body does not have stay as they are. Data nodes apply the change a moment after the \
+          response, or when they reach the control plane again.",
+    options: &[IF_MATCH],
+    body: Body::Json(Shape::of::<UpdateTenant>()),
+    replies: &[Reply::of::<api::Tenant>(200, "State after the change.")],
+    run: |call| Box::pin(call.decide(|view| update(call, view))),
+    ..Request::change(Role::Admin, Scope::Platform)
+};
+
+const FIELDS: &[Field] = &[
+    switch(TenantCode::Scripts),
+    switch(TenantCode::Plugins),
+    Field {
+        name: "replicas_max",
+        optional: true,
+        rule: "a whole number from 1 to 1000000",
+        is_valid: |value| is_whole(value, 1..=1_000_000),
+    },
+    Field {
+        name: "memory_bytes_max",
+        optional: true,
+        rule: "memory in bytes, a whole number from 1048576 (1 MiB) to 1125899906842624 (1 PiB)",
+        is_valid: |value| is_whole(value, 1 << 20..=1 << 50),
+    },
+];
+
+const fn switch(code: TenantCode) -> Field {
+    Field {
+        name: code.name(),
+        optional: true,
+        rule: "true or false",
+        is_valid: Value::is_boolean,
+    }
+}
+
+fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
+    let requested: UpdateTenant = call.read(FIELDS)?;
+    let before = call.tenant(view)?;
+    call.require_match(before.revision)?;
+    let (mut after, mut change) = (before.clone(), Change::default());
+    let event = |message| {
+        Write::AddEvent(Event {
+            tenant: Some(before.id),
+            ..view.event("tenant-updated", None, message)
+        })
+    };
+    for (code, is_on) in [
+        (TenantCode::Scripts, requested.scripts),
+        (TenantCode::Plugins, requested.plugins),
+    ] {
+        let Some(is_on) = is_on else { continue };
+        after.switch(code, is_on);
+        if before.spec.allows(code) != is_on || before.is_blocked(code) {
+            let state = if is_on { "on" } else { "off" };
+            change = change.with(event(format!(
+                "{} of tenant {} were turned {state}",
+                code.name(),
+                after.name
+            )));
+        }
+    }
+    let quotas = (
+        requested.replicas_max.unwrap_or(before.spec.replicas_max),
+        requested.memory_bytes_max.unwrap_or(before.spec.memory_bytes_max),
+    );
+    if quotas != (before.spec.replicas_max, before.spec.memory_bytes_max) {
+        (after.spec.replicas_max, after.spec.memory_bytes_max) = quotas;
+        let (name, (replicas, bytes)) = (&after.name, quotas);
+        let message = format!("tenant {name} may have {replicas} primaries and replicas with {bytes} bytes of memory");
+        change = change.with(event(message));
+    }
+    if after != *before {
+        after.revision = before.revision.next();
+        change = change.with(Write::PutTenant(after.clone(), Expect::Revision(before.revision)));
+    }
+    Ok(Decision::new(change, answer(&after)?))
+}
+
+pub(crate) const DELETE: Request = Request {
+    name: "delete_tenant",
+    doc: "Deletes a tenant without clusters.\n\nIts API keys are no longer accepted.",
+    options: &[IF_MATCH],
+    replies: &[Reply(204, "Deleted.", None)],
+    run: |call| Box::pin(call.decide(|view| delete(call, view))),
+    ..Request::change(Role::Admin, Scope::Platform)
+};
+
+fn delete(call: &Call, view: &View) -> Result<Decision, ApiError> {
+    let tenant = call.tenant(view)?;
+    call.require_match(tenant.revision)?;
+    let has_operations = view
+        .operations
+        .iter()
+        .any(|operation| operation.tenant == Some(tenant.id));
+    if has_operations || view.clusters_of(tenant.id).next().is_some() {
+        let name = tenant.name.as_str();
+        let detail = format!(
+            "the tenant {name:?} has clusters or running operations: delete its clusters and wait until that is done"
+        );
+        return Err(ApiError::new(Code::InUse, detail));
+    }
+    Ok(Decision::new(
+        Write::DeleteTenant(tenant.id, tenant.revision),
+        Answer::no_content(),
+    ))
+}
+
+fn answer(tenant: &Tenant) -> Result<Answer, ApiError> {
+    Ok(Answer::ok(&show::tenant(tenant))?.with_etag(tenant.revision))
+}

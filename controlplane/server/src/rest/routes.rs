@@ -1,0 +1,79 @@
+//! Routes: method, path and OpenAPI tag of every request. A variable part of a path is an argument of the request.
+
+use axum::http::Method;
+
+use crate::operations::{create_cluster, create_snapshots, delete_cluster, failover, verify_log};
+use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, tenants};
+use crate::service::Request;
+
+/// Route of a request. `GET` also covers `HEAD`.
+#[derive(Debug)]
+pub(super) struct Route {
+    pub(super) method: &'static Method,
+    pub(super) path: &'static str,
+    pub(super) tag: &'static str,
+    pub(super) request: &'static Request,
+}
+
+macro_rules! routes {
+    ($($tag:literal { $($method:ident $path:literal => $request:expr,)* })*) => {
+        &[$($(Route { method: &Method::$method, path: $path, tag: $tag, request: &$request },)*)*]
+    };
+}
+
+/// All routes under `/v1`.
+pub(super) const ROUTES: &[Route] = routes! {
+    "tenants" {
+        POST   "/v1/tenants"                                                     => tenants::CREATE,
+        GET    "/v1/tenants"                                                     => tenants::LIST,
+        GET    "/v1/tenants/{tenant}"                                            => tenants::GET,
+        PATCH  "/v1/tenants/{tenant}"                                            => tenants::UPDATE,
+        DELETE "/v1/tenants/{tenant}"                                            => tenants::DELETE,
+    }
+    "clusters" {
+        POST   "/v1/tenants/{tenant}/clusters"                                   => create_cluster::REQUEST,
+        GET    "/v1/tenants/{tenant}/clusters"                                   => clusters::LIST,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}"                         => clusters::GET,
+        DELETE "/v1/tenants/{tenant}/clusters/{cluster}"                         => delete_cluster::REQUEST,
+        POST   "/v1/tenants/{tenant}/clusters/{cluster}/snapshots"               => create_snapshots::REQUEST,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/snapshots"               => clusters::LIST_SNAPSHOTS,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/shards"                  => clusters::LIST_SHARDS,
+        POST   "/v1/tenants/{tenant}/clusters/{cluster}/shards/{shard}/failover" => failover::REQUEST,
+    }
+    "plugins" {
+        PUT    "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::ATTACH,
+        DELETE "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::DETACH,
+        POST   "/v1/tenants/{tenant}/plugins"                                    => plugins::PUSH,
+        GET    "/v1/tenants/{tenant}/plugins"                                    => plugins::LIST,
+        GET    "/v1/tenants/{tenant}/plugins/{name}/versions/{version}"          => plugins::GET,
+        DELETE "/v1/tenants/{tenant}/plugins/{name}/versions/{version}"          => plugins::DELETE,
+    }
+    "api-keys" {
+        POST   "/v1/tenants/{tenant}/api-keys"                                   => api_keys::CREATE,
+        GET    "/v1/tenants/{tenant}/api-keys"                                   => api_keys::LIST,
+        DELETE "/v1/tenants/{tenant}/api-keys/{id}"                              => api_keys::REVOKE,
+        POST   "/v1/api-keys"                                                    => api_keys::CREATE_OF_PLATFORM,
+        GET    "/v1/api-keys"                                                    => api_keys::LIST_OF_PLATFORM,
+        DELETE "/v1/api-keys/{id}"                                               => api_keys::REVOKE_OF_PLATFORM,
+        GET    "/v1/whoami"                                                      => api_keys::WHOAMI,
+    }
+    "operations" {
+        GET    "/v1/operations"                                                  => operations::LIST,
+        GET    "/v1/operations/{id}"                                             => operations::GET,
+        POST   "/v1/operations/{id}/cancel"                                      => operations::CANCEL,
+    }
+    "records" {
+        GET    "/v1/events"                                                      => records::LIST_EVENTS,
+        GET    "/v1/audit-log"                                                   => records::LIST_AUDIT_LOG,
+    }
+    "admin" {
+        GET    "/v1/admin/nodes"                                                 => nodes::LIST,
+        GET    "/v1/admin/nodes/{name}"                                          => nodes::GET,
+        GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
+        POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
+        GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,
+    }
+    "metrics" {
+        GET    "/v1/sd/prometheus"                                               => discovery::DISCOVER,
+    }
+};

@@ -1,4 +1,0 @@
-//! `/v1/tenants/{tenant}/clusters/{cluster}/snapshots`
-
-pub(super) mod create;
-pub(super) mod list;

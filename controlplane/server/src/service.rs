@@ -1,0 +1,235 @@
+//! Service: carries out the requests of operators and tenants, whatever protocol they arrived by.
+//! Guarantees that a handler sees only authorized requests, that a change is in the audit log before it begins, and that it is carried
+//! out once for its idempotency key. A change continues when its caller disconnects. Statuses are the numbers of HTTP, as in the audit
+//! log; nothing else here knows HTTP. `requests` and `operations` have the handlers, and `rest` translates.
+//!
+//! ```text
+//!   key ─▶ rate ─▶ tenant ─▶ role ─▶ input ─▶ permit ─▶ audit row ─▶ repeated? ─▶ handler ─▶ decide ─▶ audit outcome
+//!                                                       └─── changes only ──┘                └── changes only ──┘
+//! ```
+
+mod answer;
+mod audit;
+mod auth;
+pub(crate) mod body;
+mod call;
+pub(crate) mod concurrency;
+mod decide;
+mod error;
+mod idempotency;
+mod paging;
+pub(crate) mod rate;
+mod request;
+pub(crate) mod rules;
+mod token;
+
+use std::future::Future;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tenure_control_model::{ApiKey, Tenant, TenantKey};
+use tenure_types::BootTime;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tracing::error;
+
+pub(crate) use self::answer::Answer;
+use self::audit::Audit;
+pub(crate) use self::audit::truncated;
+pub(crate) use self::call::{Call, Input};
+use self::concurrency::{CallerPermit, CallerPermits, MODULES_PER_CALLER_MAX, RUNNING_PER_TENANT_MAX, acquire};
+pub(crate) use self::decide::Decision;
+pub(crate) use self::error::{ApiError, Code, limit_reached};
+pub(crate) use self::idempotency::IdempotencyKey;
+pub(crate) use self::paging::{PAGE_SIZE, PAGE_TOKEN, PAGED, Paging};
+use self::rate::{Caller, too_many};
+pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, Request, Schemas, Scope, Shape};
+pub use self::token::{ParseTokenError, Token};
+use crate::shared::Shared;
+use crate::view::View;
+
+/// Maximum number of requests that wait for the end of an operation. Each reads the database five times a second.
+pub(crate) const WAITING_MAX: usize = 256;
+
+/// Maximum number of concurrent changes. Others wait.
+pub(crate) const CHANGES_MAX: usize = 32;
+
+/// Maximum number of concurrent plugin checks. Each takes a processor and some memory.
+pub(crate) const CHECKS_MAX: usize = 2;
+
+/// Maximum number of plugin modules in memory. Each takes a few times 4 MiB.
+pub(crate) const MODULES_MAX: usize = 8;
+
+/// Timeout for a permit to run a request.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// State that all requests share.
+#[derive(Debug)]
+pub(crate) struct Service {
+    pub(crate) shared: Shared,
+    limits: rate::Limits,
+    /// Permits to wait for the end of an operation.
+    pub(crate) waiting: Semaphore,
+    /// Number of these permits per caller.
+    pub(crate) waiting_callers: CallerPermits,
+    /// Running requests of each tenant.
+    pub(crate) running_callers: CallerPermits,
+    /// Permits for changes.
+    pub(crate) changes: Semaphore,
+    /// Held while a change is planned. Concurrent plans would conflict, and all but one would have to be repeated.
+    pub(crate) deciding: Semaphore,
+    /// Permits for plugin checks.
+    pub(crate) checks: Semaphore,
+    /// Permits to hold a plugin module in memory.
+    pub(crate) modules: Semaphore,
+    /// Number of these permits per caller.
+    pub(crate) pushing_callers: CallerPermits,
+    /// Time since which data nodes and snapshotters can report.
+    started_at: BootTime,
+}
+
+/// Properties of a request that are known before its input is read.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    /// Address of the caller.
+    pub(crate) from: Option<IpAddr>,
+    /// Name of the tenant whose resource the request names.
+    pub(crate) tenant: Option<String>,
+    /// Method and path for the audit log.
+    pub(crate) method: String,
+    pub(crate) path: String,
+}
+
+/// Request that has a valid key and is within its rate limits.
+pub(crate) struct Admitted {
+    service: Arc<Service>,
+    request: &'static Request,
+    key: ApiKey,
+}
+
+impl Service {
+    pub(crate) fn new(shared: Shared) -> Arc<Self> {
+        Arc::new(Self {
+            limits: rate::Limits::new(&shared.clock, shared.options.requests_per_second),
+            waiting: Semaphore::new(WAITING_MAX),
+            waiting_callers: CallerPermits::default(),
+            running_callers: CallerPermits::default(),
+            changes: Semaphore::new(CHANGES_MAX),
+            deciding: Semaphore::new(1),
+            checks: Semaphore::new(CHECKS_MAX),
+            modules: Semaphore::new(MODULES_MAX),
+            pushing_callers: CallerPermits::default(),
+            started_at: shared.clock.boot(),
+            shared,
+        })
+    }
+
+    /// Counts a request against the rate limits of its key, which [`authenticate`](Self::authenticate) has returned.
+    pub(crate) fn admit(self: &Arc<Self>, request: &'static Request, key: ApiKey) -> Result<Admitted, ApiError> {
+        self.limits.request(&key)?;
+        if request.is_change {
+            self.limits.change(&key)?;
+        }
+        let service = Arc::clone(self);
+        Ok(Admitted { service, request, key })
+    }
+
+    /// Returns the current view.
+    pub(crate) async fn view(&self) -> Result<View, ApiError> {
+        let watching_for = self.shared.clock.boot().elapsed_since(self.started_at);
+        Ok(self.shared.view(watching_for).await?)
+    }
+
+    /// Waits until the tenant may run another request. Requests share one thread and a few database connections, and some cost far more
+    /// than others, so their rate alone would not keep a tenant from taking all of that.
+    async fn running_permit(&self, tenant: Option<TenantKey>) -> Result<Option<CallerPermit<'_>>, ApiError> {
+        let Some(tenant) = tenant else { return Ok(None) };
+        let permit = self
+            .running_callers
+            .wait(Caller::Tenant(tenant), RUNNING_PER_TENANT_MAX);
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await;
+        let too_many = |_| too_many(Duration::ZERO, "other requests of this tenant are still running");
+        permit.map(Some).map_err(too_many)
+    }
+
+    /// Acquires the permits for a plugin module. They bound the memory of concurrent and slow requests, per caller and in total.
+    async fn module_permits(&self, caller: Caller) -> Result<(CallerPermit<'_>, SemaphorePermit<'_>), ApiError> {
+        let too_many = || too_many(Duration::ZERO, "another module of this caller is being checked");
+        let of_caller = self.pushing_callers.acquire(caller, MODULES_PER_CALLER_MAX);
+        Ok((
+            of_caller.ok_or_else(too_many)?,
+            acquire(&self.modules, PERMIT_TIMEOUT).await?,
+        ))
+    }
+}
+
+impl Admitted {
+    /// Carries out the request. `input` is awaited only if the request is authorized.
+    pub(crate) async fn run(
+        self,
+        origin: Origin,
+        input: impl Future<Output = Result<Input, ApiError>> + Send + 'static,
+    ) -> Result<Answer, ApiError> {
+        let view = self.service.view().await?;
+        let named = origin
+            .tenant
+            .as_ref()
+            .map(|name| auth::visible_tenant(&view, &self.key, name));
+        let tenant = named.transpose().map(Option::<&Tenant>::cloned);
+        let subject = tenant.iter().flatten().map(|tenant| tenant.id).next();
+        // The tenant is checked before the role, so that the response is the same for tenants that the caller may not see.
+        let authorized = tenant.and_then(|tenant| self.request.permit(&self.key).map(|()| tenant));
+        if !self.request.is_change {
+            let call = self.call(authorized?, input.await?, view);
+            // Long polls have a limit of their own.
+            let limited = self.key.tenant.filter(|_| call.get("wait").is_none());
+            let _running = self.service.running_permit(limited).await?;
+            return (self.request.run)(&call).await;
+        }
+        let audit = Audit::of(&self.key, subject.or(self.key.tenant), origin, view.now);
+        tokio::spawn(self.change(authorized, audit, input))
+            .await
+            .unwrap_or_else(|error| {
+                error!(error = %error, "a change panicked");
+                Err(ApiError::internal())
+            })
+    }
+
+    async fn change(
+        self,
+        authorized: Result<Option<Tenant>, ApiError>,
+        audit: Audit,
+        input: impl Future<Output = Result<Input, ApiError>>,
+    ) -> Result<Answer, ApiError> {
+        let (service, shared) = (&self.service, &self.service.shared);
+        let _module_permits = match (&authorized, self.request.body) {
+            (Ok(_), Body::Module) => Some(service.module_permits(Caller::of(&self.key)).await?),
+            _ => None,
+        };
+        // The input is read before the permits are taken, so that a slow sender delays nobody.
+        let received = async { Ok::<_, ApiError>((authorized?, input.await?)) }.await;
+        let _running = service.running_permit(self.key.tenant).await?;
+        let _changing = acquire(&service.changes, PERMIT_TIMEOUT).await?;
+        let (tenant, input) = match received {
+            Ok(received) => received,
+            Err(error) => return Err(audit.refuse(shared, error).await),
+        };
+        // 1. Write the row. 2. Make the change. 3. Write the outcome.
+        // After a crash between 1 and 3 the row has no outcome. The resource shows whether the change was made.
+        audit.begin(shared).await?;
+        let outcome = async { self.call(tenant, input, service.view().await?).run_once().await }.await;
+        audit.complete(shared, &outcome).await;
+        outcome
+    }
+
+    fn call(&self, tenant: Option<Tenant>, input: Input, view: View) -> Call {
+        Call {
+            service: Arc::clone(&self.service),
+            request: self.request,
+            key: self.key.clone(),
+            tenant,
+            input,
+            view,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Authorized request, as handlers receive it. Has no `Debug`, because the body may contain a password.
+
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use tenure_control_model::{ApiKey, Cluster, ClusterState, Lock, Plugin, Revision, Tenant, TenantKey, World};
+use tenure_control_store::Store;
+
+use super::auth::visible_tenant;
+use super::body::{self, Field};
+use super::{ApiError, Code, IF_MATCH, IdempotencyKey, Request, Service};
+use crate::show::etag;
+use crate::view::View;
+
+/// Request that its caller is allowed to make.
+pub(crate) struct Call {
+    pub(crate) service: Arc<Service>,
+    pub(super) request: &'static Request,
+    /// API key of the caller.
+    pub(crate) key: ApiKey,
+    /// Tenant that the request names, which the caller may see.
+    pub(crate) tenant: Option<Tenant>,
+    pub(crate) input: Input,
+    /// View from the start of the request. Plans get a newer one.
+    pub(crate) view: View,
+}
+
+/// Input of a request.
+pub(crate) struct Input {
+    /// Names of resources, and those options of the request that were given.
+    pub(crate) arguments: Vec<(String, String)>,
+    pub(crate) body: Vec<u8>,
+    pub(crate) idempotency: Option<IdempotencyKey>,
+    /// Address of the control plane as the caller has named it, such as `control.example:7400`.
+    pub(crate) host: Option<String>,
+}
+
+impl Call {
+    /// Returns the store, for rows that are not in the view. Handlers write through [`decide`](Self::decide).
+    pub(crate) fn store(&self) -> &dyn Store {
+        &*self.service.shared.store
+    }
+
+    /// Returns an optional argument.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        let found = self.input.arguments.iter().find(|(given, _)| given == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns an argument that names a resource.
+    pub(crate) fn name(&self, name: &str) -> Result<&str, ApiError> {
+        self.get(name).ok_or_else(ApiError::internal)
+    }
+
+    /// Parses the body.
+    pub(crate) fn read<T: DeserializeOwned>(&self, fields: &[Field]) -> Result<T, ApiError> {
+        body::read(&self.input.body, fields)
+    }
+
+    /// Returns the current row of the tenant that the request names.
+    pub(crate) fn tenant<'w>(&self, world: &'w World) -> Result<&'w Tenant, ApiError> {
+        let named = self.tenant.as_ref().ok_or_else(ApiError::internal)?;
+        let deleted = || ApiError::not_found("tenant", named.name.as_str());
+        world.tenant(named.id).ok_or_else(deleted)
+    }
+
+    /// Returns the tenant whose rows a list shows: the caller's own, or the one in the option `tenant`. `None` means all tenants, for
+    /// a key of the platform.
+    pub(crate) fn tenant_asked_for(&self) -> Result<Option<TenantKey>, ApiError> {
+        match self.get("tenant") {
+            Some(name) => Ok(Some(visible_tenant(&self.view, &self.key, name)?.id)),
+            None => Ok(self.key.tenant),
+        }
+    }
+
+    /// Returns the cluster that the request names.
+    pub(crate) fn cluster<'w>(&self, world: &'w World) -> Result<&'w Cluster, ApiError> {
+        let name = self.name("cluster")?;
+        let cluster = world.cluster_named(self.tenant(world)?.id, name);
+        cluster.ok_or_else(|| ApiError::not_found("cluster", name))
+    }
+
+    /// Returns a version of the tenant's plugin.
+    pub(crate) async fn plugin(&self, name: &str, version: &str) -> Result<Plugin, ApiError> {
+        let missing = || ApiError::not_found("plugin", &format!("{name}@{version}"));
+        let (tenant, version) = (self.tenant(&self.view)?.id, version.parse().map_err(|_| missing())?);
+        self.store().plugin(tenant, name, version).await?.ok_or_else(missing)
+    }
+
+    /// Checks that a cluster can be changed now. `consequence` says what is not possible if it is not active.
+    pub(crate) fn require_idle(&self, world: &World, cluster: &Cluster, consequence: &str) -> Result<(), ApiError> {
+        self.require_match(cluster.revision)?;
+        if let Some(holder) = world.holder_of(&Lock::cluster(cluster.id)) {
+            return Err(ApiError::in_progress(holder));
+        }
+        if cluster.state != ClusterState::Active {
+            return Err(ApiError::not_active(cluster, consequence));
+        }
+        Ok(())
+    }
+
+    /// Checks that [`IF_MATCH`], if it was given, has this revision.
+    pub(crate) fn require_match(&self, revision: Revision) -> Result<(), ApiError> {
+        let now = etag(revision);
+        if self.get(IF_MATCH.0).is_none_or(|etags| has_etag(etags, &now)) {
+            return Ok(());
+        }
+        let detail = format!(
+            "the current etag is {now}, which If-Match does not have: read the resource again before changing it"
+        );
+        Err(ApiError::new(Code::PreconditionFailed, detail))
+    }
+}
+
+fn has_etag(etags: &str, etag: &str) -> bool {
+    etags.trim() == "*" || etags.split(',').any(|tag| tag.trim() == etag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_strong_etag_matches() {
+        for etags in ["*", "\"3\"", "\"2\", \"3\""] {
+            assert!(has_etag(etags, "\"3\""), "{etags}");
+        }
+        for etags in ["", "3", "\"2\"", "W/\"3\"", "\"2\", *"] {
+            assert!(!has_etag(etags, "\"3\""), "{etags}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Plans a change and writes it: the only way in which a request changes the database.
+//! A plan whose basis was changed concurrently is repeated, at most 8 times. The rows and the stored response are
+//! written in one transaction.
+
+use std::time::Duration;
+
+use tenure_admin::ClusterChange;
+use tenure_control_model::{Change, ClusterId, Expect, Operation, Write};
+use tenure_control_store::StoreError;
+
+use super::answer::to_json;
+use super::concurrency::acquire;
+use super::{Answer, ApiError, Call, DRY_RUN};
+use crate::show;
+use crate::view::View;
+
+/// Maximum number of attempts to plan and write a change.
+const ATTEMPTS_MAX: usize = 8;
+
+/// Timeout for the permit to plan.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Size of a response from which it is stored without its shards for an idempotency key. A tenant could otherwise fill the database.
+const REMEMBERED_BYTES_MAX: usize = 16 << 10;
+
+/// Planned change, and its response.
+#[derive(Debug)]
+pub(crate) struct Decision {
+    /// Rows to write. Empty if nothing changes.
+    pub(crate) change: Change,
+    /// Response after the change was written.
+    pub(crate) answer: Answer,
+}
+
+impl Decision {
+    pub(crate) fn new(change: impl Into<Change>, answer: Answer) -> Self {
+        let change = change.into();
+        Self { change, answer }
+    }
+
+    /// Returns the decision to make a change and to start an operation on a cluster.
+    pub(crate) fn start(view: &View, change: Change, operation: &Operation) -> Result<Self, ApiError> {
+        let cluster = operation.cluster.ok_or_else(ApiError::internal)?;
+        let change = change.with(Write::PutOperation(operation.clone(), Expect::Absent));
+        Self::of_cluster(view, change, cluster, Some(operation))
+    }
+
+    /// Returns a decision whose response shows a cluster after the change.
+    pub(crate) fn of_cluster(
+        view: &View,
+        change: Change,
+        id: ClusterId,
+        operation: Option<&Operation>,
+    ) -> Result<Self, ApiError> {
+        let view = &view.after(&change);
+        let cluster = view.cluster(id).ok_or_else(ApiError::internal)?;
+        let mut body = ClusterChange {
+            cluster: show::cluster(view, cluster),
+            operation: operation.map(|operation| show::operation(view, operation)),
+            shards: show::shards(view, cluster),
+        };
+        let mut answer = Answer::json(202, &body)?;
+        if answer.body.len() > REMEMBERED_BYTES_MAX {
+            body.shards.clear();
+            answer.remembered = Some(to_json(&body)?);
+        }
+        Ok(Self { change, answer })
+    }
+}
+
+impl Call {
+    /// Plans a change from the current view, and writes it. A dry run only plans, and has the status 200.
+    pub(crate) async fn decide(
+        &self,
+        plan: impl Fn(&View) -> Result<Decision, ApiError> + Send,
+    ) -> Result<Answer, ApiError> {
+        if self.is_dry_run() {
+            let Decision { change, answer } = plan(&self.view)?;
+            check_locks(&self.view, &change)?;
+            return Ok(answer.with_status(200));
+        }
+        // Other requests have no row in the audit log.
+        if !self.request.is_change {
+            return Err(ApiError::internal());
+        }
+        let Call { service, input, .. } = self;
+        let _permit = acquire(&service.deciding, PERMIT_TIMEOUT).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let view = service.view().await?;
+            let Decision { mut change, answer } = plan(&view)?;
+            if change.writes.is_empty() {
+                return Ok(answer);
+            }
+            check_locks(&view, &change)?;
+            // A change that only starts an operation counts too: it was planned from the desired state, and will change it.
+            let has_operation = change
+                .writes
+                .iter()
+                .any(|write| matches!(write, Write::PutOperation(..)));
+            if has_operation || change.changes_what_nodes_host() {
+                if let Some(ahead) = view.outrun_by() {
+                    return Err(ApiError::database_behind(ahead, view.generation));
+                }
+                change.writes.insert(0, Write::ExpectGeneration(view.generation));
+            }
+            let remember = input.idempotency.as_ref().map(|key| key.remember(self, &answer));
+            change.writes.extend(remember);
+            match self.store().apply(change).await {
+                Ok(_) => {
+                    service.shared.wake.notify_one();
+                    return Ok(answer);
+                }
+                Err(StoreError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(ApiError::conflict())
+    }
+
+    /// Whether the request has the option [`DRY_RUN`].
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.get(DRY_RUN.0) == Some("true")
+    }
+}
+
+/// Checks that the locks of new operations are free, or that the change ends their holders. The store refuses a race.
+fn check_locks(view: &View, change: &Change) -> Result<(), ApiError> {
+    let operations = change.writes.iter().filter_map(|write| {
+        let Write::PutOperation(operation, _) = write else {
+            return None;
+        };
+        Some(operation)
+    });
+    let locks = operations.clone().flat_map(|operation| &operation.locks);
+    let mut holders = locks.filter_map(|lock| view.holder_of(lock));
+    match holders.find(|holder| operations.clone().all(|written| written.id != holder.id)) {
+        Some(holder) => Err(ApiError::in_progress(holder)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,184 @@
+//! View: the world and the state of the log at one moment, for reconcilers, requests and metrics.
+//! Adds to the lookups of [`World`] what depends on the time. Decisions use only recent reports; `last_…` returns them at any age, for
+//! display. Creating a view takes constant time.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tenure_control_model::{
+    Change, Cluster, Event, EventId, LeftBehind, NodeReport, Replica, ReplicaSeen, Shard, Standing, StreamSeen, World,
+};
+use tenure_types::{BootTime, Epoch, NodeId, Owner, WallTime};
+
+use crate::observed::{Observed, is_recent, since};
+use crate::options::Options;
+
+/// Maximum age of the log's state for decisions.
+const OBSERVATION_AGE_MAX: Duration = Duration::from_millis(1500);
+
+/// Desired and reported state at one moment.
+#[derive(Debug, Clone)]
+pub(crate) struct View {
+    pub(crate) world: World,
+    /// Newest known state of the log.
+    pub(crate) observed: Arc<Observed>,
+    pub(crate) options: Arc<Options>,
+    /// Certificate of the authority that clients have to trust.
+    pub(crate) authority_pem: Arc<str>,
+    pub(crate) now: WallTime,
+    pub(crate) boot: BootTime,
+    /// Time for which this process has been watching without a gap.
+    pub(crate) watching_for: Duration,
+    /// Time for which this process has seen each node silent. Only the reconcilers measure it.
+    pub(crate) silences: BTreeMap<NodeId, Duration>,
+}
+
+impl Deref for View {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.world
+    }
+}
+
+impl View {
+    /// Returns the view after a change.
+    pub(crate) fn after(&self, change: &Change) -> Self {
+        let mut after = self.clone();
+        after.world.apply(change);
+        after
+    }
+
+    /// Returns for how long this process has not heard from a node. Time before the start of this process does not count.
+    pub(crate) fn silence_of(&self, node: NodeId) -> Duration {
+        self.silences.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns for how long an operation that began then has been waiting while this process was watching. Nodes may
+    /// have finished it in the meantime, but nobody was there to receive their reports.
+    pub(crate) fn waited_since(&self, begun: WallTime) -> Duration {
+        since(begun, self.now).min(self.watching_for)
+    }
+
+    /// Whether the node has reported within its lease.
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        let seen_at = self.node(node).map(|node| node.seen_at);
+        seen_at.is_some_and(|seen_at| is_recent(seen_at, self.now, self.options.node_lease))
+    }
+
+    /// Whether the node is not alive, and this process has been waiting for it for a whole lease. Right after a start
+    /// no node has reported yet.
+    pub(crate) fn is_dead(&self, node: NodeId) -> bool {
+        !self.is_alive(node) && self.silence_of(node) > self.options.node_lease
+    }
+
+    pub(crate) fn zone_of(&self, node: NodeId) -> Option<&str> {
+        self.node(node).map(|node| node.zone.as_str())
+    }
+
+    /// Returns the newest report of a live node.
+    pub(crate) fn report_of(&self, node: NodeId) -> Option<&NodeReport> {
+        let report = self.last_report(node)?;
+        // A node that has just reconnected may not have reported yet: this report is from its previous process.
+        let is_fresh = is_recent(report.at, self.now, self.options.node_lease);
+        (self.is_alive(node) && is_fresh).then_some(report)
+    }
+
+    /// Returns the replica as reported by its node, if the node is alive.
+    pub(crate) fn seen(&self, shard: &Shard, node: NodeId) -> Option<&ReplicaSeen> {
+        self.report_of(node)?.replica(shard.stream)
+    }
+
+    /// Returns the replica as its node last reported it.
+    pub(crate) fn last_seen(&self, shard: &Shard, node: NodeId) -> Option<&ReplicaSeen> {
+        self.last_report(node)?.replica(shard.stream)
+    }
+
+    /// Returns why a node could not host a shard, if its last report has a reason.
+    pub(crate) fn last_refusal(&self, cluster: &Cluster, shard: &Shard, node: NodeId) -> Option<&str> {
+        let refusals = &self.last_report(node)?.refusals;
+        let tenant = self.tenant(cluster.tenant)?.number;
+        let of_shard = refusals.iter().find(|refusal| refusal.stream == Some(shard.stream));
+        let of_cluster = || {
+            refusals
+                .iter()
+                .find(|refusal| refusal.is_of_whole(tenant, &cluster.name))
+        };
+        of_shard.or_else(of_cluster).map(|refusal| refusal.reason.as_str())
+    }
+
+    /// Whether the node of a leaving replica reports that it no longer hosts it.
+    pub(crate) fn is_removed(&self, replica: &Replica) -> bool {
+        let Some(shard) = self.shard(replica.shard) else {
+            return true;
+        };
+        self.report_of(replica.node).is_some_and(|report| {
+            let is_hosted = report.replica(shard.stream).is_some();
+            // The report must be from after the node was told to remove the replica. Its time alone is not enough, because the clock may have
+            // been set back. Its generation alone is not enough either: while other changes go on, every report is behind.
+            let is_recent_enough = report.at > replica.since || report.generation == self.generation;
+            is_recent_enough && !is_hosted
+        })
+    }
+
+    /// Returns the state of a shard's stream in the log, unless it is outdated.
+    pub(crate) fn stream(&self, shard: &Shard) -> Option<&StreamSeen> {
+        let seen = self.last_stream(shard)?;
+        is_recent(seen.at, self.now, OBSERVATION_AGE_MAX).then_some(seen)
+    }
+
+    /// Returns the newest known state of a shard's stream in the log.
+    pub(crate) fn last_stream(&self, shard: &Shard) -> Option<&StreamSeen> {
+        self.observed.streams.get(&shard.stream)
+    }
+
+    /// Returns for how long the log has not heard from the owner, including the time since the log's answer.
+    pub(crate) fn silent(&self, stream: &StreamSeen) -> Duration {
+        stream.silent.saturating_add(since(stream.at, self.now))
+    }
+
+    /// Returns the newest known epoch and its owner.
+    pub(crate) fn owned(&self, shard: &Shard) -> Option<(Epoch, Owner)> {
+        let reported = self.last_stream(shard).and_then(|stream| stream.owned);
+        // Either the database or the last answer of the log may be newer.
+        let known = [reported, shard.owned].into_iter().flatten();
+        known.max_by_key(|(epoch, _)| *epoch)
+    }
+
+    /// Whether the shard has a primary that serves it.
+    pub(crate) fn is_served(&self, shard: &Shard) -> bool {
+        self.stream(shard).is_some_and(|seen| {
+            let owner = seen.owned.map(|(_, owner)| owner.node);
+            let reported = owner.and_then(|node| self.seen(shard, node));
+            let is_in_contact = seen.lease.is_some_and(|lease| seen.silent < lease.as_duration());
+            !seen.released && is_in_contact && reported.is_some_and(|seen| seen.standing == Standing::Primary)
+        })
+    }
+
+    /// Returns a replica that could own the shard next, but could not follow `primary` because of its older engine.
+    pub(crate) fn left_behind_by(&self, shard: &Shard, primary: NodeId) -> Option<LeftBehind> {
+        let owner = self.owned(shard).map(|(_, owner)| owner.node);
+        self.left_behind(shard, primary, |node| owner != Some(node) && self.is_alive(node))
+    }
+
+    /// Returns a new event about a cluster, or about the platform.
+    pub(crate) fn event(&self, kind: &str, cluster: Option<&Cluster>, message: String) -> Event {
+        Event {
+            id: EventId::new(new_id()),
+            at: self.now,
+            kind: kind.to_owned(),
+            message,
+            tenant: cluster.map(|cluster| cluster.tenant),
+            cluster: cluster.map(|cluster| cluster.id),
+            shard: None,
+            node: None,
+        }
+    }
+}
+
+/// Returns a new id: a UUID of version 7, so ids sort by age. Takes the time and random bytes of the machine.
+pub(crate) fn new_id() -> u128 {
+    uuid::Uuid::now_v7().as_u128()
+}
