@@ -126,11 +126,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     ) -> Self {
         let routes = Routes::of(&replica);
         let session = Session::new(routes.cluster());
-        replica.clients.add(&client);
+        replica.frontend.clients.add(&client);
         let (mut output, mut phase) = (Output::default(), Phase::Serving);
         if session.has_logged_in() {
             match login::has_room(&replica, &mut output) {
-                true => replica.clients.admit(&client),
+                true => replica.frontend.clients.admit(&client),
                 false => phase = Phase::Closing,
             }
         }
@@ -178,8 +178,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.send(cx)?;
             return Err(Ended::RepliesLost);
         }
-        if self.replica.clients.is_shedding() {
-            self.replica.clients.wake_when_memory_is_freed(&self.client);
+        if self.replica.frontend.clients.is_shedding() {
+            self.replica.frontend.clients.wake_when_memory_is_freed(&self.client);
             return Ok(false);
         }
         // 1. Read. 2. Begin the turn, which checks the lease. 3. Execute. In another order, a request could run under a
@@ -194,7 +194,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             stop = self.export(cx)?;
         }
         if stop.is_paused() || self.stop.is_paused() {
-            self.replica.set_awaits_unpause(&self.client, stop.is_paused());
+            self.replica.frontend.set_awaits_unpause(&self.client, stop.is_paused());
         }
         self.stop = stop;
         self.release();
@@ -333,7 +333,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             (Stop::AwaitsMemory { bytes }, Some(since)) => {
                 let may_wait = self.replica.clock().boot().elapsed_since(since) < MEMORY_TIMEOUT;
                 if may_wait && self.output_bytes_max() < bytes {
-                    self.replica.clients.wake_when_memory_is_freed(&self.client);
+                    self.replica.frontend.clients.wake_when_memory_is_freed(&self.client);
                     self.waits_since = waits_since;
                     return self.stop;
                 }
@@ -360,9 +360,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         match done.stop {
             Stop::Backlogged { behind } => self.request_backlog_wake_up(behind),
-            Stop::AwaitsShard => self.replica.wake_when_ready(&self.client),
+            Stop::AwaitsShard => self.replica.owner_change.wake_when_ready(&self.client),
             Stop::AwaitsMemory { .. } | Stop::TenantBacklogged => {
-                self.replica.clients.wake_when_memory_is_freed(&self.client)
+                self.replica.frontend.clients.wake_when_memory_is_freed(&self.client)
             }
             Stop::Closing => self.close(),
             Stop::Drained
@@ -418,7 +418,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Maximum size of the connection's unread replies at this moment, in bytes.
     fn output_bytes_max(&self) -> usize {
         let all_bytes_max = limit(self.routes.cluster().spec.clients_memory_bytes());
-        self.replica.clients.output_bytes_max(&self.client, all_bytes_max)
+        self.replica
+            .frontend
+            .clients
+            .output_bytes_max(&self.client, all_bytes_max)
     }
 
     /// Whether a held reply can never be sent, because the replica's role ended before its ticket was released.
@@ -515,10 +518,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn close(&mut self) {
         self.phase = Phase::Closing;
         self.input = BytesMut::new();
-        self.session.unblock(&self.replica.blocked);
+        self.session.unblock(&self.replica.frontend.blocked);
         self.session.subscriber = None;
-        self.replica.clients.remove_monitor(&self.client);
-        self.replica.tracking.disable(&self.client);
+        self.replica.frontend.clients.remove_monitor(&self.client);
+        self.replica.frontend.tracking.disable(&self.client);
     }
 
     /// Shuts the socket down, which sends `close_notify` over TLS. Tried only once: a client that doesn't read could
@@ -564,7 +567,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 .map_or(0, Tracker::memory_bytes),
             if self.unflushed { UNFLUSHED_BYTES_MAX } else { 0 },
             if self.session.is_exporting() {
-                self.replica.export_reserved_bytes()
+                self.replica.exports.reserved_bytes()
             } else {
                 0
             },
@@ -572,7 +575,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         .into_iter()
         .fold(0, usize::saturating_add);
         let bytes_max = limit(self.routes.cluster().spec.clients_memory_bytes());
-        self.replica.clients.account(&self.client, bytes, bytes_max);
+        self.replica.frontend.clients.account(&self.client, bytes, bytes_max);
     }
 
     /// Whether there is work left for which nothing would wake the connection.
@@ -598,7 +601,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.client.set_waker(cx.waker());
-        ready!(self.replica.pulse.poll_answered(cx));
+        ready!(self.replica.services.pulse.poll_answered(cx));
         match self.step(cx) {
             Ok(has_more) => {
                 self.watch_login(cx);
@@ -631,15 +634,15 @@ impl<S> Connection<S> {
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         self.end_export(&Ended::ByServer { reason: End::SentAway });
-        self.session.unblock(&self.replica.blocked);
+        self.session.unblock(&self.replica.frontend.blocked);
         if self.session.script.is_some() {
-            self.replica.stop_script_of(&self.client);
+            self.replica.begin_turn().stop_script_of(&self.client);
         }
-        self.replica.set_awaits_unpause(&self.client, false);
+        self.replica.frontend.set_awaits_unpause(&self.client, false);
         self.client.held_since.set(None);
         self.client.departure.set(Departure::Left);
-        self.replica.tracking.disable(&self.client);
-        self.replica.clients.remove(self.client.id);
+        self.replica.frontend.tracking.disable(&self.client);
+        self.replica.frontend.clients.remove(self.client.id);
     }
 }
 

@@ -11,8 +11,9 @@
 //! ```
 //!
 //! Imports point one way: `control` → `node` → `metrics` → `gateway` and `worker` → `listener` → `connection` and `commands` → `session` and
-//! `relay` → `replica` → `plugin` and `pubsub` → `client` → all others.
+//! `relay` → `replica` → `frontend` → `plugin` and `pubsub` → `client` → all others.
 
+mod background;
 mod budget;
 mod client;
 mod clocks;
@@ -24,6 +25,7 @@ mod control;
 mod crash;
 mod engines;
 mod forwarded;
+mod frontend;
 mod gateway;
 mod generated;
 mod layout;

@@ -34,7 +34,8 @@ use self::heartbeats::{Forwarder, Heartbeats};
 use crate::client::{Client, ClientIds, Via};
 use crate::connection::{Buffers, Connection};
 use crate::forwarded::{ACCEPTED, ForwarderId, Forwarders, read_header};
-use crate::replica::{Change, Replica, see_off};
+use crate::frontend::Change;
+use crate::replica::Replica;
 use crate::session::Table;
 
 /// Queue of the kernel for new connections. After a failover many clients connect at once.
@@ -119,7 +120,7 @@ impl Listener {
         let this = Rc::new(self);
         tokio::select! {
             () = this.serve_until(listener, stop) => {}
-            never = see_off(&this.replica) => match never {},
+            never = this.replica.see_off() => match never {},
         }
     }
 
@@ -228,11 +229,11 @@ impl Listener {
             Rc::clone(&self.table),
             Rc::clone(&self.buffers),
         );
-        self.replica.note_client();
+        self.replica.reporting.news.note_activity();
         if arrival.forwarder.as_ref().is_some_and(|node| node.is_stopping()) {
-            self.replica.send_away(&client);
+            self.replica.frontend.send_away(&client);
         }
-        self.replica.involve(&client);
+        self.replica.frontend.involve(&client);
         let (replica, forwarder) = (Rc::clone(&self.replica), arrival.forwarder);
         running.connections.spawn_local(async move {
             replica.metered(connection.serve()).await;

@@ -278,7 +278,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "tenure_clients_sent_away_total",
         "Clients that had to connect again, by reason.",
         |shard, to| {
-            to.add_with(&[("reason", "planned")], shard.tallied.clients_sent_away.get() as f64);
+            to.add_with(&[("reason", "planned")], shard.clients_sent_away as f64);
             to.add_with(
                 &[("reason", "silent-node")],
                 shard.tallied.clients_behind_silent_nodes.get() as f64,

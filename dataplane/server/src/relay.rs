@@ -90,10 +90,10 @@ pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
 /// Keeps links to the other replicas while this one has subscribers. Never returns.
 pub(crate) async fn relay(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
     loop {
-        replica.links.close().await;
+        replica.frontend.links.close().await;
         let unused = async {
             sleep(LINGER).await;
-            while replica.channels.subscribers() > 0 {
+            while replica.frontend.channels.subscribers() > 0 {
                 sleep(LINGER).await;
             }
         };
@@ -112,7 +112,7 @@ async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
     let mut untried = Some(untried);
     let mut ready = pin!(async {
         let _ = timeout(SUBSCRIBE_TIMEOUT, tried.recv()).await;
-        replica.links.open();
+        replica.frontend.links.open();
         std::future::pending().await
     });
     let mut changes = replica.topology().layout_changes();
@@ -144,7 +144,7 @@ fn peers(replica: &Replica) -> BTreeSet<Peer> {
     let mut peers = BTreeSet::new();
     for shard in &replica.cluster().shards {
         let (stream, all) = (shard.stream, shard.replicas.iter());
-        let others = all.filter(|other| (stream, other.node) != (replica.stream(), replica.node()));
+        let others = all.filter(|other| (stream, other.node) != (replica.stream(), replica.config.node));
         peers.extend(
             others
                 .map(|other| other.address)
@@ -280,7 +280,9 @@ impl Link {
             let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
             let kind = kinds.into_iter().find(|kind| words.get(0) == Some(kind_name(*kind)))?;
             let (channel, payload) = (words.get(1)?, words.get(2)?);
-            replica.deliver([Message { kind, channel, payload }], Origin::Elsewhere);
+            replica
+                .frontend
+                .deliver([Message { kind, channel, payload }], Origin::Elsewhere);
             Some(())
         };
         loop {
@@ -333,13 +335,13 @@ struct Broken<'r>(&'r Replica);
 
 impl<'r> Broken<'r> {
     fn count(replica: &'r Replica) -> Self {
-        replica.links.broken.update(|count| count + 1);
+        replica.frontend.links.broken.update(|count| count + 1);
         Self(replica)
     }
 }
 
 impl Drop for Broken<'_> {
     fn drop(&mut self) {
-        self.0.links.broken.update(|count| count - 1);
+        self.0.frontend.links.broken.update(|count| count - 1);
     }
 }

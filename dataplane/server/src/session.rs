@@ -26,9 +26,9 @@ pub(crate) use table::{Found, Registered, Table};
 pub(crate) use transaction::Transaction;
 
 use crate::client::{Client, ClientInfo, Push};
+use crate::frontend::{Blocked, BlockedRequest, Watch};
 use crate::layout::ClusterLayout;
 use crate::pubsub::{Subscriber, Topic};
-use crate::replica::{Blocked, BlockedRequest, Watch};
 
 /// User that `AUTH password` authenticates. New connections have it if it has no password.
 pub(crate) const DEFAULT_USER: &str = "default";

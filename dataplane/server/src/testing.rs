@@ -132,7 +132,7 @@ pub(crate) async fn serve_on_credit(cluster: ClusterLayout, credit_bytes: u64) -
 pub(crate) async fn serve_again(cluster: ClusterLayout) -> Served {
     let served = serve_loading(cluster, None).await;
     served.create().await;
-    served.fence_for(served.replica.node(), Epoch::NONE).await;
+    served.fence_for(served.replica.config.node, Epoch::NONE).await;
     follow(&served);
     until(|| served.replica.standing() == Standing::Replica).await;
     served
@@ -142,7 +142,7 @@ async fn begun(served: Served) -> Served {
     // A follower waits until the primary has created the stream.
     served.create().await;
     follow(&served);
-    let is_primary = served.replica.cluster().shards[0].primary == served.replica.node();
+    let is_primary = served.replica.cluster().shards[0].primary == served.replica.config.node;
     let becomes = if is_primary {
         Standing::Primary
     } else {
@@ -176,15 +176,14 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         step: Mutex::default(),
     });
     let log = FaultyLog::new(MemoryLog::new(Arc::clone(&clock) as _, options));
-    let replica = Replica::new(ReplicaParts {
-        lease: LeaseLength::from_millis(LEASE.as_millis().try_into().unwrap()).unwrap(),
-        ..ReplicaParts::for_tests(
-            NodeId::new(1),
-            cluster,
-            Arc::clone(&advancing_clock) as _,
-            Arc::new(log.clone()),
-        )
-    });
+    let mut parts = ReplicaParts::for_tests(
+        NodeId::new(1),
+        cluster,
+        Arc::clone(&advancing_clock) as _,
+        Arc::new(log.clone()),
+    );
+    parts.config.lease = LeaseLength::from_millis(LEASE.as_millis().try_into().unwrap()).unwrap();
+    let replica = Replica::new(parts);
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = socket.local_addr().unwrap();
     let (buffers, forwarders) = (Rc::<Buffers>::default(), Forwarders::default());
@@ -306,6 +305,7 @@ impl Served {
         let now = self.replica.clock().boot();
         let client = Client::new(
             self.replica
+                .frontend
                 .clients
                 .list()
                 .last()
@@ -339,7 +339,7 @@ impl Served {
 
     /// Returns the newest connection.
     pub(crate) fn newest_client(&self) -> Rc<Client> {
-        self.replica.clients.list().pop().unwrap()
+        self.replica.frontend.clients.list().pop().unwrap()
     }
 }
 

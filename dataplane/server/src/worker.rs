@@ -272,14 +272,15 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
     let (now, standing) = (replica.clock().boot(), replica.standing());
     let (progressed_at, is_starved) = (replica.progressed_at(), replica.is_starved());
     replica
+        .frontend
         .clients
         .relieve(limit(replica.cluster().spec.clients_memory_bytes()));
-    let mut any_waits = replica.clients.wake_awaiting_memory();
-    any_waits |= replica.end_overdue_export(now);
-    for client in replica.clients.list() {
+    let mut any_waits = replica.frontend.clients.wake_awaiting_memory();
+    any_waits |= replica.exports.end_overdue(now);
+    for client in replica.frontend.clients.list() {
         if !client.is_admitted() {
             any_waits = true;
-            replica.restart_if_stuck(&client);
+            replica.frontend.restart_if_stuck(&client);
             if now.elapsed_since(client.since) > LOGIN_TIMEOUT {
                 client.end(End::NoLogin);
             }

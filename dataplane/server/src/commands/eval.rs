@@ -111,7 +111,7 @@ pub(super) fn begin(
     let flags = script.flags;
     let writes = may_write && !flags.no_writes;
     // Only now it is known whether the script writes. EXEC has waited before its first command.
-    if writes && call.replica.paused().is_some() && !call.session.runs_queue() {
+    if writes && call.replica.frontend.paused().is_some() && !call.session.runs_queue() {
         return Ok(Then::AwaitUnpause);
     }
     if flags.is_strict {

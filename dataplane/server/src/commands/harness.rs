@@ -188,7 +188,7 @@ impl Server {
 fn connect(replica: &Replica, id: u64, address: &str) -> Rc<Client> {
     let local: SocketAddr = "127.0.0.1:7001".parse().unwrap();
     let client = Client::new(id, address.parse().unwrap(), local, replica.clock().boot());
-    replica.clients.add(&client);
-    replica.clients.admit(&client);
+    replica.frontend.clients.add(&client);
+    replica.frontend.clients.admit(&client);
     client
 }

@@ -60,7 +60,7 @@ fn stats(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         ("startup.allocated", 0),
         ("replication.backlog", 0),
         ("clients.slaves", 0),
-        ("clients.normal", call.replica.clients.memory_bytes()),
+        ("clients.normal", call.replica.frontend.clients.memory_bytes()),
         ("cluster.links", 0),
         ("aof.buffer", 0),
         ("lua.caches", call.replica.scripts.memory_bytes()),
@@ -109,7 +109,7 @@ fn doctor(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         ),
         (
             "Connections",
-            call.replica.clients.memory_bytes(),
+            call.replica.frontend.clients.memory_bytes(),
             limit(spec.clients_memory_bytes()),
             "At the limit, the largest connection is closed. Find it by tot-mem in CLIENT LIST.",
         ),

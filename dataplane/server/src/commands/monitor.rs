@@ -12,7 +12,7 @@ pub(super) const MONITOR: SessionCommand = SessionCommand::new(
         if call.session.runs_queue() {
             return Err(CommandError::invalid("MONITOR isn't allowed for DENY BLOCKING client").into());
         }
-        if !call.replica.clients.add_monitor(call.client) {
+        if !call.replica.frontend.clients.add_monitor(call.client) {
             let advice = "Close one, or all by CLIENT KILL FLAGS O";
             return Err(
                 CommandError::invalid(format!("at most {MONITORS_MAX} clients can run MONITOR. {advice}")).into(),

@@ -27,7 +27,7 @@ fn publish(call: &mut SessionCall<'_, '_>, kind: MessageKind) -> Result<Then, Se
     let (channel, payload) = (&call.args[1], &call.args[2]);
     let message = Message { kind, channel, payload };
     let mut deadline = Deadline::new(call.replica.clock());
-    let receivers = call.replica.channels.count(message, &mut deadline)?;
+    let receivers = call.replica.frontend.channels.count(message, &mut deadline)?;
     call.turn.publish(message)?;
     call.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
     Ok(Then::GoOn)

@@ -46,7 +46,11 @@ fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, Sessio
         return Err(SessionError::SubcommandArguments { command, subcommand });
     }
     let pattern = Pattern::new(call.args.get(2).unwrap_or(b"*"))?;
-    let names = call.replica.channels.names(topic, |name| pattern.matches(name));
+    let names = call
+        .replica
+        .frontend
+        .channels
+        .names(topic, |name| pattern.matches(name));
     pattern.check()?;
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name));
@@ -74,7 +78,7 @@ fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, Ses
     call.reply.array(2 * names.len());
     for name in names.iter() {
         call.reply.bulk(name);
-        let count = call.replica.channels.receivers(topic, name);
+        let count = call.replica.frontend.channels.receivers(topic, name);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     }
     Ok(Then::GoOn)
@@ -83,7 +87,7 @@ fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, Ses
 const NUMPAT: SessionCommand = SessionCommand::new(
     specs::PUBSUB_NUMPAT.doc("Counts the patterns with subscribers on this node.", "O(1)"),
     |call| {
-        let count = call.replica.channels.len(Topic::Pattern);
+        let count = call.replica.frontend.channels.len(Topic::Pattern);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
         Ok(Then::GoOn)
     },
@@ -107,11 +111,11 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
             true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],
             false => &[MessageKind::Plain],
         };
-        let link = Box::new(Subscriber::new(&call.replica.channels, call.client));
+        let link = Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
         let link = call.session.subscriber.insert(link);
         kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
         let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
-        call.replica.push([call.client].into_iter(), &confirmation);
+        call.replica.frontend.push([call.client].into_iter(), &confirmation);
         Ok(Then::GoOn)
     },
 );

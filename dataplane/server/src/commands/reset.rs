@@ -18,8 +18,8 @@ fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     (info.name, info.notifications, info.no_evict, info.no_touch) = Default::default();
     call.turn.no_touch = false;
     drop(info);
-    call.replica.clients.remove_monitor(call.client);
-    call.replica.tracking.disable(call.client);
+    call.replica.frontend.clients.remove_monitor(call.client);
+    call.replica.frontend.tracking.disable(call.client);
     call.reply.simple(b"RESET");
     Ok(Then::GoOn)
 }

@@ -56,15 +56,21 @@ fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result
     // With the confirmations. A short request could otherwise take 50 times its size.
     let bytes = 2 * (call.args.bytes() + call.args.len() * SUBSCRIPTION_BYTES);
     let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
-    if bytes > call.replica.clients.output_bytes_max(call.client, all_bytes_max) {
+    if bytes
+        > call
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(call.client, all_bytes_max)
+    {
         return Err(SessionError::TooManySubscriptions);
     }
     // A transaction can't wait.
-    if !call.replica.links.request(call.client) && !call.session.runs_queue() {
+    if !call.replica.frontend.links.request(call.client) && !call.session.runs_queue() {
         return Ok(Then::AwaitWakeUp);
     }
     for (index, name) in call.args.from(1).iter().enumerate() {
-        let new = || Box::new(Subscriber::new(&call.replica.channels, call.client));
+        let new = || Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
         call.session.subscriber.get_or_insert_with(new).add(topic, name);
         confirm(call, word, topic, Some(name), index);
     }
@@ -105,5 +111,5 @@ fn confirm(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic, name: Optio
         return call.reply.integer(count);
     }
     let push = Push::confirmation(word, name, count, call.session.protocol);
-    call.replica.push([call.client].into_iter(), &push);
+    call.replica.frontend.push([call.client].into_iter(), &push);
 }

@@ -12,11 +12,11 @@ pub(super) const TIME: SessionCommand = SessionCommand::new(
 fn time(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let millis = call.replica.clock().wall().as_unix_millis();
     // The clock has milliseconds. Replies within one of them still differ, because rate limiters use them as members of sorted sets.
-    let micros = match call.replica.told_micros.get() {
+    let micros = match call.replica.frontend.told_micros.get() {
         last if last / 1000 == millis => (last + 1).min(millis * 1000 + 999),
         _ => millis * 1000,
     };
-    call.replica.told_micros.set(micros);
+    call.replica.frontend.told_micros.set(micros);
     call.reply.array(2);
     call.reply.bulk((micros / 1_000_000).to_string().as_bytes());
     call.reply.bulk((micros % 1_000_000).to_string().as_bytes());

@@ -49,7 +49,7 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
 }
 
 fn replica_copies(call: &SessionCall<'_, '_>) -> i64 {
-    let copies = call.replica.durable_copies().saturating_sub(1);
+    let copies = call.replica.config.durable_copies.saturating_sub(1);
     i64::try_from(copies).unwrap_or(i64::MAX)
 }
 

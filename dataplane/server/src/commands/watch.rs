@@ -2,8 +2,8 @@
 
 use tenure_engine::command::{Flags, specs};
 
+use crate::frontend::Watch;
 use crate::layout::limit;
-use crate::replica::Watch;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then, WATCHED_KEY_BYTES};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
@@ -19,7 +19,10 @@ fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         return Err(SessionError::WatchInsideMulti);
     }
     let keys_max = limit(call.replica.cluster().spec.transaction_bytes_max()) / WATCHED_KEY_BYTES;
-    let watch = call.session.watch.get_or_insert_with(|| Watch::on(call.replica));
+    let watch = call
+        .session
+        .watch
+        .get_or_insert_with(|| Watch::on(&call.replica.frontend));
     for key in call.args.from(1).iter() {
         if watch.len() >= keys_max {
             return Err(SessionError::TooManyWatched { keys_max });

@@ -14,7 +14,11 @@ const TOO_MANY_CLIENTS: &[u8] = b"ERR max number of clients reached";
 
 /// Whether one more client may log in. If not, the client gets an error, and the caller closes it.
 pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
-    if replica.clients.has_room(limit(replica.cluster().spec.connections_max)) {
+    if replica
+        .frontend
+        .clients
+        .has_room(limit(replica.cluster().spec.connections_max))
+    {
         return true;
     }
     replica.counters.connections_refused.update(|count| count + 1);

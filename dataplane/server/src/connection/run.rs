@@ -153,7 +153,7 @@ impl<'c> Run<'c> {
                     let mut dispatch = self.dispatch(&mut turn);
                     let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
                     if !is_admitted && self.session.has_logged_in() {
-                        self.replica.clients.admit(self.client);
+                        self.replica.frontend.clients.admit(self.client);
                     }
                     match then {
                         Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
@@ -229,7 +229,7 @@ impl<'c> Run<'c> {
         }
         // A message may depend on any earlier request of this client.
         turn.deliver_messages(|| self.output.newest_ticket());
-        if self.client.info.borrow().tracker.is_some() || self.replica.tracking.has_many_pending() {
+        if self.client.info.borrow().tracker.is_some() || self.replica.frontend.tracking.has_many_pending() {
             turn.send_invalidations();
         }
         // Messages to this client precede its next reply.

@@ -79,7 +79,8 @@ impl Forwarder {
     fn hear(&self, heartbeat: u8, replica: &Replica) {
         self.missed.set(0);
         if heartbeat == STOPPING && !self.is_stopping.replace(true) {
-            self.clients(replica).for_each(|client| replica.send_away(&client));
+            self.clients(replica)
+                .for_each(|client| replica.frontend.send_away(&client));
         }
     }
 
@@ -103,13 +104,13 @@ impl Forwarder {
 
     fn clients(&self, replica: &Replica) -> impl Iterator<Item = Rc<Client>> {
         let is_behind = |client: &Rc<Client>| client.via.get().is_some_and(|via| via.forwarder == self.id);
-        replica.clients.list().into_iter().filter(is_behind)
+        replica.frontend.clients.list().into_iter().filter(is_behind)
     }
 }
 
 /// Counts the heartbeats of a node, and tells it when the replica sends its clients away. Ends with the node's last client.
 async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connections: mpsc::Receiver<TcpStream>) {
-    let (mut changes, mut connection) = (replica.planned_changes(), None);
+    let (mut changes, mut connection) = (replica.frontend.planned_changes(), None);
     loop {
         let heartbeat = tokio::select! {
             biased;

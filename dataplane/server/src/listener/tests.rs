@@ -132,7 +132,7 @@ async fn a_client_without_tls_on_a_tls_port_is_disconnected() {
     // An alert of TLS, followed by the end.
     let alert = plain.rest().await;
     assert!(alert.len() < 16, "{alert:?}");
-    assert_eq!(served.replica.clients.len(), 0);
+    assert_eq!(served.replica.frontend.clients.len(), 0);
     connect(&served, &connector).await.ask("GET a", "$-1\r\n").await;
 }
 
@@ -204,10 +204,10 @@ async fn only_clients_that_have_logged_in_count_against_the_limit_of_connections
     first.expect_end().await;
     // A client doesn't give its connection back by logging out.
     second.ask("RESET", "+RESET\r\n").await;
-    assert!(!served.replica.clients.has_room(1));
+    assert!(!served.replica.frontend.clients.has_room(1));
     second.ask("T.LOGIN", "+OK\r\n").await;
     drop(second);
-    until(|| served.replica.clients.len() == 0).await;
+    until(|| served.replica.frontend.clients.len() == 0).await;
     served.connect().await.ask("T.LOGIN", "+OK\r\n").await;
 }
 
@@ -221,7 +221,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     }
     busy.expect_end().await;
     assert_eq!(
-        served.replica.clients.memory_bytes(),
+        served.replica.frontend.clients.memory_bytes(),
         0,
         "the tenant pays for none of them"
     );
@@ -235,6 +235,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     assert!(
         served
             .replica
+            .frontend
             .clients
             .list()
             .iter()
@@ -243,7 +244,7 @@ async fn a_client_has_limits_of_time_and_bytes_until_it_logs_in() {
     served.clock.advance(LOGIN_TIMEOUT / 100);
     sweep_replica(&served.replica, LOGIN_TIMEOUT);
     idle.expect_end().await;
-    assert_eq!(served.replica.clients.len(), 1);
+    assert_eq!(served.replica.frontend.clients.len(), 1);
 }
 
 #[tokio::test(flavor = "local")]
@@ -265,7 +266,7 @@ async fn a_connection_that_exceeds_the_limit_is_refused_with_an_error() {
         (3, 1)
     );
     drop(first);
-    until(|| served.replica.clients.len() == 1).await;
+    until(|| served.replica.frontend.clients.len() == 1).await;
     served.connect().await.ask("GET a", "$-1\r\n").await;
 }
 
@@ -364,6 +365,6 @@ async fn connection_ids_are_never_reused() {
         assert!(id > last, "{id} after {last}");
         last = id;
         drop(peer);
-        until(|| served.replica.clients.len() == 0).await;
+        until(|| served.replica.frontend.clients.len() == 0).await;
     }
 }

@@ -316,7 +316,7 @@ async fn an_instance_is_kept_between_calls_only_within_the_memory_of_its_tenant(
     let mut peer = served.connect().await;
     peer.ask("T2.NOOP", "+1.0.0\r\n").await;
     assert_eq!(plugin.instances(), 1);
-    let rest = served.replica.budget().memory_bytes.take_anyway(usize::MAX / 8);
+    let rest = served.replica.services.budget.memory_bytes.take_anyway(usize::MAX / 8);
     peer.ask("T2.NOOP", "+1.0.0\r\n").await;
     assert_eq!(plugin.instances(), 0);
     drop(rest);

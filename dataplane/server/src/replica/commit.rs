@@ -10,13 +10,15 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use tenure_log::{Appended, CallError, Fenced, Unknown, Unsettled};
+use tenure_log::{Appended, CallError, EngineVersion, Fenced, Unknown, Unsettled};
 use tenure_ownership::{Attempt, Pipeline, Step, TURN_BYTES_MAX};
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::role::{Broken, Halted};
-use super::{Replica, State, wake_longest_waiting_first};
+use super::state::wake_longest_waiting_first;
+use super::{Replica, State};
+use crate::clocks::Clocks;
 
 /// Maximum number of appends in flight per shard. Turns that are executed meanwhile share the next record. With fewer appends the
 /// log would be idle, with more the records would be smaller.
@@ -58,18 +60,18 @@ pub(super) enum EpochEnd {
 /// Sends records and processes verdicts until the epoch ends. Can be cancelled at any point: the next call resends all records
 /// without a verdict.
 pub(super) async fn commit(replica: &Replica) -> EpochEnd {
-    replica.begin_attempt();
+    replica.state.borrow_mut().begin_attempt();
     let mut answers = Answers::new();
     let mut pause = RESEND_AFTER_MIN;
     let mut resend_at: Option<Instant> = None;
     // Whether to wait for all answers before a resend. A busy log still has the earlier appends in its queue, and a resend would
     // increase its load. Every append gets an answer, because the client of the log has a deadline.
     let mut answers_first = false;
-    let mut end = pin!(replica.epoch_ended());
+    let mut end = pin!(epoch_ended(replica));
     let _charged = Charged(replica);
     loop {
-        replica.charge_uncommitted(&replica.state.borrow());
-        let awaits_more = answers.len() < APPENDS_MAX && replica.awaits_more_turns();
+        replica.uncommitted_bytes.set(replica.state.borrow().charged_bytes());
+        let awaits_more = answers.len() < APPENDS_MAX && replica.state.borrow_mut().awaits_more_turns(replica.clock());
         if resend_at.is_none()
             && let Err(broken) = send(replica, &mut answers, awaits_more)
         {
@@ -83,13 +85,13 @@ pub(super) async fn commit(replica: &Replica) -> EpochEnd {
                     debug!(?replica, ?attempt, ?answer, "append without a verdict");
                 }
                 let is_busy = matches!(answer, Err(CallError::Unknown(Unknown::Busy)));
-                let step = replica.on_answer(attempt, answer);
+                let step = on_answer(replica, attempt, answer);
                 if step == Step::Resend {
                     answers_first = is_busy;
                 }
                 step
             }
-            () = replica.new_effects.notified() => Step::Continue,
+            () = replica.signals.new_effects.notified() => Step::Continue,
             // Resumes after the runtime has polled the sockets.
             () = tokio::task::yield_now(), if awaits_more && resend_at.is_none() => Step::Continue,
             () = tokio::time::sleep_until(resend_at.unwrap_or_else(Instant::now)),
@@ -118,9 +120,10 @@ pub(super) async fn commit(replica: &Replica) -> EpochEnd {
 /// Sends sealed records, the closed turn, and the open turn unless it `awaits_more`.
 fn send(replica: &Replica, answers: &mut Answers, awaits_more: bool) -> Result<(), Broken> {
     while answers.len() < APPENDS_MAX {
-        replica.seal(awaits_more)?;
+        let (engine_version, clock) = (replica.config.engine_version, replica.clock());
+        replica.state.borrow_mut().seal(awaits_more, engine_version, clock)?;
         // Read the clock before the append is sent: the lease counts from here.
-        let now = replica.clock.boot();
+        let now = clock.boot();
         let next = replica
             .state
             .borrow_mut()
@@ -131,104 +134,99 @@ fn send(replica: &Replica, answers: &mut Answers, awaits_more: bool) -> Result<(
             return Ok(());
         };
         let attempt = sending.attempt;
-        let answer = replica.log.append_for(replica.cluster().tenant, sending.append);
+        let answer = replica
+            .services
+            .log
+            .append_for(replica.cluster().tenant, sending.append);
         answers.push(answer.map(move |answer| (attempt, answer)).boxed());
     }
     Ok(())
 }
 
-impl Replica {
-    /// Counts the effects without a verdict for the tenant. Those of a paused script count as memory of its connection.
-    pub(super) fn charge_uncommitted(&self, state: &State) {
-        let bytes = |pipeline: &Pipeline| pipeline.unacknowledged_bytes() + state.image.settled_bytes();
-        let bytes = state.role.pipeline().map_or(0, bytes);
-        self.uncommitted_bytes.set(bytes - bytes % CHARGED_BYTES);
-    }
+fn on_answer(replica: &Replica, attempt: Attempt, answer: Result<Appended, CallError<Unsettled>>) -> Step {
+    let step = {
+        let mut state = replica.state.borrow_mut();
+        let state = &mut *state;
+        let Some(pipeline) = state.role.pipeline_mut() else {
+            return Step::Continue;
+        };
+        let step = pipeline.on_answer(attempt, answer);
+        let now = replica.clock().boot();
+        for sent in pipeline.take_released() {
+            let took = now.elapsed_since(sent);
+            replica.tallies.committed(took);
+            let mut spikes = replica.statistics.spikes.borrow_mut();
+            spikes.note("log-commit", took, || replica.clock().wall());
+        }
+        pipeline.note_answered_turns(now);
+        if pipeline.ends_with_large_turn(state.image.settled_bytes()) {
+            // The log can trim a large turn only after another record follows it. Such turns could fill the quota of a tenant and
+            // block all of its writes. So this record needs no credit.
+            state.image.tick();
+        }
+        state.wake_released();
+        step
+    };
+    replica.signals.notify_change();
+    step
+}
 
-    /// Whether writes have to wait, because the tenant's shards on this node together have too many effects without a verdict.
-    pub(crate) fn is_tenant_backlogged(&self) -> bool {
-        self.uncommitted_bytes.is_over()
+/// Resolves when a renewal has found that the epoch has ended.
+pub(super) async fn epoch_ended(replica: &Replica) -> EpochEnd {
+    let mut changes = replica.signals.changes();
+    loop {
+        // Another answer may have granted credit since, so that more of the turn was sent.
+        let end = replica.signals.epoch_end.take();
+        if let Some(end) = end.filter(|end| *end != EpochEnd::Starved || replica.is_starved()) {
+            return end;
+        }
+        if changes.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+impl State {
+    /// Size of the effects without a verdict that count for the tenant, in bytes. Those of a paused script count as memory of its connection.
+    pub(super) fn charged_bytes(&self) -> usize {
+        let bytes = |pipeline: &Pipeline| pipeline.unacknowledged_bytes() + self.image.settled_bytes();
+        let bytes = self.role.pipeline().map_or(0, bytes);
+        bytes - bytes % CHARGED_BYTES
     }
 
     /// Marks all records without a verdict as unsent.
-    fn begin_attempt(&self) {
-        if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {
+    fn begin_attempt(&mut self) {
+        if let Some(pipeline) = self.role.pipeline_mut() {
             pipeline.begin_attempt();
         }
     }
 
     /// Whether the open turn should wait for more turns.
-    fn awaits_more_turns(&self) -> bool {
-        let mut state = self.state.borrow_mut();
-        let open_bytes = state.image.settled_bytes();
-        let pipeline = state.role.pipeline_mut().filter(|_| open_bytes > 0);
-        pipeline.is_some_and(|pipeline| pipeline.awaits_more_turns(open_bytes, self.clock.boot()))
+    fn awaits_more_turns(&mut self, clock: &Clocks) -> bool {
+        let open_bytes = self.image.settled_bytes();
+        let pipeline = self.role.pipeline_mut().filter(|_| open_bytes > 0);
+        pipeline.is_some_and(|pipeline| pipeline.awaits_more_turns(open_bytes, clock.boot()))
     }
 
     /// Seals the next record if there is capacity: a slice of the closed turn, or the effects of the open turn unless it `awaits_more`.
-    fn seal(&self, awaits_more: bool) -> Result<(), Broken> {
-        let mut state = self.state.borrow_mut();
-        let state = &mut *state;
-        let Some(pipeline) = state.role.pipeline_mut() else {
+    fn seal(&mut self, awaits_more: bool, engine_version: EngineVersion, clock: &Clocks) -> Result<(), Broken> {
+        let Some(pipeline) = self.role.pipeline_mut() else {
             return Ok(());
         };
-        if !awaits_more && state.image.settled_bytes() > 0 && pipeline.may_close() {
-            let written_at = state.written_at.max(state.image.now());
-            state.written_by = state.written_by.max(self.engine_version);
-            state.written_at = written_at;
-            let (ticket, effects) = (pipeline.open_ticket(), state.image.take_effects());
+        if !awaits_more && self.image.settled_bytes() > 0 && pipeline.may_close() {
+            let written_at = self.written_at.max(self.image.now());
+            self.written_by = self.written_by.max(engine_version);
+            self.written_at = written_at;
+            let (ticket, effects) = (pipeline.open_ticket(), self.image.take_effects());
             let was_full = effects.len() >= TURN_BYTES_MAX;
             pipeline.close(effects, written_at);
-            if was_full && let Some(waiting) = state.waiting.get_mut(&ticket) {
+            if was_full && let Some(waiting) = self.waiting.get_mut(&ticket) {
                 // Clients that found the turn full can continue now. They stay in the list, because some of them also wait for the verdict.
                 wake_longest_waiting_first(waiting);
             }
         }
         let sealed = pipeline.seal().ok_or(Broken::NoPositionsLeft);
-        pipeline.note_awaited(self.clock.boot());
+        pipeline.note_awaited(clock.boot());
         sealed
-    }
-
-    fn on_answer(&self, attempt: Attempt, answer: Result<Appended, CallError<Unsettled>>) -> Step {
-        let step = {
-            let mut state = self.state.borrow_mut();
-            let state = &mut *state;
-            let Some(pipeline) = state.role.pipeline_mut() else {
-                return Step::Continue;
-            };
-            let step = pipeline.on_answer(attempt, answer);
-            let now = self.clock.boot();
-            for sent in pipeline.take_released() {
-                let took = now.elapsed_since(sent);
-                self.tallies.committed(took);
-                let mut spikes = self.statistics.spikes.borrow_mut();
-                spikes.note("log-commit", took, || self.clock.wall());
-            }
-            pipeline.note_answered_turns(now);
-            if pipeline.ends_with_large_turn(state.image.settled_bytes()) {
-                // The log can trim a large turn only after another record follows it. Such turns could fill the quota of a tenant and
-                // block all of its writes. So this record needs no credit.
-                state.image.tick();
-            }
-            state.wake_released();
-            step
-        };
-        self.notify_change();
-        step
-    }
-
-    /// Resolves when a renewal has found that the epoch has ended.
-    pub(super) async fn epoch_ended(&self) -> EpochEnd {
-        let mut changes = self.changes();
-        loop {
-            // Another answer may have granted credit since, so that more of the turn was sent.
-            let end = self.epoch_end.take();
-            if let Some(end) = end.filter(|end| *end != EpochEnd::Starved || self.is_starved()) {
-                return end;
-            }
-            if changes.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
     }
 }

@@ -3,6 +3,7 @@
 //! closed. The file has the data of the turn in which the export began, so its later parts need no lease. Writes of other clients make the
 //! export grow, so its memory is reserved at the start.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,10 +29,10 @@ const MARK_BYTES: usize = 40;
 
 /// Exports of a replica.
 #[derive(Debug, Default)]
-pub(super) struct Exports {
-    running: Option<Running>,
+pub(crate) struct Exports {
+    running: RefCell<Option<Running>>,
     /// Reason why the last export has failed. `None` if it succeeded.
-    last_failure: Option<String>,
+    last_failure: RefCell<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -54,6 +55,30 @@ enum Stage {
     Done,
 }
 
+impl Exports {
+    /// Memory that is reserved for the running export, in bytes.
+    pub(crate) fn reserved_bytes(&self) -> usize {
+        let running = self.running.borrow();
+        running.as_ref().map_or(0, |running| running.reserved_bytes)
+    }
+
+    /// Closes the client of an export that has timed out. Returns whether an export is running.
+    pub(crate) fn end_overdue(&self, now: BootTime) -> bool {
+        let running = self.running.borrow();
+        if let Some(running) = &*running
+            && now.elapsed_since(running.progressed_at) > EXPORT_TIMEOUT
+        {
+            running.client.end(End::ExportUnread);
+        }
+        running.is_some()
+    }
+
+    /// Returns whether an export is running, and why the last one has failed.
+    pub(crate) fn status(&self) -> (bool, Option<String>) {
+        (self.running.borrow().is_some(), self.last_failure.borrow().clone())
+    }
+}
+
 impl Replica {
     /// Begins an export. Its first part may leave after [`Turn::take_hold`]. Must be followed by [`Replica::end_export`].
     pub(crate) fn begin_export(
@@ -62,16 +87,16 @@ impl Replica {
         client: &Rc<Client>,
         content: Content,
     ) -> Result<(), Refusal> {
-        if let Some(running) = &self.exports.borrow().running {
+        if let Some(running) = &*self.exports.running.borrow() {
             return Err(Refusal::Exporting {
                 client: running.client.id,
             });
         }
-        let created_at = (self.clock.wall().as_unix_millis() / 1000).to_string();
+        let created_at = (self.clock().wall().as_unix_millis() / 1000).to_string();
         let facts = [("tenure-ver", env!("CARGO_PKG_VERSION")), ("ctime", &created_at)];
         // The rest is for replies to other clients.
         let all_bytes_max = limit(self.cluster().spec.clients_memory_bytes());
-        let reserved_bytes = self.clients.output_bytes_max(client, all_bytes_max) / 3 * 2;
+        let reserved_bytes = self.frontend.clients.output_bytes_max(client, all_bytes_max) / 3 * 2;
         turn.read(|image| {
             image.look_at_all();
             image.begin_export(content, &facts, reserved_bytes);
@@ -81,7 +106,7 @@ impl Replica {
         let unique = [self.cluster().seed, client.id, turn.now().as_nanos()].map(u64::to_le_bytes);
         let mut mark = format!("{:x}", Sha256::digest(unique.as_flattened()));
         mark.truncate(MARK_BYTES);
-        self.exports.borrow_mut().running = Some(Running {
+        *self.exports.running.borrow_mut() = Some(Running {
             client: Rc::clone(client),
             mark,
             stage: Stage::Preamble,
@@ -93,9 +118,9 @@ impl Replica {
 
     /// Returns the next bytes for the client, or `None` after the end mark. They may be empty. A call does little work, unless a key is large.
     pub(crate) fn export_part(&self) -> Result<Option<Vec<u8>>, ExportError> {
-        let mut exports = self.exports.borrow_mut();
-        let running = exports.running.as_mut().ok_or(ExportError::Discarded)?;
-        running.progressed_at = self.clock.boot();
+        let mut running = self.exports.running.borrow_mut();
+        let running = running.as_mut().ok_or(ExportError::Discarded)?;
+        running.progressed_at = self.clock().boot();
         Ok(match running.stage {
             Stage::Preamble => {
                 running.stage = Stage::File;
@@ -109,18 +134,9 @@ impl Replica {
         })
     }
 
-    /// Memory that is reserved for the export, in bytes.
-    pub(crate) fn export_reserved_bytes(&self) -> usize {
-        self.exports
-            .borrow()
-            .running
-            .as_ref()
-            .map_or(0, |running| running.reserved_bytes)
-    }
-
     /// Returns the time for which the connection may take parts now.
     pub(crate) fn export_slice(&self) -> Duration {
-        let (used_bytes, reserved_bytes) = (self.state.borrow().image.export_bytes(), self.export_reserved_bytes());
+        let (used_bytes, reserved_bytes) = (self.state.borrow().image.export_bytes(), self.exports.reserved_bytes());
         let percent = (used_bytes * 100).checked_div(reserved_bytes).unwrap_or(0);
         SLICE_MIN.max(SLICE_MAX / 100 * u32::try_from(percent).unwrap_or(100))
     }
@@ -133,26 +149,7 @@ impl Replica {
             info!(replica = ?self, reason, "an export has failed");
             self.tallies.failed_exports.update(|count| count + 1);
         }
-        self.exports.replace(Exports {
-            running: None,
-            last_failure: failure,
-        });
-    }
-
-    /// Closes the client of an export that has timed out. Returns whether an export is running.
-    pub(crate) fn end_overdue_export(&self, now: BootTime) -> bool {
-        let exports = self.exports.borrow();
-        if let Some(running) = &exports.running
-            && now.elapsed_since(running.progressed_at) > EXPORT_TIMEOUT
-        {
-            running.client.end(End::ExportUnread);
-        }
-        exports.running.is_some()
-    }
-
-    /// Returns whether an export is running, and why the last one has failed.
-    pub(crate) fn export_status(&self) -> (bool, Option<String>) {
-        let exports = self.exports.borrow();
-        (exports.running.is_some(), exports.last_failure.clone())
+        self.exports.running.take();
+        self.exports.last_failure.replace(failure);
     }
 }

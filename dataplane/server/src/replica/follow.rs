@@ -18,6 +18,8 @@ use tracing::{debug, error, warn};
 
 use super::Replica;
 use super::initial_data::{DESCRIBE_RETRY_AFTER, SILENCE_MIN, describe, load_initial_data};
+use super::invalidate::send_invalidations;
+use super::loss::{discard_lost, note_losses};
 use super::role::{Broken, Halted, Role};
 
 /// Pause before reading resumes after an interruption.
@@ -31,13 +33,13 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// at the beginning. Replaces an image that needs trimmed records or holds lost ones.
 pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
     loop {
-        let losses = replica.reported_losses();
+        let losses = replica.signals.reported_losses();
         if losses > replica.losses() {
             replica.change_role(Role::Loading);
         }
         let halted = tokio::select! {
             followed = follow_on(replica) => match followed { Err(halted) => halted },
-            () = replica.further_loss(losses) => continue,
+            () = replica.signals.further_loss(losses) => continue,
         };
         match halted {
             Halted::Trimmed { .. } => {
@@ -49,7 +51,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
             }
             Halted::Newer { .. } => {
                 error!(?replica, %halted, "the shard stops before a record of a newer engine version");
-                replica.note_trouble(Some(halted.to_string()));
+                replica.reporting.note_trouble(Some(halted.to_string()));
                 replica.change_role(Role::Outdated);
                 return std::future::pending().await;
             }
@@ -59,7 +61,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
                 if log.losses() == 0 {
                     return Err(mismatch);
                 }
-                replica.discard_lost(&log);
+                discard_lost(replica, &log);
                 // The log node that served the lost records may keep running for a moment.
                 tokio::time::sleep(DESCRIBE_RETRY_AFTER).await;
             }
@@ -82,7 +84,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
             },
         )
         .await?;
-        replica.note_losses(&now);
+        note_losses(replica, &now);
         // If the shard has no owner now, a replica takes it over soon.
         replica.expect_owner_change();
         replica.change_role(Role::Replica);
@@ -111,7 +113,7 @@ pub(super) async fn catch_up(replica: &Replica, end: LogPosition) -> Result<(), 
 async fn describe_up_to_date(replica: &Replica) -> Description {
     loop {
         let now = describe(replica).await;
-        if now.tail >= replica.highest_position() || now.losses() > 0 {
+        if now.tail >= replica.state.borrow().highest_held() || now.losses() > 0 {
             return now;
         }
         tokio::time::sleep(DESCRIBE_RETRY_AFTER).await;
@@ -126,7 +128,7 @@ async fn read_while(replica: &Replica, more: impl Fn(LogPosition) -> bool) -> Re
         let Some(from) = Lsn::after(replica.position().tail) else {
             return Err(Broken::NoPositionsLeft.into());
         };
-        let mut batches = replica.log.tail(replica.stream(), from);
+        let mut batches = replica.services.log.tail(replica.stream(), from);
         loop {
             let batch = tokio::select! {
                 biased;
@@ -170,9 +172,14 @@ impl Replica {
         self.state.borrow().position
     }
 
+    /// Returns the number of losses of the log when the image was started or last compared with the log.
+    pub(super) fn losses(&self) -> u64 {
+        self.state.borrow().losses
+    }
+
     /// Resolves when the image has lacked records that the leader reported for this long.
     async fn lags_behind_leader(&self, silence: Duration) {
-        let mut observed = self.observed.subscribe();
+        let mut observed = self.signals.observed.subscribe();
         let mut since: Option<Instant> = None;
         loop {
             // Don't hold the borrow across an await: it locks the channel.
@@ -209,11 +216,11 @@ impl Replica {
             if Lsn::after(tail) != Some(lsn) || !record.fits(lsn, chain) {
                 return Err(Broken::Mismatch { at: lsn }.into());
             }
-            if record.engine_version > self.engine_version {
+            if record.engine_version > self.config.engine_version {
                 return Err(Halted::Newer {
                     at: lsn,
                     version: record.engine_version,
-                    known: self.engine_version,
+                    known: self.config.engine_version,
                 });
             }
             self.replay(lsn, record)
@@ -224,15 +231,15 @@ impl Replica {
 
     fn replay(&self, lsn: Lsn, record: &Record) -> Result<(), EffectError> {
         let mut state = self.state.borrow_mut();
-        if self.tracking.is_used() {
+        if self.frontend.tracking.is_used() {
             state.image.record_changed_keys();
         }
         let is_whole = state
             .image
             .replay_record(record.epoch, record.written_at, &record.payload)?;
         if let Some(changed) = state.image.take_changed_keys() {
-            self.tracking.note_changes(&changed, None);
-            self.send_invalidations(&state);
+            self.frontend.tracking.note_changes(&changed, None);
+            send_invalidations(&self.frontend, &state);
         }
         state.written_by = state.written_by.max(record.engine_version);
         state.position = LogPosition {
@@ -247,11 +254,8 @@ impl Replica {
         if !is_whole {
             return Ok(());
         }
-        self.blocked.note_written(state.image.written());
-        drop(state);
-        self.blocked.wake_if_changed();
-        self.news.note_activity();
-        self.watches.borrow().touch_all();
+        self.frontend.note_replayed(state.image.written());
+        self.reporting.news.note_activity();
         Ok(())
     }
 }

@@ -14,9 +14,12 @@ use tenure_types::{Lsn, TenantId};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use super::Replica;
+use super::loss::note_losses;
 use super::report::error_chain;
 use super::role::{Broken, Role};
-use super::{Replica, drop_in_background, image_options};
+use super::state::image_options;
+use crate::background::drop_in_background;
 use crate::snapshots::{Reading, Snapshot, SnapshotsError};
 
 /// Pause before the snapshot store is asked again. Doubles after each attempt without success, up to the maximum.
@@ -100,8 +103,8 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
     let mut pause = PAUSE_MIN;
     loop {
         let log = describe(replica).await;
-        replica.note_losses(&log);
-        let is_whole = log.trim.is_none() && !replica.begins_with_snapshot;
+        note_losses(replica, &log);
+        let is_whole = log.trim.is_none() && !replica.config.begins_with_snapshot;
         // An empty stream has no snapshot.
         if is_whole && log.tail.is_none() {
             replica.start_empty(&log);
@@ -149,13 +152,13 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
 
 /// Loads the newest snapshot, if the log continues it. `log` is a description from before the call.
 async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnapshot> {
-    let snapshots = replica.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
+    let snapshots = replica.services.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
     // The semaphore is never closed.
-    let permit = replica.budget.loads.acquire().await;
+    let permit = replica.services.budget.loads.acquire().await;
     info!(?replica, "reading the newest snapshot");
-    let asked_at = replica.clock.boot();
+    let asked_at = replica.clock().boot();
     let options = image_options(&replica.cluster());
-    let reading = replica.start_loading(log.appended_bytes);
+    let reading = replica.state.borrow_mut().start_loading(log.appended_bytes);
     let newest = snapshots.newest(replica.stream(), options, reading);
     let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
     drop(permit);
@@ -173,7 +176,7 @@ async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnaps
     }
     let (keys, took) = (
         snapshot.image.keyspace().len(),
-        replica.clock.boot().elapsed_since(asked_at),
+        replica.clock().boot().elapsed_since(asked_at),
     );
     info!(
         ?replica,
@@ -193,14 +196,14 @@ fn check_origin(replica: &Replica, snapshot: &Snapshot) -> Result<(), NoSnapshot
         tenant, cluster, shard, ..
     } = snapshot;
     let own = replica.cluster();
-    if (*tenant, cluster, shard) != (own.tenant, &own.name, &replica.name) {
+    if (*tenant, cluster, shard) != (own.tenant, &own.name, &replica.config.shard_name) {
         return Err(NoSnapshot::Foreign {
             tenant: *tenant,
             cluster: cluster.clone(),
             shard: shard.clone(),
         });
     }
-    let (written, known) = (snapshot.engine_version, replica.engine_version);
+    let (written, known) = (snapshot.engine_version, replica.config.engine_version);
     if written > known {
         return Err(NoSnapshot::NewerEngine { written, known });
     }
@@ -210,7 +213,7 @@ fn check_origin(replica: &Replica, snapshot: &Snapshot) -> Result<(), NoSnapshot
 /// Returns the description of the stream, once the stream exists and the log answers.
 pub(super) async fn describe(replica: &Replica) -> Description {
     loop {
-        let answer = replica.log.describe(vec![replica.stream()]).next().await;
+        let answer = replica.services.log.describe(vec![replica.stream()]).next().await;
         match answer.map(|answer| answer.outcome) {
             Some(Ok(Some(status))) => return status.description,
             Some(Ok(None) | Err(_)) | None => tokio::time::sleep(DESCRIBE_RETRY_AFTER).await,
@@ -240,7 +243,7 @@ async fn is_followed(replica: &Replica, position: LogPosition) -> Result<bool, N
         return Ok(false);
     };
     loop {
-        let mut batches = replica.log.tail(replica.stream(), next);
+        let mut batches = replica.services.log.tail(replica.stream(), next);
         // A log node that is cut off from the others has nothing new. The next attempt reaches another one.
         match timeout(SILENCE_MIN, batches.next()).await {
             Ok(Some(Ok(batch))) => {
@@ -263,8 +266,8 @@ impl Replica {
 
     fn start_empty(&self, log: &Description) {
         // No snapshot is read.
-        self.start_loading(log.appended_bytes)
-            .send_replace(Some(Reading::default()));
+        let reading = self.state.borrow_mut().start_loading(log.appended_bytes);
+        reading.send_replace(Some(Reading::default()));
         self.state.borrow_mut().has_initial_data = true;
         self.note_loaded();
     }
@@ -296,7 +299,7 @@ impl Replica {
     /// Notes that the replica has no data to show because no snapshot can be used.
     fn note_waiting(&self, role: Role, reason: &NoSnapshot) {
         let why = error_chain(reason);
-        if self.note_trouble(Some(why.clone())) {
+        if self.reporting.note_trouble(Some(why.clone())) {
             warn!(replica = ?self, why, "the shard has no initial data, retrying");
         }
         // The progress was that of an unusable snapshot.
@@ -305,12 +308,12 @@ impl Replica {
     }
 
     fn note_loaded(&self) {
-        self.note_trouble(None);
+        self.reporting.note_trouble(None);
         self.set_waiting_role(Role::Loading);
     }
 
     fn set_waiting_role(&self, role: Role) {
-        if self.standing() != role.standing(self.clock.boot()) {
+        if self.standing() != role.standing(self.clock().boot()) {
             self.change_role(role);
         }
     }

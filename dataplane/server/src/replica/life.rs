@@ -7,11 +7,9 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use super::Replica;
-use super::blocked::time_out_blocked;
 use super::follow::follow;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
-use super::pause::end_pauses;
 use super::renew::receive_renewals;
 use super::report::error_chain;
 use super::role::{Broken, Role};
@@ -25,14 +23,14 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool
         lived = run_until_broken(&replica, stop) => lived,
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
-        never = time_out_blocked(&replica) => match never {},
-        never = end_pauses(&replica) => match never {},
+        never = replica.frontend.blocked.time_out_at_deadlines() => match never {},
+        never = replica.frontend.end_pauses() => match never {},
     };
-    replica.unpause();
+    replica.frontend.unpause();
     if let Err(broken) = lived {
         let why = error_chain(&broken);
         error!(?replica, error = why, "the shard can't continue");
-        replica.note_trouble(Some(why));
+        replica.reporting.note_trouble(Some(why));
         replica.change_role(Role::Broken);
     }
 }

@@ -5,7 +5,7 @@
 use tenure_log::Record;
 use tokio::sync::watch as channel;
 
-use super::Replica;
+use super::State;
 use crate::snapshots::Reading;
 
 /// Progress of a replica that loads its data.
@@ -47,12 +47,12 @@ impl Progress {
     }
 }
 
-impl Replica {
+impl State {
     /// Starts to measure progress. `appended_bytes`: the bytes charged for all records of the stream. Returns the sender for the progress
     /// of the snapshot.
-    pub(super) fn start_loading(&self, appended_bytes: u64) -> channel::Sender<Option<Reading>> {
+    pub(super) fn start_loading(&mut self, appended_bytes: u64) -> channel::Sender<Option<Reading>> {
         let (progress_sender, snapshot) = channel::channel(None);
-        self.state.borrow_mut().loading = Some(Progress {
+        self.loading = Some(Progress {
             snapshot,
             appended_bytes,
             replayed_bytes: 0,

@@ -18,7 +18,7 @@ const WORK_MAX: usize = 1000;
 
 /// Runs until it is cancelled.
 pub(super) async fn maintain<T>(replica: &Replica) -> T {
-    let mut changes = replica.changes();
+    let mut changes = replica.signals.changes();
     let mut work = 0;
     loop {
         replica.note_engine();
@@ -56,7 +56,9 @@ impl Replica {
     /// Returns the time until the next key or field may expire, or `None` if none has an expiry.
     fn next_expiry_in(&self) -> Option<Duration> {
         let next = self.state.borrow().image.next_expiry()?;
-        let left_millis = next.as_unix_millis().saturating_sub(self.clock.wall().as_unix_millis());
+        let left_millis = next
+            .as_unix_millis()
+            .saturating_sub(self.clock().wall().as_unix_millis());
         Some(Duration::from_millis(left_millis))
     }
 
@@ -68,7 +70,7 @@ impl Replica {
         let mut turn = self.begin_turn();
         let work = if may_write(&turn) { turn.expire(WORK_MAX) } else { 0 };
         // Consumers may be blocked on a stream that has expired.
-        self.blocked.wake_if_changed();
+        self.frontend.blocked.wake_if_changed();
         work
     }
 
@@ -89,7 +91,9 @@ impl Replica {
         let is_noted = {
             let state = self.state.borrow();
             // Open effects will carry the version. An empty stream stays empty until a client writes.
-            state.position.tail.is_none() || state.written_by >= self.engine_version || state.image.effects_bytes() > 0
+            state.position.tail.is_none()
+                || state.written_by >= self.config.engine_version
+                || state.image.effects_bytes() > 0
         };
         if is_noted || self.outdates_others() {
             return;
@@ -102,11 +106,16 @@ impl Replica {
 
     /// Whether a node is known that can follow the shard now, but not after a record of this engine version.
     fn outdates_others(&self) -> bool {
-        let own = self.engine_version;
+        let own = self.config.engine_version;
         // Without reports from the control plane, this replica has already let older engines go first.
-        let is_older = |node| self.engines.version_of(node, own).is_some_and(|engine| engine < own);
-        let leaves = |shard: &ShardLayout| shard.other_candidates(self.node, None).any(is_older);
-        self.topology.desired_shard(self.stream, leaves) == Some(true)
+        let is_older = |node| {
+            self.services
+                .engines
+                .version_of(node, own)
+                .is_some_and(|engine| engine < own)
+        };
+        let leaves = |shard: &ShardLayout| shard.other_candidates(self.config.node, None).any(is_older);
+        self.topology.desired_shard(self.config.stream, leaves) == Some(true)
     }
 }
 

@@ -30,6 +30,8 @@ pub(crate) struct Measured {
     pub(crate) stats: Stats,
     pub(crate) volatile_keys: usize,
     pub(crate) blocked_clients: usize,
+    /// Number of clients that had to connect again for a planned change.
+    pub(crate) clients_sent_away: u64,
     /// Remaining time of CLIENT PAUSE.
     pub(crate) pause_left: Duration,
     /// Number of clients with a subscription.
@@ -126,8 +128,6 @@ pub(crate) struct Tallies {
     pub(crate) replies_held: Cell<u64>,
     /// Number of clients that were disconnected because of unread messages or lines of MONITOR.
     pub(crate) slow_subscribers: Cell<u64>,
-    /// Number of clients that had to connect again for a planned change.
-    pub(crate) clients_sent_away: Cell<u64>,
     /// Number of clients that were disconnected because the node that forwarded them was silent.
     pub(crate) clients_behind_silent_nodes: Cell<u64>,
     /// Number of exports that have ended, and of those that have failed.

@@ -75,11 +75,11 @@ impl StreamObservers {
             let is_news = topology.learn(*stream, current.epoch, current.owner.node);
             if let Some(replica) = self.replicas.get(stream).filter(|_| is_news) {
                 replica.tallies.epochs.update(|count| count + 1);
-                replica.news.report_now();
+                replica.reporting.news.report_now();
             }
         }
         let replica = self.replicas.get(stream)?;
-        replica.observed.send_replace(Some(*status));
+        replica.signals.observed.send_replace(Some(*status));
         replica.due_in(status)
     }
 }

@@ -20,13 +20,13 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::Replica;
-use super::commit::{EpochEnd, commit};
+use super::commit::{EpochEnd, commit, epoch_ended};
 use super::follow::catch_up;
 use super::maintain::maintain;
 use super::renew::renew_now;
 use super::role::{Broken, Halted, Role};
 use super::take_over::TakenEpoch;
-use super::vacate::Change;
+use crate::frontend::Change;
 use crate::layout::ShardLayout;
 
 /// Maximum time that a stopping owner waits for verdicts. After that it stops without a release.
@@ -94,7 +94,7 @@ pub(super) async fn own(
             EpochEnd::Halted(halted) => {
                 warn!(?replica, epoch = %granted.epoch, %halted, "can't load the shard, leaving it to another replica");
                 // The log still names the earlier incarnation as the owner.
-                replica.change_incarnation();
+                replica.state.borrow_mut().change_incarnation();
                 replica.change_role(Role::Loading);
                 Ok(Ended::Abandoned)
             }
@@ -125,7 +125,7 @@ async fn serve(replica: &Rc<Replica>, granted: &Granted) -> EpochEnd {
     };
     tokio::select! {
         end = load_and_commit(replica, granted) => end,
-        end = replica.epoch_ended() => end,
+        end = epoch_ended(replica) => end,
         never = renewing => never,
     }
 }
@@ -205,7 +205,7 @@ async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<b
     }
     release(replica, epoch).await;
     // The release may not have reached the log, which would then grant this epoch again to the same incarnation.
-    replica.change_incarnation();
+    replica.state.borrow_mut().change_incarnation();
     replica.follow_from_here();
     HandoverResult::Done
 }
@@ -249,7 +249,7 @@ async fn release(replica: &Replica, epoch: Epoch) {
         epoch,
         incarnation: replica.incarnation(),
     };
-    match replica.log.release(release).await {
+    match replica.services.log.release(release).await {
         Ok(_) => info!(?replica, %epoch, "released the epoch"),
         Err(error) => {
             warn!(?replica, %epoch, ?error, "could not release the epoch, the next owner has to wait")
@@ -259,7 +259,7 @@ async fn release(replica: &Replica, epoch: Epoch) {
 
 impl Replica {
     pub(super) fn begin_epoch(&self, granted: &Granted, granted_at: BootTime) {
-        if self.topology.learn(self.stream(), granted.epoch, self.node) {
+        if self.topology.learn(self.stream(), granted.epoch, self.config.node) {
             self.tallies.epochs.update(|count| count + 1);
         }
         let begun = self.state.borrow().role_start.next_role();
@@ -269,13 +269,14 @@ impl Replica {
             incarnation: self.incarnation(),
             under_lease: false,
         };
-        let wake_owner = Arc::clone(&self.renewed);
+        let wake_owner = Arc::clone(&self.signals.renewed);
         let owned = self
+            .services
             .leases
-            .begin(renewal, granted.lease.as_duration(), &self.pulse, wake_owner);
+            .begin(renewal, granted.lease.as_duration(), &self.services.pulse, wake_owner);
         let pipeline = Pipeline::begin(
-            self.engine_version,
-            self.slice_bytes_max,
+            self.config.engine_version,
+            self.config.slice_bytes_max,
             granted,
             owned,
             granted_at,
@@ -297,15 +298,15 @@ impl Replica {
                 pipeline.loaded();
             }
         }
-        self.news.report_now();
-        self.notify_change();
+        self.reporting.news.report_now();
+        self.signals.notify_change();
     }
 
     /// Releases the replies to committed records. Keeps the image if it holds nothing else. Otherwise it holds records that will never be
     /// committed, and is discarded.
     fn on_fenced(&self, fenced: &Fenced) {
-        self.abandon_script();
-        let now = self.clock.boot();
+        self.state.borrow_mut().abandon_script();
+        let now = self.clock().boot();
         let retained = {
             let mut state = self.state.borrow_mut();
             let open_bytes = state.image.effects_bytes();
@@ -331,10 +332,10 @@ impl Replica {
     /// Not before `from`.
     async fn handover_ordered(&self, epoch: Epoch, from: Instant) {
         tokio::time::sleep_until(from).await;
-        let (mut orders, mut changes) = (self.topology.layout_changes(), self.changes());
+        let (mut orders, mut changes) = (self.topology.layout_changes(), self.signals.changes());
         let is_told = || {
-            let gives_up = |shard: &ShardLayout| shard.give_up == Some(epoch) && shard.primary != self.node;
-            self.topology.desired_shard(self.stream, gives_up) == Some(true)
+            let gives_up = |shard: &ShardLayout| shard.give_up == Some(epoch) && shard.primary != self.config.node;
+            self.topology.desired_shard(self.config.stream, gives_up) == Some(true)
         };
         loop {
             if is_told() && self.standing() == Standing::Primary {
@@ -353,7 +354,7 @@ impl Replica {
     }
 
     fn may_release(&self) -> bool {
-        let now = self.clock.boot();
+        let now = self.clock().boot();
         let state = self.state.borrow();
         let open_bytes = state.image.effects_bytes();
         let pipeline = state.role.pipeline();
@@ -362,12 +363,12 @@ impl Replica {
 
     /// Stops executing commands in this epoch. Released replies can still leave.
     fn end_epoch(&self) {
-        self.abandon_script();
+        self.state.borrow_mut().abandon_script();
         if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {
             pipeline.end();
         }
-        self.news.report_now();
-        self.notify_change();
+        self.reporting.news.report_now();
+        self.signals.notify_change();
     }
 
     /// Resumes an epoch that was ended but not released.
@@ -380,8 +381,8 @@ impl Replica {
                 state.image.tick();
             }
         }
-        self.news.report_now();
-        self.notify_change();
+        self.reporting.news.report_now();
+        self.signals.notify_change();
     }
 
     /// Follows from the end of the released epoch: all of its records are committed, so the image matches the log.
@@ -396,7 +397,7 @@ impl Replica {
     }
 
     async fn drained(&self) {
-        let mut changes = self.changes();
+        let mut changes = self.signals.changes();
         let is_drained = || {
             let state = self.state.borrow();
             state.image.effects_bytes() == 0 && state.role.pipeline().is_none_or(Pipeline::is_drained)

@@ -19,13 +19,14 @@ use tokio::time::Instant;
 use super::Replica;
 use super::role::Role;
 use crate::client::Client;
+use crate::frontend::{Change, Vacated};
 
 /// Maximum wait for one step, in leases. A wait-out is slightly longer than one.
 const LEASES_MAX: u32 = 2;
 
 /// State of an owner change, as known to a replica.
 #[derive(Debug, Default)]
-pub(super) struct OwnerChange {
+pub(crate) struct OwnerChange {
     /// Time until which requests wait. `None` before the first owner change.
     until: Cell<Option<Instant>>,
     /// Whether a fence of this replica is in flight.
@@ -36,9 +37,17 @@ pub(super) struct OwnerChange {
     has_waiting: Notify,
 }
 
+impl OwnerChange {
+    /// Wakes the client once its request doesn't have to wait any more.
+    pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
+        self.waiting.borrow_mut().insert(client.id, Rc::clone(client));
+        self.has_waiting.notify_one();
+    }
+}
+
 /// Wakes waiting clients as soon as they can continue. Never returns.
 pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
-    let (mut changes, mut observations) = (replica.changes(), replica.observations());
+    let (mut changes, mut observations) = (replica.signals.changes(), replica.signals.observations());
     loop {
         replica.owner_change.has_waiting.notified().await;
         while let Some(until) = replica.waits_until() {
@@ -58,7 +67,7 @@ pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
 impl Replica {
     /// Notes that the shard is about to change its owner, or was just added to this node. Requests wait from now on, for a limited time.
     pub(super) fn expect_owner_change(&self) {
-        let until = Instant::now() + self.lease.as_duration() * LEASES_MAX;
+        let until = Instant::now() + self.config.lease.as_duration() * LEASES_MAX;
         self.owner_change.until.set(Some(until));
     }
 
@@ -69,16 +78,7 @@ impl Replica {
         if is_taking_over {
             self.expect_owner_change();
         }
-        self.notify_change();
-    }
-
-    /// Wakes the client once its request doesn't have to wait any more.
-    pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
-        self.owner_change
-            .waiting
-            .borrow_mut()
-            .insert(client.id, Rc::clone(client));
-        self.owner_change.has_waiting.notify_one();
+        self.signals.notify_change();
     }
 
     /// Whether requests wait for a new owner, given the role and state of the replica.
@@ -92,8 +92,9 @@ impl Replica {
             Role::Stranded | Role::Outdated | Role::Broken => false,
         };
         // After a restart the log names no owner yet, or an earlier incarnation of this node.
-        let owner = self.topology.owner_of(self.stream);
-        let knows_no_other = self.owner_change.is_taking_over.get() || owner.is_none_or(|owner| owner == self.node);
+        let owner = self.topology.owner_of(self.config.stream);
+        let knows_no_other =
+            self.owner_change.is_taking_over.get() || owner.is_none_or(|owner| owner == self.config.node);
         is_unowned
             && knows_no_other
             && self
@@ -107,8 +108,8 @@ impl Replica {
     pub(crate) fn sends_forwarded_away(&self, standing: Standing) -> bool {
         let is_elsewhere = || {
             self.topology
-                .owner_of(self.stream)
-                .is_some_and(|owner| owner != self.node)
+                .owner_of(self.config.stream)
+                .is_some_and(|owner| owner != self.config.node)
         };
         let is_left = match standing {
             Standing::Primary => false,
@@ -119,18 +120,35 @@ impl Replica {
         is_left && self.cluster().is_standalone()
     }
 
+    /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
+    pub(crate) async fn vacate(&self, change: Change) -> Vacated<'_> {
+        let awaits_owner = || self.waits_until().is_some();
+        let runs_script = || self.state.borrow().script.is_some();
+        self.frontend.vacate(change, awaits_owner, runs_script).await
+    }
+
+    /// Notifies and closes the clients that have a part in a change. Never returns.
+    pub(crate) async fn see_off(&self) -> Infallible {
+        self.frontend.see_off(|| self.waits_until().is_some()).await
+    }
+
+    /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
+    pub(crate) fn accept_forwarded(&self) -> bool {
+        (self.serves_soon() || !self.cluster().is_standalone()) && self.frontend.accept_forwarded()
+    }
+
     /// Whether the replica owns the shard, and answers forwarded clients now or after a short wait.
-    pub(super) fn serves_soon(&self) -> bool {
+    fn serves_soon(&self) -> bool {
         let state = self.state.borrow();
-        let standing = state.standing(self.clock.boot());
+        let standing = state.standing(self.clock().boot());
         state.role.pipeline().is_some()
             && (self.awaits_owner_change(&state.role, standing) || !self.sends_forwarded_away(standing))
     }
 
     /// Returns the time until which new requests wait, or `None` if they don't.
-    pub(super) fn waits_until(&self) -> Option<Instant> {
+    fn waits_until(&self) -> Option<Instant> {
         let state = self.state.borrow();
-        let standing = state.standing(self.clock.boot());
+        let standing = state.standing(self.clock().boot());
         let waits = self.awaits_owner_change(&state.role, standing);
         self.owner_change.until.get().filter(|_| waits)
     }

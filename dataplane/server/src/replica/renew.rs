@@ -10,6 +10,7 @@ use tenure_ownership::Step;
 use tenure_types::BootTime;
 
 use super::commit::EpochEnd;
+use super::invalidate::invalidate_caches_if_lapsed;
 use super::role::Broken;
 use super::{Replica, State};
 
@@ -21,7 +22,7 @@ pub(crate) async fn renew_now(replica: &Replica) {
     let Some(renewal) = renewal else {
         return;
     };
-    let mut answers = replica.log.renew(vec![renewal]);
+    let mut answers = replica.services.log.renew(vec![renewal]);
     while let Some(answer) = answers.next().await {
         replica.on_renew_answer(sent, answer);
     }
@@ -30,11 +31,11 @@ pub(crate) async fn renew_now(replica: &Replica) {
 /// Processes the answers for which the owner is woken. Never returns.
 pub(super) async fn receive_renewals(replica: &Replica) -> Infallible {
     loop {
-        replica.renewed.notified().await;
+        replica.signals.renewed.notified().await;
         replica.take_renewal(&mut replica.state.borrow_mut());
         // Without an answer the lease may have expired, which sends no other notification.
-        replica.news.report_now();
-        replica.invalidate_caches_if_lapsed();
+        replica.reporting.news.report_now();
+        invalidate_caches_if_lapsed(&replica.frontend, replica.standing());
     }
 }
 
@@ -57,26 +58,27 @@ impl Replica {
     }
 
     fn on_renewed(&self, state: &mut State, sent: BootTime, outcome: Result<Renewed, CallError<NotHeld>>) {
-        let now = state.read_clocks(&self.clock).boot;
+        let now = state.read_clocks(self.clock()).boot;
         let Some(pipeline) = state.role.pipeline_mut() else {
             return;
         };
         let (before, was_starved) = (pipeline.standing(now), pipeline.is_starved());
         let step = pipeline.on_renewed(sent, now, outcome);
         if pipeline.standing(now) != before {
-            self.news.report_now();
+            self.reporting.news.report_now();
         }
         if pipeline.is_starved() != was_starved {
             // There is credit for the rest of a turn.
-            self.new_effects.notify_one();
+            self.signals.new_effects.notify_one();
         }
         pipeline.note_awaited(now);
+        let epoch_end = &self.signals.epoch_end;
         match step {
             Step::Continue | Step::Resend => {}
-            Step::Fenced(fenced) => self.epoch_end.set(Some(EpochEnd::Fenced(fenced))),
-            Step::Starved => self.epoch_end.set(Some(EpochEnd::Starved)),
-            Step::Broken(refused) => self.epoch_end.set(Some(EpochEnd::Broken(Broken::Refused(refused)))),
+            Step::Fenced(fenced) => epoch_end.set(Some(EpochEnd::Fenced(fenced))),
+            Step::Starved => epoch_end.set(Some(EpochEnd::Starved)),
+            Step::Broken(refused) => epoch_end.set(Some(EpochEnd::Broken(Broken::Refused(refused)))),
         }
-        self.notify_change();
+        self.signals.notify_change();
     }
 }

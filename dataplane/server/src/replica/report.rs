@@ -1,6 +1,9 @@
 //! Report of a replica for the control plane: its state, and the reason if it can't serve.
 //! Leaves to the worker when it is sent.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
 use tenure_ownership::Standing;
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId, TenantId, WallTime};
 use tokio::sync::Notify;
@@ -93,6 +96,44 @@ impl Refused {
 pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Facts that a replica keeps only for its reports, and its way to request one.
+#[derive(Debug)]
+pub(crate) struct Reporting {
+    pub(crate) news: Rc<News>,
+    /// See [`ReplicaReport::slots_crossed_at`].
+    pub(super) slots_crossed_at: Cell<Option<WallTime>>,
+    pub(super) has_settled: Cell<bool>,
+    /// Problem that keeps the replica from serving, described for an operator.
+    pub(super) trouble: RefCell<Option<String>>,
+}
+
+impl Reporting {
+    pub(super) fn new(news: Rc<News>) -> Self {
+        Self {
+            news,
+            slots_crossed_at: Cell::new(None),
+            has_settled: Cell::new(false),
+            trouble: RefCell::default(),
+        }
+    }
+
+    /// Notes that the replica serves, or has seen another one serve.
+    pub(crate) fn note_settled(&self) {
+        self.has_settled.set(true);
+        self.news.report_now();
+    }
+
+    /// Sets or clears the problem that keeps the replica from serving. Returns whether it changed.
+    pub(super) fn note_trouble(&self, trouble: Option<String>) -> bool {
+        let is_news = *self.trouble.borrow() != trouble;
+        if is_news {
+            self.trouble.replace(trouble);
+            self.news.report_now();
+        }
+        is_news
+    }
 }
 
 /// Notifications of a worker's replicas to its reporter.

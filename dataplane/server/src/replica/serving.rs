@@ -12,7 +12,7 @@ use tenure_types::{Clock, Epoch, LeaseLength, NodeId};
 
 use super::renew::renew_now;
 use super::role::Role;
-use super::{Replica, ReplicaParts};
+use super::{Replica, ReplicaConfig, ReplicaParts, Services};
 use crate::budget::{Budget, Pools};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
@@ -25,24 +25,32 @@ impl ReplicaParts {
     /// Returns the parts of a replica for the first shard of a cluster.
     pub(crate) fn for_tests(node: NodeId, cluster: ClusterLayout, clock: Arc<dyn Clock>, log: Arc<dyn Log>) -> Self {
         let budget = Budget::of(&Pools::for_tests(), cluster.tenant);
+        let shard = &cluster.shards[0];
         Self {
-            node,
-            shard: cluster.shards[0].clone(),
+            config: ReplicaConfig {
+                node,
+                zone: Arc::from("a"),
+                shard_name: shard.name.clone(),
+                stream: shard.stream,
+                begins_with_snapshot: shard.begins_with_snapshot,
+                restore_window: cluster.spec.restore_window_seconds > 0,
+                engine_version: ENGINE_VERSION,
+                slice_bytes_max: SLICE_BYTES_MAX,
+                lease: LeaseLength::from_millis(1200).unwrap(),
+                durable_copies: 2,
+            },
             plugins: Plugins::of(&cluster, Rc::clone(&budget)),
-            budget,
-            compiler: crate::testing::compiler(),
+            services: Services {
+                clock: Clocks::new(clock),
+                log,
+                snapshots: None,
+                leases: Arc::default(),
+                pulse: Arc::default(),
+                engines: Engines::default(),
+                budget,
+            },
             topology: Topology::new(cluster),
-            clock: Clocks::new(clock),
-            leases: Arc::default(),
-            pulse: Arc::default(),
-            log,
-            lease: LeaseLength::from_millis(1200).unwrap(),
-            snapshots: None,
-            engine_version: ENGINE_VERSION,
-            slice_bytes_max: SLICE_BYTES_MAX,
-            engines: Engines::default(),
-            durable_copies: 2,
-            zone: Arc::from("a"),
+            compiler: crate::testing::compiler(),
             seed: 1,
             news: Rc::default(),
         }
@@ -63,7 +71,7 @@ impl Replica {
             Arc::clone(&clock),
             Arc::new(log.clone()),
         ));
-        let fence = Fence::by_control_plane(stream, Epoch::NONE, replica.owner(), replica.lease);
+        let fence = Fence::by_control_plane(stream, Epoch::NONE, replica.owner(), replica.config.lease);
         let granted = log.fence(fence).now_or_never().unwrap().unwrap();
         replica.begin_epoch(&granted, clock.boot());
         replica.loaded();
@@ -82,13 +90,8 @@ impl Replica {
 
     /// Makes the replica load, with this progress of a snapshot.
     pub(crate) fn load_for_tests(&self, snapshot: Reading) {
-        self.start_loading(0).send_replace(Some(snapshot));
+        self.state.borrow_mut().start_loading(0).send_replace(Some(snapshot));
         self.state.borrow_mut().role = Role::Loading;
-    }
-
-    /// Returns the budget of the tenant.
-    pub(crate) fn budget(&self) -> &Budget {
-        &self.budget
     }
 
     /// Renews the lease, like the worker.

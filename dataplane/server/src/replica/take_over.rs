@@ -36,10 +36,10 @@ pub(super) struct TakenEpoch {
 pub(super) async fn create(replica: &Replica) -> Result<(), Broken> {
     loop {
         let create = || {
-            replica.log.create(Create {
+            replica.services.log.create(Create {
                 stream: replica.stream(),
                 tenant: replica.cluster().tenant,
-                restore_window: replica.restore_window,
+                restore_window: replica.config.restore_window,
             })
         };
         match settle(replica, create).await {
@@ -64,16 +64,16 @@ pub(super) async fn take_over(replica: &Replica, takeover: Takeover) -> Result<O
         stream: replica.stream(),
         expect_epoch: takeover.expect_epoch,
         owner: replica.owner(),
-        lease: replica.lease,
+        lease: replica.config.lease,
         nomination: Nomination::BySelf {
             expect_tail: takeover.expect_tail,
         },
     };
     info!(?replica, expect_epoch = %takeover.expect_epoch, "taking the shard over");
-    match replica.log.fence(fence).await {
+    match replica.services.log.fence(fence).await {
         Ok(granted) => Ok(Some(TakenEpoch {
             granted,
-            granted_at: replica.clock.boot(),
+            granted_at: replica.clock().boot(),
         })),
         Err(CallError::Refused(refused @ (FenceRefused::Lost { .. } | FenceRefused::TailMoved { .. }))) => {
             info!(?replica, %refused, "the shard was not taken over");
@@ -111,7 +111,7 @@ async fn settle<T, R>(replica: &Replica, call: impl Fn() -> Reply<T, R>) -> Resu
 impl Replica {
     /// Resolves when a status that is reported from now on calls for a takeover.
     pub(super) async fn next_takeover(&self) -> Takeover {
-        let mut observed = self.observed.subscribe();
+        let mut observed = self.signals.observed.subscribe();
         loop {
             if observed.changed().await.is_err() {
                 return std::future::pending().await;
@@ -138,10 +138,10 @@ impl Replica {
 
     /// Whether the replica takes part in a handover: as the new owner, or as the old one, which has clients to redirect.
     fn takes_part_in_handover(&self) -> bool {
-        let takes = |shard: &ShardLayout| shard.primary == self.node;
-        let gives = || self.topology.owner_of(self.stream) == Some(self.node);
-        self.topology.is_in_handover(self.stream)
-            && (self.topology.desired_shard(self.stream, takes) == Some(true) || gives())
+        let takes = |shard: &ShardLayout| shard.primary == self.config.node;
+        let gives = || self.topology.owner_of(self.config.stream) == Some(self.config.node);
+        self.topology.is_in_handover(self.config.stream)
+            && (self.topology.desired_shard(self.config.stream, takes) == Some(true) || gives())
     }
 
     /// Decides on the status. Returns `None` if the replica isn't following or the layout no longer has the shard.
@@ -156,20 +156,21 @@ impl Replica {
         let at_least = if state.position.tail.is_some() {
             state.written_by
         } else {
-            self.engine_version
+            self.config.engine_version
         };
-        let engine_of = |node| self.engines.version_of(node, at_least);
-        let is_newer = |node| engine_of(node) > Some(self.engine_version);
+        let engine_of = |node| self.services.engines.version_of(node, at_least);
+        let is_newer = |node| engine_of(node) > Some(self.config.engine_version);
         // Can follow the existing records, but not those of this engine version.
-        let is_older =
-            |node| engine_of(node).is_some_and(|engine| (state.written_by..self.engine_version).contains(&engine));
+        let is_older = |node| {
+            engine_of(node).is_some_and(|engine| (state.written_by..self.config.engine_version).contains(&engine))
+        };
         let (rank, is_first_choice, is_given_up, outdates_others) =
-            self.topology.desired_shard(self.stream, |shard| {
+            self.topology.desired_shard(self.config.stream, |shard| {
                 (
-                    shard.rank_of(self.node, owner, is_newer),
-                    shard.primary == self.node,
+                    shard.rank_of(self.config.node, owner, is_newer),
+                    shard.primary == self.config.node,
                     shard.give_up.is_some() && shard.give_up == current.map(|current| current.epoch),
-                    shard.other_candidates(self.node, owner).any(is_older),
+                    shard.other_candidates(self.config.node, owner).any(is_older),
                 )
             })?;
         let candidate = Candidate {
@@ -179,8 +180,8 @@ impl Replica {
             is_first_choice,
             is_given_up,
             outdates_others,
-            uptime: self.clock.boot().elapsed_since(self.started_at),
-            lease: self.lease,
+            uptime: self.clock().boot().elapsed_since(self.started_at),
+            lease: self.config.lease,
         };
         Some(nominate::decide(&candidate, status))
     }
@@ -189,11 +190,11 @@ impl Replica {
     pub(crate) fn is_settled(&self) -> bool {
         match self.standing() {
             Standing::Primary => true,
-            Standing::Replica => self.observed.borrow().is_some_and(|status| {
+            Standing::Replica => self.signals.observed.borrow().is_some_and(|status| {
                 let current = status.description.ownership;
                 current.is_some_and(|current| {
                     let is_alive = status.last_request_age < current.lease.as_duration();
-                    current.owner.node != self.node && !current.released && is_alive
+                    current.owner.node != self.config.node && !current.released && is_alive
                 })
             }),
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => false,

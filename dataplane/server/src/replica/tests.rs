@@ -31,10 +31,10 @@ use tenure_types::{BootTime, Clock, Epoch, Incarnation};
 use tokio::time::Instant;
 
 use self::world::{LEASE, Text, World};
-use super::Watch;
 use super::own::DRAIN_TIMEOUT;
 use super::role::Role;
 use crate::client::Client;
+use crate::frontend::Watch;
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_write_is_acknowledged_only_after_it_is_committed() {
@@ -411,7 +411,7 @@ async fn a_broken_shard_stays_broken_even_if_it_is_granted_an_epoch() {
 async fn a_watched_key_counts_as_changed_once_it_has_expired() {
     let world = World::serving().await;
     world.write("SET k v PX 50").await;
-    let mut watch = Watch::on(&world.replica);
+    let mut watch = Watch::on(&world.replica.frontend);
     world.replica.begin_turn().watch(b"k", &mut watch).unwrap();
     assert!(!world.replica.begin_turn().is_changed(&watch));
     world.clock.advance(Duration::from_millis(50));

@@ -20,10 +20,12 @@ use tracing::error;
 use self::overdue::Spoiled;
 pub(crate) use self::plugin_call::ReplyTo;
 pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
+use super::invalidate::send_invalidations;
 use super::role::Role;
-use super::{Loading, Refusal, Replica, State, Watch};
+use super::{Loading, Refusal, Replica, State};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
+use crate::frontend::Watch;
 use crate::layout::limit;
 use crate::pubsub::Origin;
 use crate::statistics::Stopwatch;
@@ -123,7 +125,7 @@ impl<'r> Turn<'r> {
     pub(super) fn begin(replica: &'r Replica) -> Self {
         let mut state = replica.state.borrow_mut();
         replica.take_renewal(&mut state);
-        let Reading { boot: now, wall, .. } = state.read_clocks(&replica.clock);
+        let Reading { boot: now, wall, .. } = state.read_clocks(replica.clock());
         let standing = state.standing(now);
         let (mode, mode_of_reads, may_write) = (state.mode(true), state.mode(false), state.may_write());
         let awaits_owner = standing != Standing::Primary && replica.awaits_owner_change(&state.role, standing);
@@ -131,7 +133,7 @@ impl<'r> Turn<'r> {
             state.image.begin_turn(wall, mode);
         }
         if let Standing::Primary | Standing::Replica = standing {
-            replica.tracking.note_served();
+            replica.frontend.tracking.note_served();
         }
         Self {
             replica,
@@ -315,7 +317,7 @@ impl<'r> Turn<'r> {
             .is_some_and(|transaction| transaction.is_undoable)
         {
             self.state.image.settle();
-            self.replica.undoable_bytes.set(0);
+            self.state.undoable_bytes.set(0);
         }
     }
 
@@ -443,12 +445,12 @@ impl<'r> Turn<'r> {
         };
         let written = self.state.role.pipeline().filter(|_| self.has_written);
         let origin = Origin::Here(hold().max(written.map(Pipeline::open_ticket)));
-        self.replica.deliver(messages.iter(), origin);
+        self.replica.frontend.deliver(messages.iter(), origin);
     }
 
     /// Sends the invalidations for the changes so far. Otherwise they are sent at the end of the turn.
     pub(crate) fn send_invalidations(&self) {
-        self.replica.send_invalidations(&self.state);
+        send_invalidations(&self.replica.frontend, &self.state);
     }
 
     /// Wakes a client once a ticket is released, as [`Replica::wake_when_released`] does outside of a turn.
@@ -505,8 +507,8 @@ impl<'r> Turn<'r> {
     /// Takes the memory of undoable changes from that of the tenant's connections. Fails if the node has too little.
     pub(crate) fn count_changes(&self) -> Result<(), Refusal> {
         let bytes = self.state.image.undoable_bytes();
-        self.replica.undoable_bytes.set(bytes - bytes % COUNTED_BYTES);
-        if bytes >= COUNTED_BYTES && self.replica.undoable_bytes.is_over() {
+        self.state.undoable_bytes.set(bytes - bytes % COUNTED_BYTES);
+        if bytes >= COUNTED_BYTES && self.state.undoable_bytes.is_over() {
             return Err(Refusal::NoMemoryForChanges { bytes });
         }
         Ok(())
@@ -520,7 +522,9 @@ impl<'r> Turn<'r> {
         if !image.is_over_limit() {
             return Ok(());
         }
-        let mut guest = evictor.as_mut().map(|evictor| evictor.begin(self.replica.clock.boot()));
+        let mut guest = evictor
+            .as_mut()
+            .map(|evictor| evictor.begin(self.replica.clock().boot()));
         let (mut evicted, bytes_max) = (0, image.effects_bytes() + SLICE_BYTES_MAX);
         // A guest has a fixed time for each command.
         let more_keys = guest
@@ -610,7 +614,7 @@ impl<'r> Turn<'r> {
 
     /// Ends a command. Returns its duration.
     pub(crate) fn lap(&mut self, is_quick: bool) -> Duration {
-        let clock = &self.replica.clock;
+        let clock = self.replica.clock();
         self.stopwatch.lap(is_quick, || clock.boot())
     }
 
@@ -642,7 +646,7 @@ impl<'r> Turn<'r> {
         self.state.image.set_mode(mode);
         self.state.image.count_uses(!self.no_touch);
         self.state.image.forget_lookups();
-        if self.replica.tracking.is_used() {
+        if self.replica.frontend.tracking.is_used() {
             self.state.image.record_changed_keys();
         }
     }
@@ -653,7 +657,7 @@ impl<'r> Turn<'r> {
         let State { image, role, .. } = &mut *self.state;
         image.count_uses(true);
         if let Some(changed) = image.take_changed_keys() {
-            self.replica.tracking.note_changes(&changed, self.client);
+            self.replica.frontend.tracking.note_changes(&changed, self.client);
         }
         let Some(pipeline) = role.pipeline_mut() else {
             return;
@@ -664,8 +668,7 @@ impl<'r> Turn<'r> {
         let written = image.written();
         if !written.keys.is_empty() || written.all {
             pipeline.note_written(written);
-            self.replica.watches.borrow().touch(written);
-            self.replica.blocked.note_written(written);
+            self.replica.frontend.note_written(written);
             self.hold = self.hold.max(Some(pipeline.open_ticket()));
             self.has_written = true;
         }
@@ -700,8 +703,8 @@ impl Drop for Turn<'_> {
             self.state.role = Role::Broken;
             self.state.image.take_effects();
             self.state.image.take_messages();
-            self.replica.clients.end_all(End::ShardBroke);
-            return self.replica.notify_change();
+            self.replica.frontend.clients.end_all(End::ShardBroke);
+            return self.replica.signals.notify_change();
         }
         if self.transaction.is_some() {
             // A panic outside of the data has left it open. Its undo data would grow with each later change.
@@ -716,9 +719,9 @@ impl Drop for Turn<'_> {
             pipeline.note_turn();
         }
         if self.state.image.effects_bytes() > 0 {
-            self.replica.charge_uncommitted(&self.state);
-            self.replica.new_effects.notify_one();
+            self.replica.uncommitted_bytes.set(self.state.charged_bytes());
+            self.replica.signals.new_effects.notify_one();
         }
-        self.replica.news.note_activity();
+        self.replica.reporting.news.note_activity();
     }
 }

@@ -16,10 +16,11 @@ use tracing::debug;
 use super::{Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
 use crate::client::{Client, MonitorLine};
 use crate::command_name::CommandName;
+use crate::frontend::{BlockedRequest, Outcome, Paused};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{FoundPlugin, PluginError};
-use crate::replica::{BlockedRequest, Outcome, Paused, Refusal, Replica, ReplyTo, Turn};
+use crate::replica::{Refusal, Replica, ReplyTo, Turn};
 use crate::statistics::{Excerpt, Execution};
 
 /// Maximum size of a reply that a command writes after its change, in bytes. INCRBYFLOAT returns up to 5 KB.
@@ -70,7 +71,7 @@ impl Dispatch<'_, '_> {
         let Some(request) = self.session.blocked.clone() else {
             return Then::GoOn;
         };
-        self.replica.blocked.resume(&request);
+        self.replica.frontend.blocked.resume(&request);
         self.serve_blocked();
         let Some(outcome) = request.take_outcome() else {
             // Nobody is served while a script is paused, and its client may never continue it.
@@ -109,18 +110,22 @@ impl Dispatch<'_, '_> {
             return;
         }
         let began = self.turn.looked_at();
-        while let Some((position, any)) = self.replica.blocked.next_changed() {
+        while let Some((position, any)) = self.replica.frontend.blocked.next_changed() {
             let mut last: Option<Rc<BlockedRequest>> = None;
             while let type_name = self.type_at(position, &any)
-                && let Some(request) = self.replica.blocked.next_on(position, type_name, last.as_deref())
+                && let Some(request) = self
+                    .replica
+                    .frontend
+                    .blocked
+                    .next_on(position, type_name, last.as_deref())
             {
                 if request.client.must_end().is_some() {
                     // It could lose the element.
-                    self.replica.blocked.remove(&request);
+                    self.replica.frontend.blocked.remove(&request);
                 } else if self.turn.looked_at().elapsed_since(began) > SERVING_TIME_MAX {
-                    self.replica.blocked.postpone(&request);
+                    self.replica.frontend.blocked.postpone(&request);
                     return request.client.wake();
-                } else if !self.replica.blocked.is_tried(&request) && !self.serve(&request) {
+                } else if !self.replica.frontend.blocked.is_tried(&request) && !self.serve(&request) {
                     // Those behind it must not overtake it.
                     break;
                 }
@@ -138,12 +143,12 @@ impl Dispatch<'_, '_> {
     /// Runs a blocked request again, and keeps its reply for the connection. Returns false if it has to wait: for the log, for memory for
     /// its reply, or for the end of a pause.
     fn serve(&mut self, request: &BlockedRequest) -> bool {
-        if self.replica.paused().is_some() && request.command.spec.flags.may_write() {
+        if self.replica.frontend.paused().is_some() && request.command.spec.flags.may_write() {
             return false;
         }
         self.turn.image().select(request.database());
         let (behind, all_bytes_max) = (self.turn.backlog(true), self.all_bytes_max());
-        let clients = &self.replica.clients;
+        let clients = &self.replica.frontend.clients;
         let free_bytes = clients.free_output_bytes(&request.client, all_bytes_max);
         if behind.is_some() || free_bytes < request.reply_bytes_min.get() {
             self.postpone(request, behind);
@@ -158,6 +163,7 @@ impl Dispatch<'_, '_> {
         let outcome = self.turn.run_blocked(request.command, args, &mut writer);
         (self.turn.client, self.turn.no_touch) = (running, no_touch);
         self.replica
+            .frontend
             .tracking
             .note_command(&request.client, &request.command.spec, args);
         let outcome = outcome.and_then(|wait| Ok(writer.check_length().map(|()| wait)?));
@@ -166,7 +172,7 @@ impl Dispatch<'_, '_> {
         let (took, has_failed) = (self.turn.lap(false), outcome.is_err());
         match outcome.map_err(Rejection::from) {
             Ok(Some(_)) => {
-                self.replica.blocked.note_tried(request);
+                self.replica.frontend.blocked.note_tried(request);
                 return true;
             }
             Ok(None) => {}
@@ -194,16 +200,19 @@ impl Dispatch<'_, '_> {
         });
         clients.account_reply(&request.client, reply.len());
         let hold = hold_of_reply;
-        self.replica.blocked.finish(request, Outcome::Served { reply, hold });
+        self.replica
+            .frontend
+            .blocked
+            .finish(request, Outcome::Served { reply, hold });
         true
     }
 
     /// Leaves a request blocked until a ticket is released, or without one until other clients use less memory.
     fn postpone(&mut self, request: &BlockedRequest, behind: Option<Ticket>) {
-        self.replica.blocked.postpone(request);
+        self.replica.frontend.blocked.postpone(request);
         match behind {
             Some(ticket) => self.turn.wake_when_released(ticket, &request.client),
-            None => self.replica.clients.wake_when_memory_is_freed(&request.client),
+            None => self.replica.frontend.clients.wake_when_memory_is_freed(&request.client),
         }
     }
 
@@ -276,6 +285,7 @@ impl Dispatch<'_, '_> {
         };
         if self
             .replica
+            .frontend
             .paused()
             .is_some_and(|paused| self.is_paused(&command, paused))
         {
@@ -316,8 +326,12 @@ impl Dispatch<'_, '_> {
     /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
     /// already, or if the request has waited too long.
     fn await_memory(&self, bytes: usize) -> Option<Then> {
-        let bytes = bytes.min(self.replica.clients.awaited_bytes_max(self.all_bytes_max()));
-        let available = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let bytes = bytes.min(self.replica.frontend.clients.awaited_bytes_max(self.all_bytes_max()));
+        let available = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
     }
 
@@ -456,7 +470,7 @@ impl Dispatch<'_, '_> {
             outcome = self.run_script(command, args);
         } else {
             // The commands of a script count instead of its declared keys.
-            self.replica.tracking.note_command(self.client, &spec, args);
+            self.replica.frontend.tracking.note_command(self.client, &spec, args);
         }
         let reply_bytes = self.output.len().saturating_sub(before);
         let is_quick =
@@ -513,14 +527,17 @@ impl Dispatch<'_, '_> {
 
     /// Sends a line about a command to the monitors. As in Redis, administrative commands are left out.
     pub(super) fn show_to_monitors(&self, spec: &BorrowedSpec<'_>, args: Args<'_>, sender: &dyn Display) {
-        if self.replica.clients.has_monitors() && !spec.flags.has(Flags::ADMIN) {
+        if self.replica.frontend.clients.has_monitors() && !spec.flags.has(Flags::ADMIN) {
             let line = MonitorLine {
                 at: self.replica.clock().wall(),
                 database: self.session.database,
                 sender,
                 args: Excerpt::MONITORED.of(spec, args),
             };
-            self.replica.clients.push_to_monitors(&line, self.all_bytes_max());
+            self.replica
+                .frontend
+                .clients
+                .push_to_monitors(&line, self.all_bytes_max());
         }
     }
 
@@ -532,7 +549,11 @@ impl Dispatch<'_, '_> {
     fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
         self.turn.image().select(self.session.database);
         let protocol = self.protocol_of_reply(command, args);
-        let mut output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let mut output_bytes_max = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         if !self.session.runs_queue {
             // Unread messages may have taken all space.
             output_bytes_max = output_bytes_max.max(self.output.len() + SHORT_REPLY_BYTES);
@@ -552,7 +573,7 @@ impl Dispatch<'_, '_> {
                 };
                 let keyspace = self.turn.image().keyspace();
                 let position = |key: &[u8]| keyspace.position(key);
-                let blocked = &self.replica.blocked;
+                let blocked = &self.replica.frontend.blocked;
                 self.session.blocked = Some(blocked.add(self.client, command, args, protocol, wait, position));
                 Ok(Then::Block)
             }
@@ -594,7 +615,11 @@ impl Dispatch<'_, '_> {
 
     /// Whether a command of a transaction may find no space for its reply, after others have written.
     fn may_outgrow_output(&mut self, transaction: &Transaction) -> bool {
-        let bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let bytes_max = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         let free_bytes = bytes_max.saturating_sub(self.output.len() + SHORT_REPLY_BYTES);
         transaction.may_write() && transaction.estimated_reply_bytes(self.turn.image().keyspace()) > free_bytes
     }

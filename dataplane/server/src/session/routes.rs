@@ -31,8 +31,8 @@ impl Routes {
         let own = cluster
             .shards
             .iter()
-            .position(|shard| shard.name == replica.shard_name());
-        let node = replica.node();
+            .position(|shard| shard.name == replica.config.shard_name);
+        let node = replica.config.node;
         Self { cluster, own, node }
     }
 

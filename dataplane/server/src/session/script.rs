@@ -190,6 +190,7 @@ impl ScriptHost<'_, '_, '_> {
         let outcome = self.dispatch.run_for_script(&command, args, reply);
         self.dispatch
             .replica
+            .frontend
             .tracking
             .note_command(self.dispatch.client, &spec, args);
         // A lap includes the Lua code before the command. So quick reads, which aren't timed alone, count as 0 in the slow log.
@@ -363,7 +364,11 @@ impl Dispatch<'_, '_> {
     }
 
     fn write_answer(&mut self, answer: &Answer) -> Result<(), Rejection> {
-        let output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let output_bytes_max = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         let mut reply = Writer::new(self.output, self.session.protocol, output_bytes_max);
         answer
             .write(&mut reply)

@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 
 use super::report::Reporter;
 use super::{LAST_REPLIES_TIMEOUT, NewReplica, Order, Removing, Shared, Watched};
+use crate::background::drop_in_background;
 use crate::budget::Budget;
 use crate::client::MOVE_TIMEOUT;
 use crate::cluster_name::ClusterName;
@@ -32,7 +33,7 @@ use crate::layout::{ClusterLayout, limit};
 use crate::listener::{Listener, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
-use crate::replica::{News, Replica, ReplicaParts, Replicas, drop_in_background, run_replica};
+use crate::replica::{News, Replica, ReplicaConfig, ReplicaParts, Replicas, Services, run_replica};
 use crate::session::Table;
 use crate::topology::Topology;
 
@@ -195,23 +196,30 @@ impl Hosting {
         let stream = shard.stream;
         let shared = &self.shared;
         let replica = Replica::new(ReplicaParts {
-            node: shared.node,
+            config: ReplicaConfig {
+                node: shared.node,
+                zone: Arc::clone(&shared.zone),
+                shard_name: shard.name,
+                stream,
+                begins_with_snapshot: shard.begins_with_snapshot,
+                restore_window: cluster.topology.layout().spec.restore_window_seconds > 0,
+                engine_version: shared.engine_version,
+                slice_bytes_max: SLICE_BYTES_MAX,
+                lease: shared.lease,
+                durable_copies: shared.durable_copies,
+            },
+            services: Services {
+                clock: Arc::clone(&shared.clock),
+                log: Arc::clone(&shared.log),
+                snapshots: shared.snapshots.clone(),
+                leases: Arc::clone(&shared.leases),
+                pulse: Arc::clone(&self.watched.pulse),
+                engines: shared.engines.clone(),
+                budget: Rc::clone(&self.budget),
+            },
             topology: Rc::clone(&cluster.topology),
             plugins: Rc::clone(&cluster.plugins),
-            shard,
-            clock: Arc::clone(&shared.clock),
-            leases: Arc::clone(&shared.leases),
-            pulse: Arc::clone(&self.watched.pulse),
-            budget: Rc::clone(&self.budget),
             compiler: Arc::clone(&shared.compiler),
-            log: Arc::clone(&shared.log),
-            snapshots: shared.snapshots.clone(),
-            engine_version: shared.engine_version,
-            slice_bytes_max: SLICE_BYTES_MAX,
-            engines: shared.engines.clone(),
-            lease: shared.lease,
-            durable_copies: shared.durable_copies,
-            zone: Arc::clone(&shared.zone),
             seed: shared.next_seed.fetch_add(1, Ordering::Relaxed),
             news: Rc::clone(&self.news),
         });
@@ -376,13 +384,13 @@ async fn run_to_end(
 async fn relay_until(replica: Rc<Replica>, budget: Rc<Budget>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
         never = replica.metered(relay(&replica, &budget)) => match never {},
-        _ = stop.wait_for(|stop| *stop) => replica.links.open(),
+        _ = stop.wait_for(|stop| *stop) => replica.frontend.links.open(),
     }
 }
 
 /// Notes when the replica serves, or sees another one serve.
 async fn settle(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
-    let (mut changes, mut observations) = (replica.changes(), replica.observations());
+    let (mut changes, mut observations) = (replica.signals.changes(), replica.signals.observations());
     while !replica.is_settled() {
         // The end of a wait-out sends no notification.
         tokio::select! {
@@ -392,5 +400,5 @@ async fn settle(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
             _ = stop.wait_for(|stop| *stop) => return,
         }
     }
-    replica.note_settled();
+    replica.reporting.note_settled();
 }

@@ -278,8 +278,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "record-times",
         file: "dataplane/server/src/replica/commit.rs",
-        text: "let written_at = state.written_at.max(state.image.now());",
-        without: "let written_at = state.image.now();",
+        text: "let written_at = self.written_at.max(self.image.now());",
+        without: "let written_at = self.image.now();",
         target: "--package tenure-server --lib",
         test: "replica::tests::record_times_never_decrease_even_if_the_clock_of_the_owner_does",
     },
@@ -422,7 +422,7 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "memory-of-connections",
         file: "dataplane/server/src/connection.rs",
-        text: "if self.replica.clients.is_shedding() {",
+        text: "if self.replica.frontend.clients.is_shedding() {",
         without: "if false {",
         target: "--package tenure-server --lib",
         test: "connection::tests::limits::many_connections_together_do_not_pass_the_ceiling_of_their_memory",
@@ -534,8 +534,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "redirected-invalidation",
         file: "dataplane/server/src/replica/invalidate.rs",
-        text: "self.tracking.send_pending(&self.clients, newest);",
-        without: "self.tracking.send_pending(&self.clients, newest.filter(|_| false));",
+        text: "frontend.tracking.send_pending(&frontend.clients, newest);",
+        without: "frontend.tracking.send_pending(&frontend.clients, newest.filter(|_| false));",
         target: "--package tenure-server --lib",
         test: "connection::tests::tracking::a_redirected_invalidation_waits_as_long_as_the_reply_that_it_invalidates",
     },
@@ -550,15 +550,15 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "invalidation-after-script",
         file: "dataplane/server/src/replica/invalidate.rs",
-        text: "self.tracking.has_pending() && state.script.is_none()",
-        without: "self.tracking.has_pending()",
+        text: "frontend.tracking.has_pending() && state.script.is_none()",
+        without: "frontend.tracking.has_pending()",
         target: "--package tenure-server --lib",
         test: "connection::tests::tracking::invalidations_follow_the_reply_to_a_paused_script_and_earlier_ones_do_not_wait_for_it",
     },
     Mutation {
         name: "invalidation-on-replica",
         file: "dataplane/server/src/replica/follow.rs",
-        text: "self.tracking.note_changes(&changed, None);",
+        text: "self.frontend.tracking.note_changes(&changed, None);",
         without: "drop(changed);",
         target: "--package tenure-server --lib",
         test: "replica::tests::caches::every_change_invalidates_the_caches_on_the_primary_and_on_its_replica",
@@ -566,7 +566,7 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "invalidation-at-lapse",
         file: "dataplane/server/src/replica/renew.rs",
-        text: "replica.invalidate_caches_if_lapsed();",
+        text: "invalidate_caches_if_lapsed(&replica.frontend, replica.standing());",
         without: "",
         target: "--package tenure-server --lib",
         test: "replica::tests::caches::a_primary_whose_lease_expires_invalidates_all_caches",

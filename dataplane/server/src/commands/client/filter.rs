@@ -40,7 +40,7 @@ pub(super) fn select(call: &SessionCall<'_, '_>, skips_caller: bool) -> Result<V
             filters.insert((name.to_owned(), is_wanted), filter(call, name, value)?);
         }
     }
-    let mut clients = call.replica.clients.list();
+    let mut clients = call.replica.frontend.clients.list();
     clients.retain(|client| {
         ids.iter()
             .all(|(is_wanted, ids)| ids.contains(&client.id) == *is_wanted)

@@ -17,7 +17,7 @@ pub(super) const KILL: SessionCommand = SessionCommand::new(
 fn kill(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if call.args.len() == 3 {
         let address = to_text(&call.args[2]);
-        let victim = call.replica.clients.list();
+        let victim = call.replica.frontend.clients.list();
         let victim = victim.iter().find(|client| client.address.to_string() == address);
         let then = end(call, victim.ok_or(SessionError::NoSuchClient)?);
         call.reply.ok();

@@ -5,7 +5,8 @@ use tenure_engine::command::{Flags, specs};
 use tenure_ownership::Standing;
 
 use crate::commands::argument::{is, timeout, to_text};
-use crate::replica::{Paused, Refusal};
+use crate::frontend::Paused;
+use crate::replica::Refusal;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const PAUSE: SessionCommand = SessionCommand::new(
@@ -22,7 +23,7 @@ pub(super) const UNPAUSE: SessionCommand = SessionCommand::new(
         .with(Flags::ALLOW_PAUSED)
         .doc("Ends a pause.", "O(N) for N waiting clients"),
     |call| {
-        call.replica.unpause();
+        call.replica.frontend.unpause();
         call.reply.ok();
         Ok(Then::GoOn)
     },
@@ -45,7 +46,7 @@ fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if call.turn.standing() == Standing::Broken {
         return Err(Refusal::Broken.into());
     }
-    call.replica.pause(paused, duration);
+    call.replica.frontend.pause(paused, duration);
     // Once the client has the reply, all earlier writes are committed.
     call.turn.look_at_all();
     call.reply.ok();

@@ -33,9 +33,9 @@ fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if one_of(&call.args[2], "on", "off")? {
         check_room(call, options.prefixes.len())?;
         let tracker = options.check(call.client.info.borrow().tracker.as_deref())?;
-        call.replica.tracking.enable(call.client, tracker);
+        call.replica.frontend.tracking.enable(call.client, tracker);
     } else {
-        call.replica.tracking.disable(call.client);
+        call.replica.frontend.tracking.disable(call.client);
     }
     call.reply.ok();
     Ok(Then::GoOn)
@@ -43,7 +43,7 @@ fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
 
 /// Checks that a client can add this many prefixes. A short request could otherwise take 20 times its size.
 fn check_room(call: &SessionCall<'_, '_>, prefixes: usize) -> Result<(), TrackingError> {
-    if prefixes > call.replica.tracking.prefixes_left() {
+    if prefixes > call.replica.frontend.tracking.prefixes_left() {
         return Err(TrackingError::TooManyPrefixes { max: PREFIXES_MAX });
     }
     let present_bytes = call
@@ -55,7 +55,13 @@ fn check_room(call: &SessionCall<'_, '_>, prefixes: usize) -> Result<(), Trackin
         .map_or(0, Tracker::memory_bytes);
     let bytes = present_bytes + call.args.bytes() + prefixes * PREFIX_BYTES;
     let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
-    if bytes > call.replica.clients.output_bytes_max(call.client, all_bytes_max) {
+    if bytes
+        > call
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(call.client, all_bytes_max)
+    {
         return Err(TrackingError::NoMemoryForPrefixes);
     }
     Ok(())
@@ -77,7 +83,7 @@ impl<'a> Options<'a> {
                         return Err(TrackingError::TwoRedirects.into());
                     }
                     let id = u64::try_from(integer(id)?).ok();
-                    let target = id.and_then(|id| call.replica.clients.get(id));
+                    let target = id.and_then(|id| call.replica.frontend.clients.get(id));
                     options.redirect = Some(target.ok_or(TrackingError::NoSuchRedirect)?.id);
                 }
                 _ => return Err(CommandError::Syntax.into()),

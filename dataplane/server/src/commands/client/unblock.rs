@@ -3,7 +3,7 @@
 use tenure_engine::command::specs;
 
 use crate::commands::argument::{integer, is, to_text};
-use crate::replica::Outcome;
+use crate::frontend::Outcome;
 use crate::session::{SessionCall, SessionCommand, SessionError, Then};
 
 pub(super) const UNBLOCK: SessionCommand = SessionCommand::new(
@@ -26,7 +26,7 @@ fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         Some(_) => return Err(SessionError::UnblockReason),
     };
     let id = u64::try_from(integer(&call.args[2])?).unwrap_or(0);
-    let was_blocked = call.replica.blocked.finish_client(id, outcome);
+    let was_blocked = call.replica.frontend.blocked.finish_client(id, outcome);
     call.reply.integer(i64::from(was_blocked));
     Ok(Then::GoOn)
 }

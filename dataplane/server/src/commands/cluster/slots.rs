@@ -69,7 +69,7 @@ mod tests {
         let all = server.run("CLUSTER SLOTS");
         let silent = |server: &Server, nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId::new).collect();
-            server.replica.engines().set(None, nodes);
+            server.replica.services.engines.set(None, nodes);
         };
         silent(&server, &[1, 2, 3]);
         let listed = server.run("CLUSTER SLOTS");

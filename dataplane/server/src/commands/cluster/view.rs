@@ -44,10 +44,10 @@ impl View {
     pub(crate) fn of(replica: &Replica) -> Self {
         Self {
             topology: Rc::clone(replica.topology()),
-            engines: replica.engines().clone(),
+            engines: replica.services.engines.clone(),
             cluster: replica.cluster(),
-            shard: replica.shard_name().to_owned(),
-            node: replica.node(),
+            shard: replica.config.shard_name.clone(),
+            node: replica.config.node,
         }
     }
 

@@ -122,7 +122,7 @@ impl OwnSetting {
             }
             Self::Threshold(kind) => statistics.log(kind).borrow_mut().threshold = unsigned,
             Self::Length(kind) => statistics.log(kind).borrow_mut().keep(value.try_into().unwrap_or(0)),
-            Self::TrackedKeys => replica.tracking.set_keys_max(value.try_into().unwrap_or(0)),
+            Self::TrackedKeys => replica.frontend.tracking.set_keys_max(value.try_into().unwrap_or(0)),
         }
     }
 
@@ -143,7 +143,7 @@ impl OwnSetting {
                 .map_or(-1, i128::from)
                 .to_string(),
             Self::Length(kind) => statistics.log(kind).borrow().len_max().to_string(),
-            Self::TrackedKeys => replica.tracking.keys_max().to_string(),
+            Self::TrackedKeys => replica.frontend.tracking.keys_max().to_string(),
         }
     }
 }

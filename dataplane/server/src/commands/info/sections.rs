@@ -6,9 +6,10 @@ use tenure_ownership::Standing;
 
 use super::{Shown, VERSION};
 use crate::commands::cluster::view::View;
+use crate::frontend::Paused;
 use crate::layout::limit;
 use crate::pubsub::Topic;
-use crate::replica::{Loading, Paused};
+use crate::replica::Loading;
 use crate::session::SessionCall;
 use crate::statistics::{CommandStatistics, CommandTotals};
 
@@ -174,19 +175,23 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "configured_hz", 10);
     line(text, "executable", "");
     line(text, "config_file", "");
-    line(text, "availability_zone", call.replica.zone());
+    line(text, "availability_zone", &call.replica.config.zone);
 }
 
 fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    line(text, "connected_clients", call.replica.clients.len());
-    line(text, "blocked_clients", call.replica.blocked_clients());
-    let (keys, keys_on_removal) = call.replica.blocked.keys();
+    line(text, "connected_clients", call.replica.frontend.clients.len());
+    line(text, "blocked_clients", call.replica.frontend.blocked_clients());
+    let (keys, keys_on_removal) = call.replica.frontend.blocked.keys();
     line(text, "total_blocking_keys", keys);
     line(text, "total_blocking_keys_on_nokey", keys_on_removal);
-    line(text, "tracking_clients", call.replica.tracking.measure().clients);
-    line(text, "pubsub_clients", call.replica.channels.subscribers());
+    line(
+        text,
+        "tracking_clients",
+        call.replica.frontend.tracking.measure().clients,
+    );
+    line(text, "pubsub_clients", call.replica.frontend.channels.subscribers());
     line(text, "maxclients", call.replica.cluster().spec.connections_max);
-    let (reason, actions) = match call.replica.paused() {
+    let (reason, actions) = match call.replica.frontend.paused() {
         None => ("none", "none"),
         Some(Paused::Writes) => ("client_pause", "write"),
         Some(Paused::All) => ("client_pause", "all"),
@@ -196,7 +201,7 @@ fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(
         text,
         "paused_timeout_milliseconds",
-        call.replica.pause_left().as_millis(),
+        call.replica.frontend.pause_left().as_millis(),
     );
 }
 
@@ -234,7 +239,7 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "number_of_libraries", call.turn.image().libraries().len());
     line(text, "maxmemory", spec.memory_bytes);
     line(text, "maxmemory_human", human(limit(spec.memory_bytes)));
-    line(text, "mem_clients_normal", call.replica.clients.memory_bytes());
+    line(text, "mem_clients_normal", call.replica.frontend.clients.memory_bytes());
     line(text, "maxmemory_policy", call.replica.eviction_policy());
     line(text, "mem_allocator", "shared");
 }
@@ -257,7 +262,7 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     ] {
         line(text, name, -1);
     }
-    let (is_exporting, failure) = call.replica.export_status();
+    let (is_exporting, failure) = call.replica.exports.status();
     line(text, "rdb_export_in_progress", u8::from(is_exporting));
     line(text, "rdb_last_export_error", failure.unwrap_or_default());
     line(text, "aof_enabled", 1);
@@ -302,11 +307,11 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "evicted_scripts", call.replica.scripts.evicted());
     line(text, "keyspace_hits", stats.hits);
     line(text, "keyspace_misses", stats.misses);
-    let channels = &call.replica.channels;
+    let channels = &call.replica.frontend.channels;
     line(text, "pubsub_channels", channels.len(Topic::Channel));
     line(text, "pubsub_patterns", channels.len(Topic::Pattern));
     line(text, "pubsubshard_channels", channels.len(Topic::ShardChannel));
-    let tracking = call.replica.tracking.measure();
+    let tracking = call.replica.frontend.tracking.measure();
     line(text, "tracking_total_keys", tracking.keys);
     line(text, "tracking_total_items", tracking.items);
     line(text, "tracking_total_prefixes", tracking.prefixes);

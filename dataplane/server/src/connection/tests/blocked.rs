@@ -13,9 +13,9 @@ use crate::testing::{Peer, Served, cluster, request, serve, serve_peer, until};
 
 /// Connects a client and blocks it with this request.
 async fn blocked(served: &Served, line: &str) -> Peer<TcpStream> {
-    let (mut peer, before) = (served.connect().await, served.replica.blocked.len());
+    let (mut peer, before) = (served.connect().await, served.replica.frontend.blocked.len());
     peer.request(line).await;
-    until(|| served.replica.blocked.len() > before).await;
+    until(|| served.replica.frontend.blocked.len() > before).await;
     peer
 }
 
@@ -33,7 +33,7 @@ async fn blocked_clients_are_served_in_the_order_of_their_arrival_before_any_oth
     first.expect("*2\r\n$4\r\nlist\r\n$1\r\na\r\n").await;
     second.expect("*2\r\n$4\r\nlist\r\n$1\r\nd\r\n").await;
     third.expect("*2\r\n$4\r\nlist\r\n*2\r\n$1\r\nb\r\n$1\r\nc\r\n").await;
-    assert_eq!(served.replica.blocked.len(), 0);
+    assert_eq!(served.replica.frontend.blocked.len(), 0);
 }
 
 #[tokio::test(flavor = "local")]
@@ -84,7 +84,7 @@ async fn a_client_waits_for_a_key_of_its_database() {
     second.ask("SELECT 2", "+OK\r\n").await;
     for (number, peer) in [(1, &mut first), (2, &mut second)] {
         peer.request("BLMOVE k {k}to LEFT LEFT 0").await;
-        until(|| served.replica.blocked.len() == number).await;
+        until(|| served.replica.frontend.blocked.len() == number).await;
     }
     let mut pusher = served.connect().await;
     pusher.ask("RPUSH k a", ":1\r\n").await;
@@ -94,7 +94,7 @@ async fn a_client_waits_for_a_key_of_its_database() {
     second.expect("$1\r\na\r\n").await;
     second.ask("EXISTS {k}to", ":1\r\n").await;
     pusher.ask("RPUSH k b", ":1\r\n").await;
-    assert_eq!(served.replica.blocked.len(), 1);
+    assert_eq!(served.replica.frontend.blocked.len(), 1);
     pusher.ask("SWAPDB 0 1", "+OK\r\n").await;
     first.expect("$1\r\nb\r\n").await;
     pusher.ask("DBSIZE", ":0\r\n").await;
@@ -105,7 +105,7 @@ async fn requests_behind_a_blocked_one_wait_and_it_is_counted_once() {
     let (served, mut peer) = serve_peer(cluster()).await;
     peer.send([request("BLPOP k 0"), request("SET a b"), request("GET a")].concat())
         .await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     served.newest_client().wake();
     tokio::task::yield_now().await;
     assert_eq!(served.replica.counters.commands_processed.get(), 1);
@@ -138,13 +138,13 @@ async fn a_wait_ends_by_its_timeout_or_by_another_client() {
     peer.ask("BLPOP k 0.01", "*-1\r\n").await;
     let mut other = served.connect().await;
     peer.request("BLPOP k 0").await;
-    until(|| served.replica.blocked.len() == 1).await;
-    let id = served.replica.clients.list()[0].id;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
+    let id = served.replica.frontend.clients.list()[0].id;
     other.ask(&format!("CLIENT UNBLOCK {id}"), ":1\r\n").await;
     peer.expect("*-1\r\n").await;
     other.ask(&format!("CLIENT UNBLOCK {id}"), ":0\r\n").await;
     peer.request("BLMOVE k k LEFT LEFT 100").await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     other.ask(&format!("CLIENT UNBLOCK {id} ERROR"), ":1\r\n").await;
     peer.expect("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n").await;
 }
@@ -179,7 +179,7 @@ async fn no_client_is_blocked_within_a_transaction() {
 async fn a_client_that_disconnects_takes_no_element() {
     let served = serve(cluster()).await;
     drop(blocked(&served, "BLPOP k 0").await);
-    until(|| served.replica.blocked.len() == 0).await;
+    until(|| served.replica.frontend.blocked.len() == 0).await;
     let mut pusher = served.connect().await;
     pusher.ask("RPUSH k v", ":1\r\n").await;
     pusher.ask("LLEN k", ":1\r\n").await;
@@ -199,7 +199,7 @@ async fn blocked_clients_get_an_error_when_the_shard_changes_its_owner() {
 async fn a_client_that_is_being_closed_takes_no_element() {
     let served = serve(cluster()).await;
     let _killed = blocked(&served, "BLPOP k 0").await;
-    let id = served.replica.clients.list()[0].id;
+    let id = served.replica.frontend.clients.list()[0].id;
     let mut other = served.connect().await;
     let kill = request(&format!("CLIENT KILL ID {id}"));
     other
@@ -214,14 +214,14 @@ async fn a_client_that_disconnects_behind_a_long_pipeline_takes_no_element() {
     let mut peer = blocked(&served, "BLPOP k 0").await;
     peer.send(request("PING").repeat(20_000)).await;
     drop(peer);
-    until(|| served.replica.blocked.len() == 0).await;
+    until(|| served.replica.frontend.blocked.len() == 0).await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_wait_that_has_ended_takes_no_element() {
     let served = serve(cluster()).await;
     let mut peer = blocked(&served, "BLMOVE k {k}other LEFT LEFT 0").await;
-    let id = served.replica.clients.list()[0].id;
+    let id = served.replica.frontend.clients.list()[0].id;
     let mut other = served.connect().await;
     let unblock = request(&format!("CLIENT UNBLOCK {id}"));
     other
@@ -237,9 +237,9 @@ async fn replies_before_a_blocked_request_are_sent_to_a_client_that_sends_no_mor
     let (served, mut peer) = serve_peer(cluster()).await;
     served.hold();
     peer.send([request("SET k v"), request("BLPOP list 0")].concat()).await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     peer.0.shutdown().await.unwrap();
-    until(|| served.replica.blocked.len() == 0).await;
+    until(|| served.replica.frontend.blocked.len() == 0).await;
     served.release();
     peer.expect("+OK\r\n").await;
     peer.expect_end().await;
@@ -262,18 +262,18 @@ async fn blocked_clients_are_served_only_while_there_is_memory_for_their_replies
     }
     served.hold();
     writer.request("RENAME {k}all k").await;
-    until(|| served.replica.blocked.len() < 20).await;
-    let postponed = served.replica.blocked.len();
+    until(|| served.replica.frontend.blocked.len() < 20).await;
+    let postponed = served.replica.frontend.blocked.len();
     assert!(postponed > 10);
     // The next client gets what the one before it would have got.
     drop(peers.remove(20 - postponed));
-    until(|| served.replica.blocked.len() == postponed - 1).await;
+    until(|| served.replica.frontend.blocked.len() == postponed - 1).await;
     served.release();
     for (mut peer, value) in peers.into_iter().zip((1..=20).map(value)) {
         let reply = format!("*2\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len());
         peer.expect(&reply).await;
     }
-    assert_eq!(served.replica.blocked.len(), 0);
+    assert_eq!(served.replica.frontend.blocked.len(), 0);
 }
 
 #[tokio::test(flavor = "local")]
@@ -313,8 +313,8 @@ async fn a_change_of_all_keys_takes_no_memory_for_each_awaited_key() {
         all: true,
         ..Lookups::default()
     };
-    (0..1000).for_each(|_| served.replica.blocked.note_written(&all));
-    assert_eq!(served.replica.blocked.noted(), 0);
+    (0..1000).for_each(|_| served.replica.frontend.blocked.note_written(&all));
+    assert_eq!(served.replica.frontend.blocked.noted(), 0);
     served.connect().await.ask("LPUSH c x", ":1\r\n").await;
     peer.expect("*2\r\n$1\r\nc\r\n$1\r\nx\r\n").await;
 }
@@ -369,5 +369,5 @@ async fn a_blocked_consumer_that_finds_nothing_writes_nothing() {
     let _consumer = blocked(&served, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
     writer.ask("XGROUP DELCONSUMER s g c", ":0\r\n").await;
     writer.ask("XINFO CONSUMERS s g", "*0\r\n").await;
-    assert_eq!(served.replica.blocked.len(), 1);
+    assert_eq!(served.replica.frontend.blocked.len(), 1);
 }

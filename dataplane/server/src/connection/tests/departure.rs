@@ -187,7 +187,7 @@ async fn clients_behind_a_silent_node_are_closed_and_get_no_job() {
         beats.tick().await;
         heartbeats.send([ALIVE]).await;
     }
-    assert_eq!(served.replica.blocked.len(), 1, "heartbeats keep the clients");
+    assert_eq!(served.replica.frontend.blocked.len(), 1, "heartbeats keep the clients");
     worker.expect_end().await;
     let mut direct = served.connect().await;
     direct.ask("RPUSH jobs 1", ":1\r\n").await;

@@ -15,7 +15,7 @@ async fn requests_sent_before_the_client_closed_its_side_are_answered() {
     peer.0.shutdown().await.unwrap();
     peer.expect("+OK\r\n".repeat(2000)).await;
     peer.expect_end().await;
-    until(|| served.replica.clients.len() == 0).await;
+    until(|| served.replica.frontend.clients.len() == 0).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -25,7 +25,7 @@ async fn held_replies_are_sent_to_a_client_that_closed_its_side() {
     peer.request("SET a b").await;
     peer.0.shutdown().await.unwrap();
     until(|| served.replica.pending_wake_ups() == 1).await;
-    assert_eq!(served.replica.clients.len(), 1);
+    assert_eq!(served.replica.frontend.clients.len(), 1);
     served.release();
     peer.expect("+OK\r\n").await;
     peer.expect_end().await;
@@ -51,7 +51,7 @@ async fn a_write_remains_after_its_client_disconnected() {
     until(|| served.replica.pending_wake_ups() == 1).await;
     drop(peer);
     served.release();
-    until(|| served.replica.clients.len() == 0).await;
+    until(|| served.replica.frontend.clients.len() == 0).await;
     let mut other = served.connect().await;
     other.ask("GET a", "$1\r\nb\r\n").await;
 }
@@ -80,7 +80,7 @@ async fn a_client_that_kills_itself_receives_the_reply() {
     )
     .await;
     until(|| served.replica.pending_wake_ups() == 1).await;
-    assert_eq!(served.replica.clients.len(), 1);
+    assert_eq!(served.replica.frontend.clients.len(), 1);
     served.release();
     peer.expect("+OK\r\n:1\r\n").await;
     peer.expect_end().await;
@@ -123,7 +123,7 @@ async fn a_stopping_node_sends_pending_replies_and_accepts_no_requests() {
     served.stop();
     idle.expect_end().await;
     waiting.expect_end().await;
-    until(|| served.replica.clients.len() == 1).await;
+    until(|| served.replica.frontend.clients.len() == 1).await;
     writer.request("SET a c").await;
     served.release();
     writer.expect("+OK\r\n").await;
@@ -140,7 +140,7 @@ async fn connections_that_delay_a_stop_can_be_closed() {
     until(|| served.replica.pending_wake_ups() == 1).await;
     served.stop();
     until(|| served.newest_client().must_end() == Some(End::SentAway)).await;
-    served.replica.clients.end_all(End::ShardBroke);
+    served.replica.frontend.clients.end_all(End::ShardBroke);
     writer.expect_end().await;
     served.stopped().await;
 }

@@ -33,7 +33,7 @@ async fn begin_slow_export(served: &Served) -> Peer<DuplexStream> {
     let mut peer = Peer(socket);
     peer.ask(OPTIONS, "+OK\r\n").await;
     peer.request("SYNC").await;
-    until(|| served.replica.export_status().0).await;
+    until(|| served.replica.exports.status().0).await;
     peer
 }
 
@@ -47,7 +47,7 @@ async fn the_client_gets_the_data_as_it_was_and_others_are_served_meanwhile() {
     let busy = "-ERR The shard is being exported to the client with ID 77. Try again when that has ended\r\n";
     other.ask("SYNC", busy).await;
     assert_eq!(receive(&served, &mut peer).await.unwrap().digest(), digest);
-    assert_eq!(served.replica.export_status(), (false, None));
+    assert_eq!(served.replica.exports.status(), (false, None));
 
     other.request("SYNC").await;
     assert_eq!(receive(&served, &mut other).await.unwrap().keyspace().len(), 10);
@@ -63,7 +63,7 @@ async fn nothing_of_the_file_is_sent_before_its_data_is_committed() {
     let mut peer = served.connect().await;
     peer.ask(OPTIONS, "+OK\r\n").await;
     peer.request("SYNC").await;
-    until(|| served.replica.export_status().0 && served.newest_client().held_since.get().is_some()).await;
+    until(|| served.replica.exports.status().0 && served.newest_client().held_since.get().is_some()).await;
     assert_eq!(
         served.replica.counters.output_bytes.get(),
         "+PONG\r\n+OK\r\n".len() as u64
@@ -93,13 +93,13 @@ async fn an_export_reserves_its_memory_and_ends_if_the_client_stops_reading() {
         sweep_replica(&served.replica, Duration::MAX)
     };
     assert!(sweep_after(EXPORT_TIMEOUT));
-    assert!(served.replica.clients.memory_bytes() > 127 << 20);
+    assert!(served.replica.frontend.clients.memory_bytes() > 127 << 20);
     sweep_after(Duration::from_millis(1));
     assert!(receive(&served, &mut peer).await.is_none());
     let failure = "the server closed it: the client stopped reading".to_owned();
-    assert_eq!(served.replica.export_status(), (false, Some(failure)));
+    assert_eq!(served.replica.exports.status(), (false, Some(failure)));
     assert_eq!(served.replica.begin_turn().image().export_bytes(), 0);
-    until(|| served.replica.clients.memory_bytes() < 1 << 20).await;
+    until(|| served.replica.frontend.clients.memory_bytes() < 1 << 20).await;
 }
 
 #[tokio::test(flavor = "local")]

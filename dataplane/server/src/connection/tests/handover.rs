@@ -58,7 +58,7 @@ async fn requests_during_a_handover_wait_and_are_redirected_to_the_next_owner() 
     served.fence_for(OTHER, Epoch::new(1)).await;
     peer.expect(MOVED).await;
     peer.ask("GET a", MOVED).await;
-    assert_eq!(served.replica.clients.len(), 2, "no client had to reconnect");
+    assert_eq!(served.replica.frontend.clients.len(), 2, "no client had to reconnect");
 }
 
 /// The shard has no owner until the lease of the node's previous incarnation has ended. Another node may be faster then.
@@ -161,7 +161,7 @@ async fn a_request_that_waits_for_an_owner_is_dropped_when_its_client_disconnect
     let processed = served.replica.counters.commands_processed.get();
     until_read(&served, &mut peer, "SET a c").await;
     drop(peer);
-    until(|| served.replica.clients.len() == 0).await;
+    until(|| served.replica.frontend.clients.len() == 0).await;
     assert_eq!(served.replica.counters.commands_processed.get(), processed);
 }
 

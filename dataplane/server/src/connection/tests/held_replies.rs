@@ -16,6 +16,7 @@ async fn until_held(served: &Served) {
     until(|| {
         served
             .replica
+            .frontend
             .clients
             .list()
             .iter()
@@ -92,7 +93,7 @@ async fn held_replies_of_a_closed_connection_are_never_sent() {
         served.newest_client().end(reason);
         peer.expect_end().await;
         served.release();
-        until(|| served.replica.clients.len() == 0).await;
+        until(|| served.replica.frontend.clients.len() == 0).await;
     }
 }
 
@@ -181,7 +182,7 @@ fn tick(served: &Served) -> Ticket {
 /// Waits until this number of clients waits for the log.
 async fn until_waiting(served: &Served, clients: usize) {
     let waits = |client: &&Rc<Client>| client.held_since.get().is_some();
-    until(|| served.replica.clients.list().iter().filter(waits).count() == clients).await;
+    until(|| served.replica.frontend.clients.list().iter().filter(waits).count() == clients).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -316,7 +317,7 @@ async fn behind_a_large_write_other_writes_run_until_the_turn_is_full() {
         third
     });
     until_waiting(&served, 3).await;
-    let clients = served.replica.clients.list();
+    let clients = served.replica.frontend.clients.list();
     let read = clients.iter().map(|client| client.info.borrow().input_bytes).max();
     assert!(read < Some(2 << 20), "the rest isn't read yet: {read:?}");
     small.ask("EXISTS c", ":0\r\n").await;

@@ -102,7 +102,7 @@ async fn a_reply_waits_for_memory_but_not_for_ever() {
     queued.ask("GET a", "+QUEUED\r\n").await;
     for is_read in [true, false] {
         slow.request("T.BIG 3000000").await;
-        until(|| served.replica.clients.memory_bytes() > 2_900_000).await;
+        until(|| served.replica.frontend.clients.memory_bytes() > 2_900_000).await;
         let processed = served.replica.counters.commands_processed.get();
         peer.send([request("T.BIG 2000000"), request("T.BIG 1")].concat()).await;
         other.ask("T.BIG 200000", &big(200_000)).await;
@@ -178,7 +178,7 @@ async fn a_client_may_send_all_of_a_pipeline_before_it_reads_and_the_smaller_sid
         peer.send(request.repeat(requests)).await;
         until(|| served.newest_client().input_bytes.get() == (requests * request.len()) as u64).await;
         let bytes_max = 2 * requests * request.len().min(reply.len()) + 2 * OUTPUT_BYTES_AHEAD;
-        assert!(served.replica.clients.memory_bytes() <= bytes_max);
+        assert!(served.replica.frontend.clients.memory_bytes() <= bytes_max);
         peer.expect(reply.repeat(requests)).await;
     }
 }
@@ -196,7 +196,7 @@ async fn input_is_not_read_while_the_client_reads_its_replies_slowly() {
         // The clock is paused, so this lets all other tasks run until they wait.
         tokio::time::sleep(super::super::STALLED_AFTER / 2).await;
     }
-    let memory_bytes = served.replica.clients.memory_bytes();
+    let memory_bytes = served.replica.frontend.clients.memory_bytes();
     assert!(memory_bytes < 2 * OUTPUT_BYTES_AHEAD, "{memory_bytes}");
 }
 
@@ -288,13 +288,13 @@ async fn the_largest_connection_is_closed_when_all_exceed_their_memory() {
         // The server may close the connection before everything is sent.
         let _ = tokio::io::AsyncWriteExt::write_all(&mut peer.0, &sent).await;
         peer.rest().await;
-        until(|| served.replica.clients.len() == 1).await;
+        until(|| served.replica.frontend.clients.len() == 1).await;
         small.ask("EXEC", "*1\r\n+OK\r\n").await;
         small.ask("MULTI", "+OK\r\n").await;
         small.ask("SET a b", "+QUEUED\r\n").await;
     }
     small.ask("DISCARD", "+OK\r\n").await;
-    let memory_bytes = served.replica.clients.memory_bytes();
+    let memory_bytes = served.replica.frontend.clients.memory_bytes();
     assert!(memory_bytes < 1024, "{memory_bytes}");
 }
 
@@ -317,7 +317,7 @@ async fn many_connections_together_do_not_pass_the_ceiling_of_their_memory() {
         for _ in 0..20 {
             all.retain_mut(|(_, connection)| {
                 let goes_on = futures::FutureExt::now_or_never(tokio::task::unconstrained(connection)).is_none();
-                let bytes = served.replica.clients.memory_bytes();
+                let bytes = served.replica.frontend.clients.memory_bytes();
                 assert!(bytes <= LIMIT_BYTES + (512 << 10), "{bytes}");
                 goes_on
             });
@@ -341,14 +341,14 @@ async fn only_the_received_bytes_of_a_large_request_are_counted() {
         peers.push(peer);
     }
     let begun = || {
-        let clients = served.replica.clients.list();
+        let clients = served.replica.frontend.clients.list();
         clients
             .iter()
             .filter(|client| client.info.borrow().input_bytes > 0)
             .count()
     };
     until(|| begun() == peers.len()).await;
-    let memory_bytes = served.replica.clients.memory_bytes();
+    let memory_bytes = served.replica.frontend.clients.memory_bytes();
     assert!(memory_bytes < 1 << 20, "{memory_bytes}");
 }
 
@@ -400,19 +400,19 @@ async fn idle_connections_have_no_buffers() {
         peer.ask("GET a", "$-1\r\n").await;
         peers.push(peer);
     }
-    assert_eq!(served.replica.clients.len(), 1000);
+    assert_eq!(served.replica.frontend.clients.len(), 1000);
     assert_eq!(served.buffers.cached(), (1, 1));
     for peer in &mut peers {
         peer.ask("SET a b", "+OK\r\n").await;
     }
     drop(peers);
-    until(|| served.replica.clients.len() == 0).await;
+    until(|| served.replica.frontend.clients.len() == 0).await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn writes_wait_while_the_shards_of_their_tenant_together_are_too_far_ahead_of_the_log() {
     let (served, mut writer) = serve_peer(cluster()).await;
-    let uncommitted = &served.replica.budget().uncommitted_bytes;
+    let uncommitted = &served.replica.services.budget.uncommitted_bytes;
     // As if other shards had taken all but half a MiB.
     let _others = uncommitted.take_anyway(uncommitted.available() - (512 << 10));
     served.hold();
@@ -423,6 +423,7 @@ async fn writes_wait_while_the_shards_of_their_tenant_together_are_too_far_ahead
     until(|| {
         served
             .replica
+            .frontend
             .clients
             .list()
             .iter()

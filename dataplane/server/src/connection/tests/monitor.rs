@@ -27,7 +27,7 @@ async fn a_monitor_sees_each_command_that_runs_once_in_the_order_of_redis_and_no
     let mut monitor = monitor(&served).await;
     let mut popper = served.connect().await;
     popper.request("BLPOP list 0").await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     let lines = [
         "RPUSH list a",
         "NOPE",
@@ -75,7 +75,7 @@ async fn the_number_of_monitors_is_limited_and_reset_or_a_disconnect_frees_a_pla
     )
     .await;
     monitors[0].ask("CLIENT KILL FLAGS O", ":8\r\n").await;
-    until(|| !served.replica.clients.has_monitors()).await;
+    until(|| !served.replica.frontend.clients.has_monitors()).await;
 }
 
 #[tokio::test(flavor = "local")]

@@ -9,10 +9,10 @@ use crate::testing::{Peer, Served, cluster, eval, request, serve_peer, until};
 
 /// Connects a client and sends requests, one of which must wait.
 async fn waiting(served: &Served, requests: Vec<u8>) -> Peer<TcpStream> {
-    let before = served.replica.blocked_clients();
+    let before = served.replica.frontend.blocked_clients();
     let mut peer = served.connect().await;
     peer.send(requests).await;
-    until(|| served.replica.blocked_clients() == before + 1).await;
+    until(|| served.replica.frontend.blocked_clients() == before + 1).await;
     peer
 }
 
@@ -28,7 +28,7 @@ async fn during_a_pause_of_writes_no_request_changes_data_and_reads_go_on() {
     queued.ask("INCR queued", "+QUEUED\r\n").await;
     admin.ask("CLIENT PAUSE 100000 WRITE", "+OK\r\n").await;
     queued.request("EXEC").await;
-    until(|| served.replica.blocked_clients() == 1).await;
+    until(|| served.replica.frontend.blocked_clients() == 1).await;
     let script = eval("return redis.call('incr', 'script')");
     let mut paused = vec![(queued, "*1\r\n:1\r\n")];
     for (requests, replies) in [
@@ -76,7 +76,7 @@ async fn the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes() {
     until(|| served.newest_client().held_since.get().is_some()).await;
     let mut admin = served.connect().await;
     admin.request("CLIENT PAUSE 100000 WRITE").await;
-    until(|| served.replica.paused().is_some()).await;
+    until(|| served.replica.frontend.paused().is_some()).await;
     assert!(served.newest_client().held_since.get().is_some());
     served.release();
     admin.expect("+OK\r\n").await;
@@ -100,7 +100,7 @@ async fn a_pause_ends_by_itself_and_a_shorter_one_does_not_end_it() {
     admin.ask("SET a 1", "+OK\r\n").await;
     admin.ask("CLIENT PAUSE 1000000 WRITE", "+OK\r\n").await;
     admin.ask("CLIENT PAUSE 0 WRITE", "+OK\r\n").await;
-    assert!(served.replica.paused().is_some());
+    assert!(served.replica.frontend.paused().is_some());
 }
 
 #[tokio::test(flavor = "local")]
@@ -108,7 +108,7 @@ async fn the_request_of_a_client_that_leaves_during_a_pause_is_dropped() {
     let (served, mut admin) = serve_peer(cluster()).await;
     admin.ask("CLIENT PAUSE 100000 WRITE", "+OK\r\n").await;
     drop(waiting(&served, request(&format!("SET a {}", "x".repeat(200_000)))).await);
-    until(|| served.replica.clients.len() == 1).await;
+    until(|| served.replica.frontend.clients.len() == 1).await;
     admin.ask("CLIENT UNPAUSE", "+OK\r\n").await;
     admin.ask("DBSIZE", ":0\r\n").await;
 }

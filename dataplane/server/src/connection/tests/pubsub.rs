@@ -94,7 +94,7 @@ async fn events_of_expiry_eviction_and_blocked_clients_wait_for_the_log() {
     let mut blocked = served.connect().await;
     writer.ask("CONFIG SET notify-keyspace-events EA", "+OK\r\n").await;
     blocked.request("BLPOP k 0").await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     let large = format!("SET k {}", "x".repeat(100 << 10));
     for (before, cause, event) in [
         ("SELECT 0", "RPUSH k x", "lpop"),
@@ -184,7 +184,7 @@ async fn a_subscriber_that_has_fallen_behind_can_unsubscribe() {
         publisher.ask(&format!("PUBLISH news {text}"), ":1\r\n").await;
     }
     behind.send([request("UNSUBSCRIBE"), request("GET k")].concat()).await;
-    until(|| served.replica.channels.subscribers() == 0).await;
+    until(|| served.replica.frontend.channels.subscribers() == 0).await;
     behind.expect(request(&format!("message news {text}")).repeat(4)).await;
     behind
         .expect("*3\r\n$11\r\nunsubscribe\r\n$4\r\nnews\r\n:0\r\n$-1\r\n")
@@ -229,14 +229,14 @@ async fn a_large_message_takes_its_memory_once_and_reaches_every_subscriber() {
     publisher.ask(&format!("PUBLISH news {text}"), ":100\r\n").await;
     publisher.ask("PUBLISH news last", ":100\r\n").await;
     for (peer, pattern) in &mut subscribers {
-        let bytes = served.replica.clients.memory_bytes();
+        let bytes = served.replica.frontend.clients.memory_bytes();
         assert!((text.len()..2 * text.len()).contains(&bytes), "{bytes}");
         for message in [&text, "last"] {
             peer.expect(request(&format!("pmessage {pattern} news {message}")))
                 .await;
         }
     }
-    until(|| served.replica.clients.memory_bytes() < text.len()).await;
+    until(|| served.replica.frontend.clients.memory_bytes() < text.len()).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -249,10 +249,10 @@ async fn subscribers_that_do_not_read_stay_below_the_ceiling_and_are_closed_befo
             slow.last_mut().unwrap().subscribe("subscribe", "news").await;
         }
         let text = "x".repeat(message_bytes);
-        while served.replica.channels.subscribers() > 1 {
+        while served.replica.frontend.channels.subscribers() > 1 {
             publisher.request(&format!("PUBLISH news {text}")).await;
             fast.expect(request(&format!("message news {text}"))).await;
-            assert!(served.replica.clients.memory_bytes() <= LIMIT_BYTES / 8 * 9);
+            assert!(served.replica.frontend.clients.memory_bytes() <= LIMIT_BYTES / 8 * 9);
         }
     }
 }
@@ -269,7 +269,7 @@ async fn a_subscriber_that_keeps_up_is_not_closed_for_the_memory_of_others() {
         publisher.ask(&format!("PUBLISH news {text}"), ":1\r\n").await;
         fast.expect(request(&format!("message news {text}"))).await;
     }
-    assert!(served.replica.clients.len() < others.len());
+    assert!(served.replica.frontend.clients.len() < others.len());
 }
 
 #[tokio::test(flavor = "local")]
@@ -310,10 +310,10 @@ async fn a_shard_without_its_data_serves_subscribers_but_does_not_guess_its_sett
 async fn subscriptions_count_as_memory_and_end_with_their_connection() {
     let (served, mut other) = serve_peer(cluster()).await;
     other.ask("PING", "+PONG\r\n").await;
-    let before = served.replica.clients.memory_bytes();
+    let before = served.replica.frontend.clients.memory_bytes();
     let mut peer = subscriber(&served, "news").await;
     peer.subscribe("ssubscribe", "news").await;
-    assert!(served.replica.clients.memory_bytes() > before);
+    assert!(served.replica.frontend.clients.memory_bytes() > before);
     other.request("CLIENT LIST TYPE pubsub").await;
     other.skip_until("flags=P capa= db=0 sub=1 psub=0 ssub=1 ").await;
     other.skip_until("\n\r\n").await;
@@ -321,7 +321,7 @@ async fn subscriptions_count_as_memory_and_end_with_their_connection() {
     assert_eq!(peer.0.read(&mut [0]).await.unwrap(), 0);
     other.ask("PUBSUB CHANNELS", "*0\r\n").await;
     other.ask("PUBSUB SHARDCHANNELS", "*0\r\n").await;
-    assert_eq!(served.replica.channels.subscribers(), 0);
+    assert_eq!(served.replica.frontend.channels.subscribers(), 0);
 }
 
 #[tokio::test(flavor = "local")]

@@ -163,7 +163,7 @@ async fn a_replica_refuses_writes_without_keys() {
         "-EXECABORT Transaction discarded because of previous errors.\r\n",
     )
     .await;
-    until(|| served.replica.clients.len() == 1).await;
+    until(|| served.replica.frontend.clients.len() == 1).await;
 }
 
 #[tokio::test(flavor = "local")]

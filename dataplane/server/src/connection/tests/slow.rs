@@ -49,7 +49,7 @@ async fn no_change_of_a_slow_transaction_without_undo_data_is_committed_or_seen(
     let mut worker = served.connect().await;
     peer.ask("SET k old", "+OK\r\n").await;
     worker.request("BLPOP jobs 0").await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     run_slow_transaction(&served, &mut peer, &["SET k new", "RPUSH jobs lost"]).await;
     worker.expect("-UNBLOCKED").await;
     served.fence_for(NodeId::new(2), Epoch::new(1)).await;
@@ -135,7 +135,7 @@ async fn blocked_clients_that_take_long_to_serve_are_served_in_order_in_several_
     for count in 1..=15 {
         let mut worker = served.connect().await;
         worker.request("BLPOP jobs 0").await;
-        until(|| served.replica.blocked.len() == count).await;
+        until(|| served.replica.frontend.blocked.len() == count).await;
         workers.push(worker);
     }
     let (socket, mut connection) = served.connect_in_memory();
@@ -145,7 +145,7 @@ async fn blocked_clients_that_take_long_to_serve_are_served_in_order_in_several_
     served.advance_clock_on_read(Duration::from_millis(100));
     assert!(poll!(&mut connection).is_pending());
     served.advance_clock_on_read(Duration::ZERO);
-    assert!((1..15).contains(&served.replica.blocked.len()));
+    assert!((1..15).contains(&served.replica.frontend.blocked.len()));
     for (worker, job) in workers.iter_mut().zip(jobs) {
         worker.expect(request(&format!("jobs {job}"))).await;
     }
@@ -155,7 +155,7 @@ async fn blocked_clients_that_take_long_to_serve_are_served_in_order_in_several_
 #[tokio::test(flavor = "local")]
 async fn no_request_begins_while_a_sign_of_life_is_requested() {
     let served = serve(cluster()).await;
-    let (mut peer, pulse) = (Peer(served.spawn_in_memory()), &served.replica.pulse);
+    let (mut peer, pulse) = (Peer(served.spawn_in_memory()), &served.replica.services.pulse);
     pulse.set_awake(true);
     assert!(!pulse.is_stuck(served.replica.clock().boot()));
     peer.request("PING").await;

@@ -143,7 +143,7 @@ async fn large_requests_and_replies_are_logged_with_their_sizes_on_the_wire() {
     peer.ask(settings, "+OK\r\n").await;
     let mut popper = served.connect().await;
     popper.request("BLPOP list 0").await;
-    until(|| served.replica.blocked.len() == 1).await;
+    until(|| served.replica.frontend.blocked.len() == 1).await;
     let value = "v".repeat(200);
     let push = format!("RPUSH list {value} {value}");
     peer.ask(&push, ":2\r\n").await;

@@ -135,7 +135,7 @@ async fn caching_applies_to_the_next_command_transaction_or_blocked_request_only
     ];
     peer.send(lines.map(request).concat()).await;
     peer.request("XREAD BLOCK 0 STREAMS s $").await;
-    until(|| served.replica.blocked_clients() == 1).await;
+    until(|| served.replica.frontend.blocked_clients() == 1).await;
     writer.ask("XADD s 1-1 f v", "$3\r\n1-1\r\n").await;
     peer.skip_until(&invalidation("s")).await;
     writer.ask("MSET x 1 y 1 z 1 a 1 b 1 c 1 s 1", OK).await;
@@ -159,11 +159,11 @@ async fn a_full_table_invalidates_keys_early_and_counts_as_memory_of_the_tenant(
     let mut cluster = cluster();
     (cluster.spec.request_bytes_max, cluster.spec.clients_memory_bytes_max) = (1 << 20, Some(4 << 20));
     let served = serve(cluster).await;
-    let free_bytes = || served.replica.budget().memory_bytes.available();
+    let free_bytes = || served.replica.services.budget.memory_bytes.available();
     let (before, mut peer) = (free_bytes(), tracker(&served, "").await);
     peer.ask(&with_keys("EXISTS", 0..3000, ""), ":0\r\n").await;
     peer.ask(&with_keys("EXISTS", 3000..6000, ""), ":0\r\n").await;
-    let measured = served.replica.tracking.measure();
+    let measured = served.replica.frontend.tracking.measure();
     assert!((900 << 10..=1 << 20).contains(&measured.memory_bytes), "{measured:?}");
     let evicted = (0..6000 - measured.keys).map(|key| invalidation(&format!("{key:0100}")));
     peer.expect(evicted.collect::<String>()).await;
@@ -186,7 +186,7 @@ async fn too_many_invalidations_become_one_of_the_whole_cache_and_close_no_clien
         peer.expect(ALL).await;
         expect_nothing(peer).await;
     }
-    assert_eq!(served.replica.tracking.measure().keys, 0);
+    assert_eq!(served.replica.frontend.tracking.measure().keys, 0);
 }
 
 #[tokio::test(flavor = "local")]
@@ -203,7 +203,7 @@ async fn a_pipeline_of_small_writes_never_invalidates_whole_caches() {
     writer.send(writes.collect::<Vec<_>>().concat()).await;
     tokio::task::spawn_local(connection);
     writer.expect(OK.repeat(100)).await;
-    let counted = served.replica.tracking.measure().counted;
+    let counted = served.replica.frontend.tracking.measure().counted;
     assert_eq!((counted.invalidated_keys, counted.invalidated_caches), (250 * 500, 0));
 }
 
@@ -242,14 +242,14 @@ async fn swapping_databases_invalidates_everything() {
 async fn tracking_ends_with_reset_and_with_the_connection() {
     let served = serve(cluster()).await;
     let (mut reset, closed) = (tracker(&served, "").await, tracker(&served, "BCAST PREFIX a").await);
-    let itself = served.replica.clients.list()[0].id;
+    let itself = served.replica.frontend.clients.list()[0].id;
     reset.ask(&format!("CLIENT TRACKING ON REDIRECT {itself}"), OK).await;
     reset.ask("MGET k other", "*2\r\n_\r\n_\r\n").await;
     reset.ask("SET k v", &format!("{OK}{}", invalidation("k"))).await;
     reset.ask("RESET", "+RESET\r\n").await;
     drop(closed);
-    until(|| !served.replica.tracking.is_used()).await;
-    let measured = served.replica.tracking.measure();
+    until(|| !served.replica.frontend.tracking.is_used()).await;
+    let measured = served.replica.frontend.tracking.measure();
     assert_eq!((measured.keys, measured.prefixes), (0, 0));
 }
 
@@ -260,7 +260,7 @@ async fn prefixes_count_as_memory_of_their_connection() {
     let served = serve(cluster).await;
     let prefixes = |count| (0..count).fold("BCAST".to_owned(), |line, at| format!("{line} PREFIX {at}:"));
     let mut peer = tracker(&served, &prefixes(10_000)).await;
-    until(|| served.replica.clients.memory_bytes() > 1 << 20).await;
+    until(|| served.replica.frontend.clients.memory_bytes() > 1 << 20).await;
     let refused = "-OOM these prefixes need more memory than is left of 'maxmemory-clients', nothing was executed\r\n";
     peer.ask(
         &format!("CLIENT TRACKING ON {}", prefixes(10_000).replace(':', ";")),

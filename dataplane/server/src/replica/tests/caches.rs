@@ -165,16 +165,16 @@ fn a_primary_whose_lease_expires_invalidates_all_caches() {
         let primary = World::serving().await;
         let replica = &primary.replica;
         let (log, leases, clock) = (
-            Arc::clone(&replica.log),
-            Arc::clone(&replica.leases),
-            Arc::clone(&replica.clock),
+            Arc::clone(&replica.services.log),
+            Arc::clone(&replica.services.leases),
+            Arc::clone(replica.clock()),
         );
         tokio::task::spawn_local(renew_all(log, leases, clock, Duration::from_millis(100)));
         let mut cache = Cache::connect(&primary, 1, "CLIENT TRACKING ON BCAST").await;
         primary.cut();
         cache.receive().await;
         assert_eq!(cache.invalidations, (0, 0));
-        primary.clock.advance(replica.lease.as_duration());
+        primary.clock.advance(replica.config.lease.as_duration());
         cache.receive().await;
         assert_eq!(cache.invalidations, (0, 1));
     });

@@ -73,7 +73,7 @@ async fn fill(actions: Vec<String>, sent: &mut Sent) -> u64 {
             client.write_all(&encode(&words)).await.unwrap();
             let mut reply = Vec::new();
             while reply.is_empty() {
-                pass(&primary, 100 * primary.replica.blocked_clients().min(1) as u64).await;
+                pass(&primary, 100 * primary.replica.frontend.blocked_clients().min(1) as u64).await;
                 while let Some(Ok(1..)) = pin!(client.read_buf(&mut reply)).now_or_never() {}
             }
             let bytes = primary.replica.state.borrow().image.memory_bytes();

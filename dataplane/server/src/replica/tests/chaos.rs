@@ -509,17 +509,16 @@ impl Node {
     fn start(id: NodeId, clock: Arc<ManualClock>, log: &MemoryLog, store: &Store, random: &mut Random) -> Self {
         let cluster = cluster();
         let network = Network::new(log.clone());
-        let replica = Replica::new(ReplicaParts {
-            snapshots: Some(Arc::new(store.clone())),
-            slice_bytes_max: if id.get() % 2 == 1 {
-                SMALL_SLICE_BYTES
-            } else {
-                SLICE_BYTES_MAX
-            },
-            lease: LEASE_LENGTH,
-            seed: random.next(),
-            ..ReplicaParts::for_tests(id, cluster, Arc::clone(&clock) as _, Arc::new(network.clone()))
-        });
+        let mut parts = ReplicaParts::for_tests(id, cluster, Arc::clone(&clock) as _, Arc::new(network.clone()));
+        parts.services.snapshots = Some(Arc::new(store.clone()));
+        parts.config.slice_bytes_max = if id.get() % 2 == 1 {
+            SMALL_SLICE_BYTES
+        } else {
+            SLICE_BYTES_MAX
+        };
+        parts.config.lease = LEASE_LENGTH;
+        parts.seed = random.next();
+        let replica = Replica::new(parts);
         let (stop, stopped) = watch::channel(false);
         let life = tokio::task::spawn_local(run_replica(Rc::clone(&replica), stopped));
         let rate = 1000 - DRIFT_PERMILLE + DRIFT_PERMILLE * random.below(3) as u64;

@@ -6,10 +6,10 @@ use tenure_log::Fenced;
 use tenure_ownership::Standing;
 use tenure_types::{Epoch, Lsn};
 
-use super::super::Watch;
 use super::super::commit::EpochEnd;
 use super::super::role::Role;
 use super::world::{LEASE, World, run};
+use crate::frontend::Watch;
 use crate::testing::faulty_log::Twist;
 
 const MOMENT: Duration = Duration::from_millis(1);
@@ -427,7 +427,7 @@ async fn an_owner_that_is_fenced_while_it_loads_follows() {
 async fn a_key_that_is_watched_on_a_replica_is_changed_by_a_record_of_the_owner() {
     let owner = World::serving().await;
     let follower = owner.follower().await;
-    let mut watch = Watch::on(&follower.replica);
+    let mut watch = Watch::on(&follower.replica.frontend);
     follower.replica.begin_turn().watch(b"k", &mut watch).unwrap();
     owner.write("SET k v").await;
     follower
@@ -460,7 +460,7 @@ async fn the_end_of_one_epoch_does_not_end_a_later_one() {
         fence_lsn: None,
     };
     // As if both a renewal and an append had reported it.
-    new.replica.epoch_end.set(Some(EpochEnd::Fenced(fenced)));
+    new.replica.signals.epoch_end.set(Some(EpochEnd::Fenced(fenced)));
     old.cut();
     old.clock.advance(LEASE * 2);
     new.poll_and_wait().await;

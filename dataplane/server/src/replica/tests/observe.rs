@@ -54,8 +54,7 @@ async fn polling_continues_even_if_leases_are_shorter_than_the_minimum_interval(
 /// Creates the primary of a cluster's first shard, without running it.
 fn first_replica(cluster: ClusterLayout, clock: Arc<dyn Clock>, log: Arc<dyn Log>, lease: LeaseLength) -> Rc<Replica> {
     let node = cluster.shards[0].primary;
-    Replica::new(ReplicaParts {
-        lease,
-        ..ReplicaParts::for_tests(node, cluster, clock, log)
-    })
+    let mut parts = ReplicaParts::for_tests(node, cluster, clock, log);
+    parts.config.lease = lease;
+    Replica::new(parts)
 }

@@ -185,9 +185,9 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
         clients[client].write_all(&requests).await.unwrap();
         // Actions without a pause between them can share a turn and a record.
         if random.below(2) == 0 {
-            let blocked = primary.replica.blocked.len();
+            let blocked = primary.replica.frontend.blocked.len();
             pass(&primary, 0).await;
-            totals.unblocked += blocked.saturating_sub(primary.replica.blocked.len()) as u64;
+            totals.unblocked += blocked.saturating_sub(primary.replica.frontend.blocked.len()) as u64;
             // Compare at once: a later write could hide a difference.
             assert_same_data(&primary, &replica).await;
             pass(&primary, [0, 0, 1, 10, 100][random.below(5)]).await;
@@ -197,7 +197,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
         }
     }
     // Let the clients finish what they have sent after a blocking command.
-    while primary.replica.blocked_clients() > 0 {
+    while primary.replica.frontend.blocked_clients() > 0 {
         pass(&primary, 100).await;
     }
     assert_same_data(&primary, &replica).await;
@@ -206,7 +206,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     assert_same_data(&primary, &loaded).await;
 
     assert_eq!(
-        primary.replica.clients.list().len(),
+        primary.replica.frontend.clients.list().len(),
         clients.len() + 1,
         "a connection has ended"
     );

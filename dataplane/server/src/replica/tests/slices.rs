@@ -149,7 +149,7 @@ async fn an_owner_that_gets_space_at_the_last_moment_keeps_the_shard() {
     owner.log.grant_credit(1 << 20);
     owner.renew().await;
     // As if an answer that arrived at the same time had reported the timeout.
-    owner.replica.epoch_end.set(Some(EpochEnd::Starved));
+    owner.replica.signals.epoch_end.set(Some(EpochEnd::Starved));
     follower
         .until(|| follower.command("STRLEN k").0 == "(integer) 100000")
         .await;

@@ -14,7 +14,7 @@ use tenure_types::{Epoch, Lsn, StreamId, WallTime};
 use tokio::sync::watch;
 
 use super::world::{STREAM, cluster};
-use crate::replica::image_options;
+use crate::replica::state::image_options;
 use crate::snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
 
 /// Time until the store answers. The log continues meanwhile.

@@ -259,18 +259,17 @@ impl World {
         cluster.spec = setup.spec;
         cluster.spec.restore_window_seconds = setup.restore_window.into();
         let link = FaultyLog::new(log.clone());
-        let replica = Replica::new(ReplicaParts {
-            snapshots: setup
-                .snapshots
-                .clone()
-                .map(|store| Arc::new(store) as Arc<dyn Snapshots>),
-            engine_version: setup.engine_version,
-            slice_bytes_max: setup.slice_bytes_max,
-            engines: setup.engines.clone(),
-            lease: LEASE_LENGTH,
-            seed,
-            ..ReplicaParts::for_tests(node, cluster, Arc::clone(&clock) as _, Arc::new(link.clone()))
-        });
+        let mut parts = ReplicaParts::for_tests(node, cluster, Arc::clone(&clock) as _, Arc::new(link.clone()));
+        parts.services.snapshots = setup
+            .snapshots
+            .clone()
+            .map(|store| Arc::new(store) as Arc<dyn Snapshots>);
+        parts.config.engine_version = setup.engine_version;
+        parts.config.slice_bytes_max = setup.slice_bytes_max;
+        parts.services.engines = setup.engines.clone();
+        parts.config.lease = LEASE_LENGTH;
+        parts.seed = seed;
+        let replica = Replica::new(parts);
         let (stop, stopped) = watch::channel(false);
         let life = tokio::task::spawn_local(run_replica(Rc::clone(&replica), stopped));
         Self {
@@ -497,7 +496,7 @@ impl World {
 
     /// Returns the node id.
     pub(super) fn node(&self) -> NodeId {
-        self.replica.node()
+        self.replica.config.node
     }
 
     /// Returns the current epoch and its owner.

@@ -43,6 +43,6 @@ impl Drop for Spoiled<'_> {
         replica.expect_owner_change();
         replica.discard_image();
         replica.change_role(Role::Loading);
-        replica.epoch_end.set(Some(EpochEnd::Spoiled));
+        replica.signals.epoch_end.set(Some(EpochEnd::Spoiled));
     }
 }

@@ -94,7 +94,7 @@ impl Turn<'_> {
         // The host limits the undo data.
         image.begin_undoable(usize::MAX);
         host.swap(image, to.output);
-        let clock = &self.replica.clock;
+        let clock = self.replica.clock();
         let (host, outcome) = plugin.call(command.number(), host, || clock.boot());
         let mut host = host.ok_or(HostLost)?;
         host.swap(image, to.output);

@@ -19,7 +19,7 @@ use tenure_types::BootTime;
 
 use super::{MemoryNeed, OpenTransaction, Turn};
 use crate::client::Client;
-use crate::replica::{Refusal, Replica, State};
+use crate::replica::{Refusal, State};
 
 /// Time after which requests no longer wait for a script, but are refused.
 const BUSY_AFTER: Duration = Duration::from_secs(5);
@@ -181,6 +181,14 @@ impl Turn<'_> {
         Ok(())
     }
 
+    /// Stops the paused script of a client that has disconnected.
+    pub(crate) fn stop_script_of(&mut self, client: &Client) {
+        if self.resume_script(client).is_ok() {
+            self.roll_back();
+            self.end_script();
+        }
+    }
+
     /// Notes that any key may have changed: those that a script wrote before a pause are noted for an earlier record.
     fn note_all_written(&mut self) {
         let State { image, role, .. } = &mut *self.state;
@@ -211,25 +219,15 @@ impl Waiting {
     }
 }
 
-impl Replica {
+impl State {
     /// Takes back the changes of a paused script, which then ends with an error. Must be called before the epoch ends. If the
     /// epoch goes on after all, a record must follow: the hazards of the script's keys are released only with one.
-    pub(in crate::replica) fn abandon_script(&self) {
-        let mut state = self.state.borrow_mut();
-        if let Some(mut paused) = state.script.take() {
-            state.image.roll_back();
+    pub(in crate::replica) fn abandon_script(&mut self) {
+        if let Some(mut paused) = self.script.take() {
+            self.image.roll_back();
             self.undoable_bytes.set(0);
             paused.client.wake();
             paused.waiting.wake();
-        }
-    }
-
-    /// Stops the paused script of a client that has disconnected.
-    pub(crate) fn stop_script_of(&self, client: &Client) {
-        let mut turn = self.begin_turn();
-        if turn.resume_script(client).is_ok() {
-            turn.roll_back();
-            turn.end_script();
         }
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::Replica;
+use super::Frontend;
 use crate::client::{Client, DRAIN_TIMEOUT, Departure, End, Involved, MOVE_TIMEOUT, Push, QUIET};
 
 /// Interval between two looks at the clients that are leaving.
@@ -46,11 +46,12 @@ pub(super) struct Vacating {
     involved: RefCell<BTreeMap<u64, Involved>>,
     /// Notified when there is another one.
     has_involved: Notify,
+    sent_away: Cell<u64>,
 }
 
-/// Replica that takes no forwarded clients. After a handover it does again when this is dropped.
+/// Frontend that takes no forwarded clients. After a handover it does again when this is dropped.
 #[must_use]
-pub(crate) struct Vacated<'r>(&'r Replica);
+pub(crate) struct Vacated<'f>(&'f Frontend);
 
 impl Drop for Vacated<'_> {
     fn drop(&mut self) {
@@ -60,30 +61,35 @@ impl Drop for Vacated<'_> {
     }
 }
 
-/// Notifies and closes the clients that have a part in a change. Never returns.
-pub(crate) async fn see_off(replica: &Replica) -> Infallible {
-    loop {
-        replica.vacating.has_involved.notified().await;
-        while !replica.vacating.involved.borrow().is_empty() {
-            replica.advance_departures();
-            sleep(INTERVAL).await;
-        }
-    }
-}
-
-impl Replica {
+impl Frontend {
     /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
-    pub(crate) async fn vacate(&self, change: Change) -> Vacated<'_> {
+    /// `awaits_owner`: whether requests wait for a new owner. `runs_script`: whether a script is paused.
+    pub(crate) async fn vacate(
+        &self,
+        change: Change,
+        awaits_owner: impl Fn() -> bool,
+        runs_script: impl Fn() -> bool,
+    ) -> Vacated<'_> {
         let (vacated, deadline) = (Vacated(self), Instant::now() + DRAIN_TIMEOUT);
         self.vacating.change.send_modify(|now| *now = Some(change).max(*now));
         self.clients.list().iter().for_each(|client| self.involve(client));
         let is_arriving = || self.vacating.accepted_at.get().is_some_and(|at| at.elapsed() < QUIET);
-        let runs_script = || self.state.borrow().script.is_some();
-        while (self.advance_departures() || is_arriving() || runs_script()) && Instant::now() < deadline {
+        while (self.advance_departures(&awaits_owner) || is_arriving() || runs_script()) && Instant::now() < deadline {
             sleep(INTERVAL).await;
         }
         self.end_untold(|client| change.sends_away(client));
         vacated
+    }
+
+    /// Notifies and closes the clients that have a part in a change. Never returns.
+    pub(crate) async fn see_off(&self, awaits_owner: impl Fn() -> bool) -> Infallible {
+        loop {
+            self.vacating.has_involved.notified().await;
+            while !self.vacating.involved.borrow().is_empty() {
+                self.advance_departures(&awaits_owner);
+                sleep(INTERVAL).await;
+            }
+        }
     }
 
     /// Returns a receiver of the change for which the replica sends clients away.
@@ -91,14 +97,18 @@ impl Replica {
         self.vacating.change.subscribe()
     }
 
-    /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
+    /// Accepts a new client that was forwarded here, unless a change is planned. Returns whether it may stay.
     pub(crate) fn accept_forwarded(&self) -> bool {
-        let serves = self.serves_soon() || !self.cluster().is_standalone();
-        let accepts = serves && self.vacating.change.borrow().is_none();
+        let accepts = self.vacating.change.borrow().is_none();
         if accepts {
             self.vacating.accepted_at.set(Some(Instant::now()));
         }
         accepts
+    }
+
+    /// Number of clients that had to connect again for a planned change.
+    pub(crate) fn clients_sent_away(&self) -> u64 {
+        self.vacating.sent_away.get()
     }
 
     /// Gives a client its part in the current change, if there is one.
@@ -128,7 +138,7 @@ impl Replica {
     pub(crate) fn send_away(&self, client: &Rc<Client>) {
         if let Departure::None | Departure::FailingOver = client.departure.get() {
             self.begin_departure(client, Departure::Leaving);
-            self.tallies.clients_sent_away.update(|count| count + 1);
+            self.vacating.sent_away.update(|count| count + 1);
         }
     }
 
@@ -149,7 +159,7 @@ impl Replica {
 
     /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
-        self.end_untold(|client| client.is_forwarded() && self.cluster().is_standalone());
+        self.end_untold(|client| client.is_forwarded() && self.topology.layout().is_standalone());
     }
 
     /// Runs no further request of these clients, except of those that close their connections themselves.
@@ -160,9 +170,9 @@ impl Replica {
     }
 
     /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.
-    fn advance_departures(&self) -> bool {
+    fn advance_departures(&self, awaits_owner: impl Fn() -> bool) -> bool {
         let (now, mut is_busy) = (Instant::now(), false);
-        let has_failed_over = self.vacating.change.borrow().is_none() && self.waits_until().is_none();
+        let has_failed_over = self.vacating.change.borrow().is_none() && !awaits_owner();
         self.vacating.involved.borrow_mut().retain(|_, involved| {
             let client = Rc::clone(&involved.client);
             let (number, push) = (self.notification_number(&client), |push| {

@@ -14,7 +14,6 @@ use tenure_ownership::Ticket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::Replica;
 use crate::client::Client;
 use crate::output::Chunks;
 
@@ -222,7 +221,7 @@ impl Blocked {
     }
 
     /// Wakes a client to serve the changed keys. Needed after changes that no request has made.
-    pub(super) fn wake_if_changed(&self) {
+    pub(crate) fn wake_if_changed(&self) {
         self.queues.borrow().wake_if_changed();
     }
 
@@ -340,6 +339,19 @@ impl Blocked {
         }
     }
 
+    /// Ends waits at their deadlines. Never returns.
+    pub(crate) async fn time_out_at_deadlines(&self) -> Infallible {
+        loop {
+            match self.next_deadline() {
+                None => self.earlier_deadline.notified().await,
+                Some(deadline) => tokio::select! {
+                    () = self.earlier_deadline.notified() => {}
+                    () = tokio::time::sleep_until(deadline) => self.time_out(Instant::now()),
+                },
+            }
+        }
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
         self.queues.borrow().by_deadline.first().map(|(deadline, _)| *deadline)
     }
@@ -354,19 +366,5 @@ impl Blocked {
         let queues = self.queues.borrow();
         let (_, number) = queues.by_deadline.first().filter(|(deadline, _)| *deadline <= now)?;
         queues.requests.get(number).cloned()
-    }
-}
-
-/// Ends waits at their deadlines. Never returns.
-pub(super) async fn time_out_blocked(replica: &Replica) -> Infallible {
-    let blocked = &replica.blocked;
-    loop {
-        match blocked.next_deadline() {
-            None => blocked.earlier_deadline.notified().await,
-            Some(deadline) => tokio::select! {
-                () = blocked.earlier_deadline.notified() => {}
-                () = tokio::time::sleep_until(deadline) => blocked.time_out(Instant::now()),
-            },
-        }
     }
 }

@@ -12,7 +12,7 @@ use tenure_engine::Lookups;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::Replica;
+use super::Frontend;
 use crate::client::Client;
 
 /// Longest pause. Longer ones are cut to this, so that their end can be represented.
@@ -38,11 +38,22 @@ pub(super) struct Pause {
     begun: Notify,
 }
 
-impl Replica {
+impl Pause {
+    /// Number of clients whose next request waits.
+    pub(super) fn waiting_clients(&self) -> usize {
+        self.waiting.borrow().len()
+    }
+
+    fn running(&self) -> Option<(Paused, Instant)> {
+        self.current.get().filter(|(_, until)| Instant::now() < *until)
+    }
+}
+
+impl Frontend {
     /// Begins a pause. During another one, the wider scope and the later end apply, as in Redis.
     pub(crate) fn pause(&self, paused: Paused, duration: Duration) {
         let until = Instant::now() + duration.min(DURATION_MAX);
-        let (paused_before, until_before) = self.running_pause().unwrap_or_else(|| {
+        let (paused_before, until_before) = self.pause.running().unwrap_or_else(|| {
             // Clients may still wait for one that has just ended.
             self.unpause();
             (paused, until)
@@ -77,7 +88,7 @@ impl Replica {
     /// Returns the requests that wait, or `None` if there is no pause.
     #[inline]
     pub(crate) fn paused(&self) -> Option<Paused> {
-        self.running_pause().map(|(paused, _)| paused)
+        self.pause.running().map(|(paused, _)| paused)
     }
 
     /// Remaining time of the pause. Zero if there is none.
@@ -86,27 +97,18 @@ impl Replica {
         self.pause.current.get().map_or(Duration::ZERO, left)
     }
 
-    /// Number of clients that wait for keys or for the end of a pause.
-    pub(crate) fn blocked_clients(&self) -> usize {
-        self.blocked.len() + self.pause.waiting.borrow().len()
-    }
-
-    fn running_pause(&self) -> Option<(Paused, Instant)> {
-        self.pause.current.get().filter(|(_, until)| Instant::now() < *until)
-    }
-}
-
-/// Ends pauses at their deadlines. Never returns.
-pub(super) async fn end_pauses(replica: &Replica) -> Infallible {
-    loop {
-        match replica.running_pause() {
-            Some((_, until)) => tokio::select! {
-                () = replica.pause.begun.notified() => {}
-                () = tokio::time::sleep_until(until) => {}
-            },
-            None => {
-                replica.unpause();
-                replica.pause.begun.notified().await;
+    /// Ends pauses at their deadlines. Never returns.
+    pub(crate) async fn end_pauses(&self) -> Infallible {
+        loop {
+            match self.pause.running() {
+                Some((_, until)) => tokio::select! {
+                    () = self.pause.begun.notified() => {}
+                    () = tokio::time::sleep_until(until) => {}
+                },
+                None => {
+                    self.unpause();
+                    self.pause.begun.notified().await;
+                }
             }
         }
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use tenure_engine::{Lookups, Position};
 
-use super::Replica;
+use super::Frontend;
 
 /// Watches of a shard.
 #[derive(Debug, Default)]
@@ -55,9 +55,9 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Creates a watch without keys.
-    pub(crate) fn on(replica: &Replica) -> Self {
+    pub(crate) fn on(frontend: &Frontend) -> Self {
         Self {
-            table: Rc::clone(&replica.watches),
+            table: Rc::clone(&frontend.watches),
             keys: Lookups::default(),
             touched: Rc::default(),
         }
@@ -74,11 +74,12 @@ impl Watch {
     }
 
     /// Returns the keys.
-    pub(super) fn keys(&self) -> &Lookups {
+    pub(crate) fn keys(&self) -> &Lookups {
         &self.keys
     }
 
-    pub(super) fn add(&mut self, key: Position) {
+    /// Adds a key.
+    pub(crate) fn add(&mut self, key: Position) {
         let flags = &mut self.table.borrow_mut().keys;
         if flags.insert(self.entry(key), Rc::clone(&self.touched)).is_none() {
             self.keys.keys.push(key);

@@ -1,0 +1,136 @@
+//! Frontend of a replica: its clients, and what they wait for, subscribe to, watch and cache.
+//! Guarantees that no wait, watch or cache outlasts the role in which it began. Leaves to the replica when its role changes. Never touches
+//! the data, the lease or the log.
+
+mod blocked;
+mod pause;
+mod vacate;
+mod watch;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tenure_engine::{Lookups, Message};
+
+pub(crate) use self::blocked::{Blocked, BlockedRequest, Outcome};
+use self::pause::Pause;
+pub(crate) use self::pause::Paused;
+use self::vacate::Vacating;
+pub(crate) use self::vacate::{Change, Vacated};
+pub(crate) use self::watch::Watch;
+use self::watch::Watches;
+use crate::background::drop_in_background;
+use crate::budget::Budget;
+use crate::client::{Client, Clients, Push};
+use crate::clocks::Clocks;
+use crate::layout::limit;
+use crate::pubsub::{Channels, Deadline, Links, Origin};
+use crate::topology::Topology;
+use crate::tracking::Tracking;
+
+/// Error for blocked clients when the shard changes its owner, as in Redis.
+const UNBLOCKED: &str = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
+
+/// Clients of one replica, with the state that they share.
+pub(crate) struct Frontend {
+    pub(crate) clients: Clients,
+    pub(crate) blocked: Blocked,
+    pub(crate) channels: Rc<Channels>,
+    pub(crate) links: Links,
+    pub(crate) tracking: Tracking,
+    /// Last reply of TIME, in microseconds since 1970.
+    pub(crate) told_micros: Cell<u64>,
+    watches: Rc<RefCell<Watches>>,
+    pause: Pause,
+    vacating: Vacating,
+    /// Layout of the cluster, for its current limits.
+    topology: Rc<Topology>,
+    clock: Arc<Clocks>,
+}
+
+impl Frontend {
+    /// Creates a frontend without clients. `budget`: that of the tenant.
+    pub(crate) fn new(topology: Rc<Topology>, clock: Arc<Clocks>, budget: &Rc<Budget>) -> Self {
+        Self {
+            clients: Clients::new(Rc::clone(budget)),
+            blocked: Blocked::default(),
+            channels: Rc::default(),
+            links: Links::default(),
+            tracking: Tracking::new(budget.memory_bytes.take_anyway(0), drop_in_background),
+            told_micros: Cell::new(0),
+            watches: Rc::default(),
+            pause: Pause::default(),
+            vacating: Vacating::default(),
+            topology,
+            clock,
+        }
+    }
+
+    /// Applies the current limits of the cluster.
+    pub(crate) fn apply_limits(&self) {
+        self.tracking.set_all_bytes_max(self.all_bytes_max());
+    }
+
+    /// Sends messages to their subscribers.
+    pub(crate) fn deliver<'m>(&self, messages: impl IntoIterator<Item = Message<'m>>, origin: Origin) {
+        let all_bytes_max = self.all_bytes_max();
+        let (channels, mut deadline) = (&self.channels, Deadline::new(&self.clock));
+        let deliver = |message| channels.deliver(message, origin, &self.clients, all_bytes_max, &mut deadline);
+        if messages.into_iter().try_for_each(deliver).is_err() {
+            // A subscriber must not miss a message without noticing.
+            channels.end_subscribers();
+        }
+    }
+
+    /// Queues a push for clients.
+    pub(crate) fn push<'c>(&self, to: impl Iterator<Item = &'c Rc<Client>>, push: &Push) {
+        self.clients.push(to, push, self.all_bytes_max());
+    }
+
+    /// Number of clients that wait for keys or for the end of a pause.
+    pub(crate) fn blocked_clients(&self) -> usize {
+        self.blocked.len() + self.pause.waiting_clients()
+    }
+
+    /// Notes the keys that a command has changed, for the clients that watch them or are blocked on them.
+    #[inline]
+    pub(crate) fn note_written(&self, written: &Lookups) {
+        self.watches.borrow().touch(written);
+        self.blocked.note_written(written);
+    }
+
+    /// Notes the keys that a record of the owner has changed. Aborts all transactions that watch a key.
+    pub(crate) fn note_replayed(&self, written: &Lookups) {
+        self.blocked.note_written(written);
+        self.blocked.wake_if_changed();
+        self.watches.borrow().touch_all();
+    }
+
+    /// Notes that the replica is no longer the primary.
+    pub(crate) fn note_demotion(&self) {
+        self.end_forwarded();
+        // CLIENT UNPAUSE now reaches another node. The pause would return if this one became the primary again.
+        self.unpause();
+    }
+
+    /// Notes that the replica has another role. Aborts transactions that watch a key, invalidates caches unless nobody could read in the
+    /// last role, and fails blocked requests.
+    pub(crate) fn note_role_change(&self) {
+        self.watches.borrow().touch_all();
+        if self.tracking.take_has_served() {
+            self.invalidate_caches();
+        }
+        self.blocked.fail_all(UNBLOCKED);
+    }
+
+    /// Invalidates the caches of all clients. Waits for no ticket, because none may be released.
+    pub(crate) fn invalidate_caches(&self) {
+        self.tracking.invalidate_caches(&self.clients, None);
+    }
+
+    /// Memory limit for all connections, in bytes.
+    fn all_bytes_max(&self) -> usize {
+        limit(self.topology.layout().spec.clients_memory_bytes())
+    }
+}
