@@ -1,8 +1,11 @@
 //! Dispatch of a request: finds its command, checks whether it may run here and now, and writes its reply.
 //!
 //! Guarantees that every request has exactly one reply in the output, unless the client has turned replies off, and
-//! that a rejected command has changed nothing. The checks have the order of Redis, so a request with two errors gets
-//! the same reply. Leaves to the connection when replies are sent, and how many requests a turn has.
+//! that a rejected command has changed nothing. Leaves to `checks` which requests are rejected, to `waits` which ones
+//! wait, and to the connection when replies are sent, and how many requests a turn has.
+
+mod checks;
+mod waits;
 
 use std::fmt::Display;
 use std::rc::Rc;
@@ -11,15 +14,12 @@ use std::time::Duration;
 use tenure_engine::command::{BorrowedSpec, Flags};
 use tenure_engine::{Args, CommandError, Position, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
-use tracing::debug;
 
-use super::{Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
+use super::{KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
 use crate::client::{Client, MonitorLine};
-use crate::command_name::CommandName;
-use crate::frontend::{BlockedRequest, Outcome, Paused};
+use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
-use crate::plugin::{FoundPlugin, PluginError};
 use crate::replica::{Refusal, Replica, ReplyTo, Turn};
 use crate::statistics::{Excerpt, Execution};
 
@@ -221,6 +221,7 @@ impl Dispatch<'_, '_> {
         limit(self.routes.cluster().spec.clients_memory_bytes())
     }
 
+    /// Takes a request through its checks and waits, and runs or queues it. After a wait it starts again at the first step.
     fn answer(&mut self, args: Args<'_>) -> Result<Then, Rejection> {
         let Some(name) = args.get(0) else {
             return Ok(Then::GoOn);
@@ -229,28 +230,11 @@ impl Dispatch<'_, '_> {
             // Without a reply: the client has not moved in time, and an error would keep it here.
             return Ok(Then::Close);
         }
-        let found = self.table.find(name, args.get(1));
-        if !matches!(found, Found::Command(_)) {
-            self.client.info.borrow_mut().command = CommandName::default();
-        }
-        let command = match found {
-            Found::Command(command) => command,
-            Found::UnknownSubcommand(command) => {
-                let rejection = Rejection::unknown_subcommand(command.name(), args);
-                return Err(self.reject(None, rejection));
-            }
-            Found::Unknown if is_http(name) => {
-                debug!(client = self.client.id, "closing a client that speaks HTTP");
-                return Ok(Then::Close);
-            }
-            Found::Unknown => match self.replica.plugins().find(name) {
-                Some(FoundPlugin::Command(command)) => Registered::Plugin(command),
-                Some(FoundPlugin::NotReady { name }) => {
-                    let not_ready = Refusal::from(PluginError::NotReady { name });
-                    return Err(self.reject(None, not_ready.into()));
-                }
-                None => return Err(self.reject(None, Rejection::unknown_command(args))),
-            },
+        // 1. Find the command.
+        let command = match self.find(name, args) {
+            Ok(Some(command)) => command,
+            Ok(None) => return Ok(Then::Close),
+            Err(rejection) => return Err(self.reject(None, rejection)),
         };
         self.client.info.borrow_mut().command = command.name();
         if let Some(transaction) = &mut self.session.transaction
@@ -258,39 +242,22 @@ impl Dispatch<'_, '_> {
         {
             transaction.update_plugins(self.replica.plugins());
         }
-        if self.turn.awaits_owner() && self.needs_owner(&command, args) {
-            return Ok(Then::AwaitShard);
+        // 2. Wait for the shard. Before the checks, because they would refuse what it can answer afterwards.
+        match self.await_shard(&command, args) {
+            Ok(None) => {}
+            Ok(Some(then)) => return Ok(then),
+            Err(busy) => return Err(self.reject(Some(&command), busy.into())),
         }
-        let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
-        if self.session.user.is_some() && !is_allowed_busy {
-            match self.turn.awaits_script() {
-                Ok(false) => {}
-                Ok(true) => return Ok(Then::AwaitShard),
-                Err(busy) => return Err(self.reject(Some(&command), busy.into())),
-            }
-        }
-        if self.client.is_forwarded()
-            && self.replica.sends_forwarded_away(self.turn.standing())
-            && self.needs_owner(&command, args)
-        {
-            // Without a reply: the client connects again, and reaches the primary.
-            return Ok(Then::Close);
-        }
-        if let Some(then) = self.exec_awaits_memory(&command) {
-            return Ok(then);
-        }
+        // 3. Check the request.
         let slots = match self.admit(&command, args) {
             Ok(slots) => slots,
             Err(rejection) => return Err(self.reject(Some(&command), rejection)),
         };
-        if self
-            .replica
-            .frontend
-            .paused()
-            .is_some_and(|paused| self.is_paused(&command, paused))
-        {
+        // 4. Wait for the end of a pause. After the checks, so that errors don't wait, as in Redis.
+        if self.awaits_unpause(&command) {
             return Ok(Then::AwaitUnpause);
         }
+        // 5. Queue or run the command.
         if self.session.transaction.is_some() && !command.spec().flags.has(Flags::NOT_QUEUED) {
             return match self.queue(command.clone(), slots, args) {
                 Ok(()) => Ok(Then::GoOn),
@@ -298,125 +265,6 @@ impl Dispatch<'_, '_> {
             };
         }
         self.run_timed(&command, args)
-    }
-
-    /// Whether a command waits for the end of a pause. A script waits when it begins, if it may write.
-    fn is_paused(&self, command: &Registered, paused: Paused) -> bool {
-        // SCRIPT LOAD changes no key, and a client that only reads may need it.
-        let writes =
-            |flags: Flags| (flags.may_write() && !flags.has(Flags::MAY_REPLICATE)) || flags.has(Flags::PUBLISHES);
-        let flags = command.spec().flags;
-        match (paused, &self.session.transaction) {
-            (Paused::All, _) => !flags.has(Flags::NO_AUTH) && !flags.has(Flags::ALLOW_PAUSED),
-            (Paused::Writes, Some(transaction)) if flags.has(Flags::RUNS_QUEUE) => transaction
-                .queue()
-                .iter()
-                .any(|queued| writes(queued.command.spec().flags)),
-            (Paused::Writes, _) => writes(flags) && !flags.has(Flags::RUNS_SCRIPT),
-        }
-    }
-
-    /// Returns the wait before a rejected request is retried, or `None` if it fails. A request whose reply was too long has
-    /// changed nothing. It is retried if unread replies to other clients use the memory that it needs.
-    fn retry(&self, rejection: &Rejection) -> Option<Then> {
-        // The size of the reply is unknown. It exceeds the limit, so twice as much is assumed.
-        self.await_memory(rejection.exceeded_reply_bytes()?.saturating_mul(2))
-    }
-
-    /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
-    /// already, or if the request has waited too long.
-    fn await_memory(&self, bytes: usize) -> Option<Then> {
-        let bytes = bytes.min(self.replica.frontend.clients.awaited_bytes_max(self.all_bytes_max()));
-        let available = self
-            .replica
-            .frontend
-            .clients
-            .output_bytes_max(self.client, self.all_bytes_max());
-        (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
-    }
-
-    /// Makes EXEC wait for memory before it runs, because it can't be retried afterwards.
-    fn exec_awaits_memory(&mut self, command: &Registered) -> Option<Then> {
-        // Usually there is enough memory for any reply.
-        if !command.spec().flags.has(Flags::RUNS_QUEUE) || self.await_memory(usize::MAX).is_none() {
-            return None;
-        }
-        let transaction = self.session.transaction.as_deref()?;
-        let bytes = transaction.estimated_reply_bytes(self.turn.image().keyspace());
-        self.await_memory(self.output.len() + bytes)
-    }
-
-    /// Whether only an owner of this shard can answer: the command accesses data of the shard, and isn't a read that a
-    /// replica may serve.
-    fn needs_owner(&self, command: &Registered, args: Args<'_>) -> bool {
-        let spec = command.spec();
-        let is_about_data = match command {
-            Registered::Engine(_) | Registered::Plugin(_) => true,
-            // Shard channels have slots, but any replica of the shard serves them.
-            Registered::Session(_) if spec.flags.has(Flags::PUBSUB) => false,
-            Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
-        };
-        let reads_here =
-            self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
-        let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
-        self.session.user.is_some() && is_about_data && !reads_here && !is_elsewhere
-    }
-
-    /// Checks whether a command may run or be queued. Returns the slots of its keys.
-    pub(super) fn admit(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
-        let spec = command.spec();
-        if !spec.arity.allows(args.len()) {
-            return Err(Rejection::WrongArity {
-                command: command.name(),
-            });
-        }
-        if self.session.user.is_none() && !spec.flags.has(Flags::NO_AUTH) {
-            return Err(Rejection::NotAuthenticated);
-        }
-        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
-        if self.session.is_listening() && !is_for_subscribers {
-            let command = command.name();
-            return Err(Rejection::Subscribed { command });
-        }
-        let transaction = self.session.transaction.as_deref();
-        if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
-            return Err(Rejection::NotInTransaction {
-                command: command.name(),
-            });
-        }
-        let mut slots = KeySlots::of(&spec, args);
-        self.check_route(slots, &spec, self.session.readonly)?;
-        if let Some(transaction) = transaction.filter(|_| spec.flags.has(Flags::RUNS_QUEUE)) {
-            slots = self.admit_exec(transaction)?;
-        }
-        if matches!(slots, KeySlots::Several(_))
-            || spec.flags.has(Flags::STANDALONE) && self.routes.cluster().is_standalone()
-        {
-            self.replica.note_crossed_slots();
-        }
-        match command {
-            // Outside of a transaction, the turn checks this when it runs the command.
-            Registered::Engine(_) | Registered::Plugin(_) if transaction.is_some() => self.turn.can_run(spec.flags)?,
-            Registered::Engine(_) | Registered::Plugin(_) => {}
-            // Subscriptions work without the data, so PING must not make a subscriber reconnect.
-            Registered::Session(_) if is_for_subscribers && self.session.subscriber.is_some() => {}
-            Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
-        }
-        Ok(slots)
-    }
-
-    /// Checks that the keys of all queued commands may meet, and that this shard still has their slots. Returns these.
-    fn admit_exec(&self, transaction: &Transaction) -> Result<KeySlots, Rejection> {
-        let queue = transaction.queue();
-        let all = queue
-            .iter()
-            .map(|queued| queued.slots)
-            .fold(KeySlots::None, KeySlots::and);
-        self.routes.check_together(all)?;
-        for queued in queue {
-            self.check_route(queued.slots, &queued.command.spec(), self.session.readonly)?;
-        }
-        Ok(all)
     }
 
     /// Records a rejected request, and aborts the transaction to which it belongs.
@@ -701,10 +549,4 @@ impl Dispatch<'_, '_> {
         }
         then
     }
-}
-
-/// Whether a word begins an HTTP request or one of its header lines. Like Redis, the server closes such connections: a
-/// web page must not be able to send commands through a browser.
-fn is_http(name: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }

@@ -1,0 +1,99 @@
+//! Waits of a request that can't run now: for an owner, for a script, for memory, and for the end of a pause.
+//! Guarantees that a request which waits has changed nothing, so it can run again. Leaves to the connection how it is woken.
+
+use tenure_engine::Args;
+use tenure_engine::command::Flags;
+use tenure_ownership::Standing;
+
+use super::Dispatch;
+use crate::frontend::Paused;
+use crate::replica::Refusal;
+use crate::session::{KeySlots, Registered, Rejection, Then};
+
+impl Dispatch<'_, '_> {
+    /// Returns the next step if the shard can't take a request now, or `None` if it can. Fails if a script has run for too long.
+    #[inline]
+    pub(super) fn await_shard(&mut self, command: &Registered, args: Args<'_>) -> Result<Option<Then>, Refusal> {
+        if self.turn.awaits_owner() && self.needs_owner(command, args) {
+            return Ok(Some(Then::AwaitShard));
+        }
+        let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
+        if self.session.user.is_some() && !is_allowed_busy && self.turn.awaits_script()? {
+            return Ok(Some(Then::AwaitShard));
+        }
+        if self.client.is_forwarded()
+            && self.replica.sends_forwarded_away(self.turn.standing())
+            && self.needs_owner(command, args)
+        {
+            // Without a reply: the client connects again, and reaches the primary.
+            return Ok(Some(Then::Close));
+        }
+        Ok(self.exec_awaits_memory(command))
+    }
+
+    /// Whether a command waits for the end of a pause. A script waits when it begins, if it may write.
+    #[inline]
+    pub(super) fn awaits_unpause(&self, command: &Registered) -> bool {
+        let Some(paused) = self.replica.frontend.paused() else {
+            return false;
+        };
+        // SCRIPT LOAD changes no key, and a client that only reads may need it.
+        let writes =
+            |flags: Flags| (flags.may_write() && !flags.has(Flags::MAY_REPLICATE)) || flags.has(Flags::PUBLISHES);
+        let flags = command.spec().flags;
+        match (paused, &self.session.transaction) {
+            (Paused::All, _) => !flags.has(Flags::NO_AUTH) && !flags.has(Flags::ALLOW_PAUSED),
+            (Paused::Writes, Some(transaction)) if flags.has(Flags::RUNS_QUEUE) => transaction
+                .queue()
+                .iter()
+                .any(|queued| writes(queued.command.spec().flags)),
+            (Paused::Writes, _) => writes(flags) && !flags.has(Flags::RUNS_SCRIPT),
+        }
+    }
+
+    /// Returns the wait before a rejected request is retried, or `None` if it fails. A request whose reply was too long has
+    /// changed nothing. It is retried if unread replies to other clients use the memory that it needs.
+    pub(super) fn retry(&self, rejection: &Rejection) -> Option<Then> {
+        // The size of the reply is unknown. It exceeds the limit, so twice as much is assumed.
+        self.await_memory(rejection.exceeded_reply_bytes()?.saturating_mul(2))
+    }
+
+    /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
+    /// already, or if the request has waited too long.
+    fn await_memory(&self, bytes: usize) -> Option<Then> {
+        let bytes = bytes.min(self.replica.frontend.clients.awaited_bytes_max(self.all_bytes_max()));
+        let available = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
+        (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
+    }
+
+    /// Makes EXEC wait for memory before it runs, because it can't be retried afterwards.
+    fn exec_awaits_memory(&mut self, command: &Registered) -> Option<Then> {
+        // Usually there is enough memory for any reply.
+        if !command.spec().flags.has(Flags::RUNS_QUEUE) || self.await_memory(usize::MAX).is_none() {
+            return None;
+        }
+        let transaction = self.session.transaction.as_deref()?;
+        let bytes = transaction.estimated_reply_bytes(self.turn.image().keyspace());
+        self.await_memory(self.output.len() + bytes)
+    }
+
+    /// Whether only an owner of this shard can answer: the command accesses data of the shard, and isn't a read that a
+    /// replica may serve.
+    fn needs_owner(&self, command: &Registered, args: Args<'_>) -> bool {
+        let spec = command.spec();
+        let is_about_data = match command {
+            Registered::Engine(_) | Registered::Plugin(_) => true,
+            // Shard channels have slots, but any replica of the shard serves them.
+            Registered::Session(_) if spec.flags.has(Flags::PUBSUB) => false,
+            Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
+        };
+        let reads_here =
+            self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
+        let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
+        self.session.user.is_some() && is_about_data && !reads_here && !is_elsewhere
+    }
+}
