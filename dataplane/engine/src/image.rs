@@ -26,7 +26,7 @@ use self::undo::Undo;
 pub(crate) use self::write::Events;
 use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
-use crate::keyspace::{Entry, Keyspace, Position, Usage};
+use crate::keyspace::{Entry, KeyPosition, Keyspace, Usage};
 use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
@@ -76,7 +76,7 @@ pub enum Mode {
 #[derive(Debug, Clone, Default)]
 pub struct Lookups {
     /// Positions of the keys in the order of access. A position may repeat.
-    pub keys: Vec<Position>,
+    pub keys: Vec<KeyPosition>,
     /// Whether the command depends on all keys, or has changed all keys.
     pub all: bool,
 }
@@ -116,7 +116,7 @@ pub struct Image {
     /// Whether this command has treated a stored field or key as missing because it is expired.
     has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
-    used: Option<Position>,
+    used: Option<KeyPosition>,
     /// See [`Image::count_uses`].
     counts_uses: bool,
     effects: Vec<u8>,
@@ -124,7 +124,7 @@ pub struct Image {
     effects_database: DatabaseNumber,
     stats: Stats,
     /// Position at which the search for expired keys continues.
-    expire_from: Position,
+    expire_from: KeyPosition,
     /// Chooses keys to evict, for the policies that sample them.
     sampler: Sampler,
     /// Kind of the guest that chooses the keys to evict instead of the policy.
@@ -185,7 +185,7 @@ impl Image {
             effects: Vec::new(),
             effects_database: DatabaseNumber::FIRST,
             stats: Stats::default(),
-            expire_from: Position::FIRST,
+            expire_from: KeyPosition::FIRST,
             sampler: Sampler::default(),
             guest: None,
             random: Random::new(options.seed),
@@ -386,7 +386,7 @@ impl Image {
     }
 
     /// Records the lookup of a key. Returns its position, or `None` if the key is expired.
-    fn look_up(&mut self, key: &[u8]) -> Result<Option<Position>, CommandError> {
+    fn look_up(&mut self, key: &[u8]) -> Result<Option<KeyPosition>, CommandError> {
         let position = self.keyspace.position(key);
         self.lookups.keys.push(position);
         if !self.keyspace.is_expired(position, key, self.now) {
@@ -413,7 +413,7 @@ impl Image {
     }
 
     /// Whether a key at this position is expired but not deleted yet.
-    pub fn is_any_expired(&self, position: Position) -> bool {
+    pub fn is_any_expired(&self, position: KeyPosition) -> bool {
         self.keyspace.is_any_expired(position, self.now)
     }
 
@@ -424,7 +424,7 @@ impl Image {
 
     /// Records that the reply depends on libraries, scripts or settings.
     pub fn look_at_metadata(&mut self) {
-        self.lookups.keys.push(Position::METADATA);
+        self.lookups.keys.push(KeyPosition::METADATA);
     }
 
     /// Replays a record that was written under this epoch at this time. Returns whether the data is now that after a complete turn; a slice

@@ -22,7 +22,7 @@ pub(crate) use block::Stored;
 pub use database::{Database, DatabaseNumber};
 pub use entry::Entry;
 use position::hash_of;
-pub use position::{Position, PositionMap};
+pub use position::{KeyPosition, KeyPositionMap};
 use queued::Queued;
 use tenure_types::WallTime;
 
@@ -96,8 +96,8 @@ impl Keyspace {
     }
 
     /// Returns the position of a key in the selected database, whether it exists or not.
-    pub fn position(&self, key: &[u8]) -> Position {
-        Position::of(hash_of(key, self.seed), self.selected)
+    pub fn position(&self, key: &[u8]) -> KeyPosition {
+        KeyPosition::of(hash_of(key, self.seed), self.selected)
     }
 
     /// Number of keys in all databases, including expired keys that are not deleted yet.
@@ -128,15 +128,15 @@ impl Keyspace {
     }
 
     /// Returns a key's entry.
-    pub fn get(&self, position: Position, key: &[u8]) -> Option<&Entry> {
+    pub fn get(&self, position: KeyPosition, key: &[u8]) -> Option<&Entry> {
         self.table(position)?.find(position.hash(), |entry| entry.key() == key)
     }
 
-    fn table(&self, position: Position) -> Option<&SplitTable<Entry>> {
+    fn table(&self, position: KeyPosition) -> Option<&SplitTable<Entry>> {
         self.tables.get(position.database().index())
     }
 
-    fn table_mut(&mut self, position: Position) -> Option<&mut SplitTable<Entry>> {
+    fn table_mut(&mut self, position: KeyPosition) -> Option<&mut SplitTable<Entry>> {
         self.tables.get_mut(position.database().index())
     }
 
@@ -160,14 +160,14 @@ impl Keyspace {
     }
 
     /// Whether a key exists and is expired. Takes a lookup only if a key near it may be expired.
-    pub(crate) fn is_expired(&self, position: Position, key: &[u8], now: WallTime) -> bool {
+    pub(crate) fn is_expired(&self, position: KeyPosition, key: &[u8], now: WallTime) -> bool {
         let table = self.table(position);
         let found = table.and_then(|table| table.find_due(position.hash(), now, |entry| entry.key() == key));
         found.is_some_and(|entry| entry.is_expired(now))
     }
 
     /// Whether any key at this position exists and is expired.
-    pub(crate) fn is_any_expired(&self, position: Position, now: WallTime) -> bool {
+    pub(crate) fn is_any_expired(&self, position: KeyPosition, now: WallTime) -> bool {
         let table = self.table(position);
         let is_expired = |entry: &Entry| entry.is_expired(now);
         table.is_some_and(|table| table.find_due(position.hash(), now, is_expired).is_some())
@@ -178,7 +178,7 @@ impl Keyspace {
     }
 
     /// Returns a key's entry, and records its use.
-    pub(crate) fn used(&mut self, position: Position, key: &[u8], usage: Usage<'_>) -> Option<&Entry> {
+    pub(crate) fn used(&mut self, position: KeyPosition, key: &[u8], usage: Usage<'_>) -> Option<&Entry> {
         // Not `table_mut`, which would borrow the queues, too.
         let table = self.tables.get_mut(position.database().index())?;
         let entry = table.find_mut(position.hash(), |entry| entry.key() == key)?;
@@ -211,7 +211,7 @@ impl Keyspace {
     /// Changes a key's entry, if it exists.
     pub(crate) fn change<R>(
         &mut self,
-        position: Position,
+        position: KeyPosition,
         key: &[u8],
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
@@ -221,7 +221,7 @@ impl Keyspace {
     /// Does the same. If `usage` is given, records that the change uses the key.
     pub(crate) fn change_with<R>(
         &mut self,
-        position: Position,
+        position: KeyPosition,
         key: &[u8],
         usage: Option<Usage<'_>>,
         change: impl FnOnce(&mut Entry) -> R,
@@ -254,7 +254,7 @@ impl Keyspace {
     }
 
     /// Adds a key that doesn't exist yet.
-    pub(crate) fn insert(&mut self, position: Position, mut entry: Entry) {
+    pub(crate) fn insert(&mut self, position: KeyPosition, mut entry: Entry) {
         if let Some(queued) = &mut self.queued {
             queued.insert(position, &mut entry);
         }
@@ -264,7 +264,7 @@ impl Keyspace {
         }
     }
 
-    pub(crate) fn remove(&mut self, position: Position, key: &[u8]) -> Option<Entry> {
+    pub(crate) fn remove(&mut self, position: KeyPosition, key: &[u8]) -> Option<Entry> {
         let table = self.table_mut(position)?;
         let entry = table.remove(position.hash(), |entry| entry.key() == key)?;
         if table.len() == 0 {
@@ -278,7 +278,7 @@ impl Keyspace {
     /// Updates the number of a record that has moved in the entry of its key.
     fn renumber(&mut self, moved: Option<Moved>) {
         let Some(moved) = moved else { return };
-        let (position, seed) = (Position::new(moved.key), self.seed);
+        let (position, seed) = (KeyPosition::new(moved.key), self.seed);
         let has_record = |entry: &Entry| Self::has_record(entry, position, moved.from, seed);
         if let Some(table) = self.table_mut(position)
             && let Some(entry) = table.find_mut(position.hash(), has_record)
@@ -288,7 +288,7 @@ impl Keyspace {
     }
 
     /// Whether an entry is at this position and has this record. Others may have the same number from an earlier policy.
-    fn has_record(entry: &Entry, position: Position, record: u32, seed: u64) -> bool {
+    fn has_record(entry: &Entry, position: KeyPosition, record: u32, seed: u64) -> bool {
         entry.access() == Access::in_queue(record) && hash_of(entry.key(), seed) == position.hash()
     }
 
@@ -357,10 +357,10 @@ impl Keyspace {
         &mut self,
         mut guest: Option<&mut Guest>,
         random: &mut Random,
-    ) -> Option<(Position, Box<[u8]>)> {
+    ) -> Option<(KeyPosition, Box<[u8]>)> {
         let seed = self.seed;
         while let Some((key, record)) = self.queued.as_mut()?.choose(guest.as_deref_mut(), random) {
-            let position = Position::new(key);
+            let position = KeyPosition::new(key);
             let has_record = |entry: &Entry| Self::has_record(entry, position, record, seed);
             let table = self.table(position);
             if let Some(entry) = table.and_then(|table| table.find(position.hash(), has_record)) {
@@ -379,12 +379,12 @@ impl Keyspace {
     }
 
     /// Returns the key that a sampler chose, with its position.
-    pub(crate) fn key_at(&self, id: u64) -> Option<(Position, Box<[u8]>)> {
-        let position = Position::new(id);
+    pub(crate) fn key_at(&self, id: u64) -> Option<(KeyPosition, Box<[u8]>)> {
+        let position = KeyPosition::new(id);
         Some((position, self.entry_at(position)?.key().into()))
     }
 
-    fn entry_at(&self, position: Position) -> Option<&Entry> {
+    fn entry_at(&self, position: KeyPosition) -> Option<&Entry> {
         let is_there = |entry: &Entry| hash_of(entry.key(), self.seed) == position.hash();
         self.table(position)?.find(position.hash(), is_there)
     }
@@ -393,15 +393,15 @@ impl Keyspace {
     /// at which to continue, in the same database, or `None` if there are none. See [`SplitTable::visit_due`].
     pub(crate) fn visit_due(
         &mut self,
-        from: Position,
+        from: KeyPosition,
         now: WallTime,
         take: &mut dyn FnMut(&Entry) -> bool,
-    ) -> Option<Position> {
+    ) -> Option<KeyPosition> {
         let mut first = from.hash();
         for database in DatabaseNumber::all().skip(from.database().index()) {
             let table = self.tables.get_mut(database.index())?;
             if let Some(next) = table.visit_due(first, now, take) {
-                return Some(Position::of(next, database));
+                return Some(KeyPosition::of(next, database));
             }
             first = 0;
         }
@@ -477,7 +477,7 @@ impl Keys for Candidates<'_> {
     }
 
     fn find(&self, id: u64) -> Option<Found<'_>> {
-        let position = Position::new(id);
+        let position = KeyPosition::new(id);
         let entry = self.keyspace.entry_at(position)?;
         let is_candidate = !self.only_volatile || entry.expires_at().is_some();
         is_candidate.then_some(Found {
@@ -490,7 +490,7 @@ impl Keys for Candidates<'_> {
 
 impl Candidate for Found<'_> {
     fn id(&self) -> u64 {
-        Position::of(hash_of(self.entry.key(), self.seed), self.database).get()
+        KeyPosition::of(hash_of(self.entry.key(), self.seed), self.database).get()
     }
 
     fn access(&self) -> Access {

@@ -44,7 +44,7 @@ pub use effect::{Applied, Effect, EffectError, Effects};
 pub use error::CommandError;
 pub use event::EventClasses;
 pub use image::{ChangedKey, ChangedKeys, Discarded, Image, ImageOptions, Lookups, Mode, Stats};
-pub use keyspace::{Database, DatabaseNumber, Entry, Keyspace, Position, PositionMap};
+pub use keyspace::{Database, DatabaseNumber, Entry, KeyPosition, KeyPositionMap, Keyspace};
 pub use libraries::{Libraries, LibraryError, LibraryHeader};
 pub use message::{Message, MessageKind, Messages};
 pub use number::{integer, shortest, significant};

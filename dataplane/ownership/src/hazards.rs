@@ -3,14 +3,14 @@
 //! reply that depends on all keys waits for the newest change. Keys are identified by their position. Keys with the same position wait
 //! for each other, which costs time but is correct.
 
-use tenure_engine::{Lookups, Position, PositionMap};
+use tenure_engine::{KeyPosition, KeyPositionMap, Lookups};
 
 use super::Ticket;
 
 /// Uncommitted changes of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Hazards {
-    keys: PositionMap<Ticket>,
+    keys: KeyPositionMap<Ticket>,
     /// Newest uncommitted turn that changed all keys.
     all: Option<Ticket>,
     /// Newest uncommitted turn.
@@ -45,7 +45,7 @@ impl Hazards {
     }
 
     /// Removes the changes of a turn after it was committed, together with all turns before it.
-    pub(super) fn release(&mut self, ticket: Ticket, keys: &[Position]) {
+    pub(super) fn release(&mut self, ticket: Ticket, keys: &[KeyPosition]) {
         for key in keys {
             // A later turn may have changed the key again.
             if self.keys.get(key).is_some_and(|newest| *newest <= ticket) {
@@ -63,7 +63,7 @@ mod tests {
 
     fn keys(numbers: &[u64]) -> Lookups {
         Lookups {
-            keys: numbers.iter().map(|number| Position::new(*number)).collect(),
+            keys: numbers.iter().map(|number| KeyPosition::new(*number)).collect(),
             all: false,
         }
     }

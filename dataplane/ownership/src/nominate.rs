@@ -82,14 +82,14 @@ pub fn decide(candidate: &Candidate, status: &StreamStatus) -> Decision {
 /// Decides for a stream that never had an owner. The first choice starts it. The others wait for a long time, because the first
 /// choice may start later than they do.
 fn first(candidate: &Candidate, age: Duration) -> Decision {
-    let patience = if candidate.is_first_choice {
+    let delay = if candidate.is_first_choice {
         Duration::ZERO
     } else {
         candidate.lease.as_duration() * FIRST_CHOICE_LEASES + step(candidate.lease) * candidate.rank
     };
     let waited = candidate.uptime.min(age);
-    if waited < patience {
-        return Decision::FollowFor(patience.saturating_sub(waited));
+    if waited < delay {
+        return Decision::FollowFor(delay.saturating_sub(waited));
     }
     Decision::TakeOver(Takeover {
         expect_epoch: Epoch::NONE,
@@ -116,7 +116,7 @@ fn silence_required(candidate: &Candidate, current: &Ownership) -> Duration {
     // An owner that has released its epoch wants a successor, so only replicas of a lower rank go first. If it has named one, the others
     // leave it a whole lease to catch up. An earlier incarnation of this node counts like any other owner.
     let is_for_another = candidate.is_given_up && !candidate.is_first_choice;
-    let patience = match (current.released, is_for_another) {
+    let delay = match (current.released, is_for_another) {
         (true, false) => Duration::ZERO,
         (true, true) => current.lease.as_duration(),
         (false, _) => current.lease.as_duration() + step,
@@ -129,7 +129,7 @@ fn silence_required(candidate: &Candidate, current: &Ownership) -> Duration {
     } else {
         Duration::ZERO
     };
-    patience + courtesy + step * candidate.rank
+    delay + courtesy + step * candidate.rank
 }
 
 /// Interval between the renewals of an owner, and delay between the takeovers of replicas with consecutive ranks.
@@ -267,12 +267,12 @@ mod tests {
             outdates_others: true,
             ..candidate(0)
         };
-        for (released, patience) in [(true, 1200), (false, 2600)] {
+        for (released, delay) in [(true, 1200), (false, 2600)] {
             let of_another = |silent| status(Some(owner(1, 10)), released, silent);
-            assert_eq!(decide(&newer, &of_another(patience - 1)), in_millis(1));
-            assert_eq!(decide(&newer, &of_another(patience)), TAKE);
+            assert_eq!(decide(&newer, &of_another(delay - 1)), in_millis(1));
+            assert_eq!(decide(&newer, &of_another(delay)), TAKE);
             // The last of six replicas, with an older engine version.
-            assert_eq!(decide(&candidate(4), &of_another(patience - 1)), TAKE);
+            assert_eq!(decide(&candidate(4), &of_another(delay - 1)), TAKE);
         }
         let chosen = Candidate {
             is_given_up: true,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::slices::{PAYLOAD_VERSION, SLICE_BYTES_MAX, Slicing};
-use tenure_engine::{Lookups, Mode, Position};
+use tenure_engine::{KeyPosition, Lookups, Mode};
 use tenure_log::{
     APPEND_PAYLOAD_BYTES_MAX, APPEND_RECORDS_MAX, Append, AppendVerdict, Appended, CallError, Chain, Credit, Draft,
     EngineVersion, Fenced, Granted, IN_FLIGHT_RECORDS_MAX, NotHeld, RECORD_OVERHEAD_BYTES, Record, Renew, Renewed,
@@ -87,7 +87,7 @@ pub struct Pipeline {
     starved_since: Option<BootTime>,
     hazards: Hazards,
     /// Keys that the open turn has changed.
-    changed: Vec<Position>,
+    changed: Vec<KeyPosition>,
     group_commit: GroupCommit,
     /// Times at which records were first sent that were released since the last call of [`Pipeline::take_released`].
     released_sent_at: Vec<BootTime>,
@@ -123,7 +123,7 @@ struct Closed {
 #[derive(Debug)]
 struct PendingTurn {
     ticket: Ticket,
-    changed: Vec<Position>,
+    changed: Vec<KeyPosition>,
     /// Number of client turns that share the record.
     turns: usize,
 }

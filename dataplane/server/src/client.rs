@@ -123,7 +123,7 @@ pub(crate) enum End {
     #[error("the node that forwards the client is silent")]
     ForwarderSilent,
     /// CLIENT KILL by another client. A client that kills itself receives the reply first, see
-    /// [`crate::session::Then::Close`].
+    /// [`crate::session::Next::Close`].
     #[error("another client has sent CLIENT KILL")]
     Killed,
     /// The client reads pushes more slowly than they arrive.

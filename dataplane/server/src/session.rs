@@ -16,7 +16,7 @@ use tenure_engine::rdb::Content;
 use tenure_engine::{DatabaseNumber, Protocol};
 use tenure_types::User;
 
-pub(crate) use command::{SessionCall, SessionCommand, SessionRun, Then};
+pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun};
 pub(crate) use dispatch::Dispatch;
 pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;

@@ -14,7 +14,7 @@ use tenure_log::{Chain, EngineVersion, Record};
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId, WallTime};
 
 use crate::names::PartName;
-use crate::position::Position;
+use crate::position::LogPosition;
 
 /// Identifier of the format. A new format gets a new identifier.
 const MAGIC: &[u8; 8] = b"TENUREA1";
@@ -36,7 +36,7 @@ pub(crate) const STORED_BYTES_MAX: u64 = 64 << 20;
 pub(crate) struct Part {
     pub(crate) stream: StreamId,
     /// Position before the first record.
-    pub(crate) before: Position,
+    pub(crate) before: LogPosition,
     pub(crate) records: Vec<Record>,
 }
 
@@ -72,9 +72,9 @@ impl Part {
     }
 
     /// Returns the position after the last record.
-    pub(crate) fn end(&self) -> Position {
+    pub(crate) fn end(&self) -> LogPosition {
         let last = Lsn::all_after(self.before.tail).zip(&self.records).last();
-        last.map_or(self.before, |(lsn, record)| Position {
+        last.map_or(self.before, |(lsn, record)| LogPosition {
             tail: Some(lsn),
             chain: record.chain,
         })
@@ -118,7 +118,7 @@ impl Part {
             return Err(PartError::Misplaced);
         }
         let count = rest.get_u32_le();
-        let before = Position {
+        let before = LogPosition {
             tail: Lsn::new(first - 1),
             chain: Chain::from_stored(rest.get_u64_le()),
         };
@@ -226,7 +226,7 @@ mod tests {
     const STREAM: StreamId = StreamId::new(GroupId::new(2), 17);
 
     fn part(before: Option<Lsn>, payloads: &[&'static [u8]]) -> Part {
-        let before = Position {
+        let before = LogPosition {
             tail: before,
             chain: Chain::start_of(STREAM),
         };

@@ -10,7 +10,7 @@ use crate::archive::{PART_BYTES_MAX, Part, covered_to, stored_bytes};
 use crate::history::{Batch, HistoryError};
 use crate::metrics::add;
 use crate::names::PartName;
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::round::RoundError;
 use crate::store::{Store, StreamContents};
 
@@ -19,9 +19,9 @@ pub(crate) struct Archiving<'a> {
     store: &'a Store,
     stream: StreamId,
     /// Position up to which the archive was read back.
-    archived: Position,
+    archived: LogPosition,
     /// Position after the last queued record.
-    position: Position,
+    position: LogPosition,
     queued: Vec<Record>,
     queued_bytes: usize,
 }
@@ -32,11 +32,11 @@ impl<'a> Archiving<'a> {
         store: &'a Store,
         contents: &StreamContents,
         description: &Description,
-        known_end: Option<Position>,
+        known_end: Option<LogPosition>,
     ) -> Result<Self, RoundError> {
         let stream = description.stream;
         let begin = begin(contents, description)?;
-        let is_there = |position: &Position| {
+        let is_there = |position: &LogPosition| {
             position.tail >= begin.tail && covered_to(&contents.archived, begin.tail) >= position.tail
         };
         let archived = match known_end.filter(is_there) {
@@ -54,7 +54,7 @@ impl<'a> Archiving<'a> {
     }
 
     /// Returns the position after the last record that was added.
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> LogPosition {
         self.position
     }
 
@@ -78,7 +78,7 @@ impl<'a> Archiving<'a> {
     }
 
     /// Writes the queued records and returns the end of the archive.
-    pub(crate) async fn finish(mut self) -> Result<Position, RoundError> {
+    pub(crate) async fn finish(mut self) -> Result<LogPosition, RoundError> {
         self.flush().await?;
         Ok(self.archived)
     }
@@ -109,13 +109,13 @@ impl<'a> Archiving<'a> {
 }
 
 /// Returns the position after which the archive must be complete: that of the oldest snapshot after which the log has all records.
-fn begin(contents: &StreamContents, description: &Description) -> Result<Position, RoundError> {
+fn begin(contents: &StreamContents, description: &Description) -> Result<LogPosition, RoundError> {
     let (stream, trim) = (description.stream, description.trim);
     let manifests = contents.snapshots.iter().map(|snapshot| &snapshot.manifest);
     let oldest = manifests.into_iter().find(|manifest| manifest.lsn >= trim);
     match (oldest, trim) {
-        (Some(oldest), _) => Ok(Position::of(oldest)),
-        (None, None) => Ok(Position::start_of(stream)),
+        (Some(oldest), _) => Ok(LogPosition::of(oldest)),
+        (None, None) => Ok(LogPosition::start_of(stream)),
         (None, Some(trim)) => Err(RoundError::NoSnapshot { stream, trim }),
     }
 }
@@ -125,8 +125,8 @@ async fn read_through(
     store: &Store,
     stream: StreamId,
     parts: &[PartName],
-    begin: Position,
-) -> Result<Position, RoundError> {
+    begin: LogPosition,
+) -> Result<LogPosition, RoundError> {
     let mut position = begin;
     while let Some(next) = Lsn::after(position.tail) {
         let contains_next = |part: &&PartName| (part.first..=part.last).contains(&next);
@@ -150,7 +150,7 @@ async fn read_through(
 }
 
 /// Returns the position after the last record of a part, or `None` if its records after `position` do not continue the history.
-fn position_after(part: &Part, mut position: Position) -> Option<Position> {
+fn position_after(part: &Part, mut position: LogPosition) -> Option<LogPosition> {
     for (lsn, record) in Lsn::all_after(part.before.tail).zip(&part.records) {
         if Some(lsn) > position.tail {
             position = position.after(lsn, record)?;

@@ -13,7 +13,7 @@ use tracing::debug;
 use crate::archive::{Part, PartError, STORED_BYTES_MAX};
 use crate::names::PartName;
 use crate::objects::ObjectError;
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::store::Store;
 
 /// Maximum time without an answer for records that the log has. After that, another log node is asked.
@@ -64,7 +64,7 @@ pub(crate) enum HistoryError {
 /// Consecutive records after a position. Never empty.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    pub(crate) before: Position,
+    pub(crate) before: LogPosition,
     pub(crate) records: Vec<Record>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct History<'a> {
     log: &'a dyn Log,
     stream: StreamId,
     parts: &'a [PartName],
-    position: Position,
+    position: LogPosition,
     /// Position of the newest record that the log has dropped, as far as known.
     trim: Option<Lsn>,
     tailing: Option<Tailing>,
@@ -82,7 +82,7 @@ pub(crate) struct History<'a> {
 
 impl<'a> History<'a> {
     pub(crate) fn from(
-        position: Position,
+        position: LogPosition,
         stream: StreamId,
         store: &'a Store,
         log: &'a dyn Log,
@@ -101,7 +101,7 @@ impl<'a> History<'a> {
     }
 
     /// Returns the position after the last record that was returned.
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> LogPosition {
         self.position
     }
 

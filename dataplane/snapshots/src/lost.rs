@@ -13,7 +13,7 @@ use tracing::error;
 use crate::history::{History, HistoryError};
 use crate::names::lost_name;
 use crate::orders::Order;
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::round::{RoundError, Rounds, check_log_is_complete};
 
 impl Rounds {
@@ -25,7 +25,7 @@ impl Rounds {
         let log = self.describe(stream).await?.ok_or(RoundError::NoStream { stream })?;
         let mut snapshots = Vec::new();
         for snapshot in &contents.snapshots {
-            if !self.log_contains(&log, Position::of(&snapshot.manifest)).await? {
+            if !self.log_contains(&log, LogPosition::of(&snapshot.manifest)).await? {
                 snapshots.push(snapshot.name.manifest(stream));
             }
         }
@@ -52,7 +52,7 @@ impl Rounds {
     }
 
     /// Returns whether a position belongs to the history in the log. Positions that the log has trimmed were compared before the trim.
-    pub(crate) async fn log_contains(&self, log: &Description, position: Position) -> Result<bool, HistoryError> {
+    pub(crate) async fn log_contains(&self, log: &Description, position: LogPosition) -> Result<bool, HistoryError> {
         match position.tail.cmp(&log.tail) {
             Ordering::Greater => return Ok(false),
             Ordering::Equal => return Ok(position.chain == log.chain),

@@ -22,7 +22,7 @@ use crate::names::{SnapshotName, import};
 use crate::objects::ObjectError;
 use crate::orders::{Moment, Order, Origin};
 use crate::pipe::{self, PieceReader};
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::replay::{Data, End, ReplayError, Replaying};
 use crate::round::{RoundError, Rounds};
 use crate::store::{Draft, PutError, Snapshot, StreamContents};
@@ -214,7 +214,7 @@ impl Rounds {
             cluster: order.cluster.clone(),
             shard: order.shard.clone(),
             slots: order.slots.clone(),
-            position: Position::start_of(stream),
+            position: LogPosition::start_of(stream),
             begun_at,
             appended_bytes: 0,
             begins_with_data: true,
@@ -308,13 +308,13 @@ impl Rounds {
         contents: &StreamContents,
         moment: Moment,
         description: Option<Description>,
-    ) -> Result<Option<(Data, Position)>, OriginError> {
+    ) -> Result<Option<(Data, LogPosition)>, OriginError> {
         let snapshots = contents.snapshots.iter().rev();
         let is_before = |snapshot: &&Snapshot| moment.includes(snapshot.manifest.lsn, snapshot.manifest.written_at);
         // Snapshots with lost records may not have been set aside yet.
         let after_loss = description.filter(|log| log.losses() > 0);
         for snapshot in snapshots.filter(is_before) {
-            let position = Position::of(&snapshot.manifest);
+            let position = LogPosition::of(&snapshot.manifest);
             if let Some(log) = &after_loss
                 && !self.log_contains(log, position).await.map_err(RoundError::from)?
             {
@@ -325,7 +325,7 @@ impl Rounds {
             }
         }
         let began_with_data = moment.begins_with_data || contents.began_with_data();
-        Ok((!began_with_data).then(|| (self.empty_data(), Position::start_of(moment.stream))))
+        Ok((!began_with_data).then(|| (self.empty_data(), LogPosition::start_of(moment.stream))))
     }
 
     /// Reads those keys of an RDB file that are in the slots of the shard and have not expired, and its libraries of functions, which every

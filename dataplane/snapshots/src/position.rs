@@ -7,12 +7,12 @@ use crate::Manifest;
 
 /// Position in a stream, with the chain checksum of all records up to it. Two equal positions have the same history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct LogPosition {
     pub(crate) tail: Option<Lsn>,
     pub(crate) chain: Chain,
 }
 
-impl Position {
+impl LogPosition {
     /// Returns the position before the first record.
     pub(crate) fn start_of(stream: StreamId) -> Self {
         Self {

@@ -37,7 +37,7 @@ use crate::metrics::add;
 use crate::names::{SnapshotName, snapshots_folder};
 use crate::objects::ObjectError;
 use crate::orders::Order;
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::replay::{Cut, Data, Deadline, ENGINE_VERSION, End, ReplayError, Replaying};
 use crate::retention::{self, SnapshotPoint};
 use crate::store::{Draft, LoadError, PutError, Snapshot, Store, StreamContents};
@@ -144,7 +144,7 @@ pub(crate) struct Rounds {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// End of the archive.
-    archived: Option<Position>,
+    archived: Option<LogPosition>,
     /// Goal of a round that was cut, until a round reaches the tail of the log.
     pub(crate) goal: Option<Goal>,
 }
@@ -175,7 +175,7 @@ pub(crate) enum Outcome {
 /// Result of a replay.
 struct Replayed {
     data: Data,
-    position: Position,
+    position: LogPosition,
     /// Bytes charged for the records, as in [`Manifest::appended_bytes`](crate::Manifest).
     appended_bytes: u64,
     /// Whether turns were omitted although they are complete: the last one, or all after the cut.
@@ -186,14 +186,14 @@ struct Replayed {
 /// Newest turn of a stream.
 #[derive(Clone, Copy)]
 struct Turn {
-    before: Position,
+    before: LogPosition,
     charged_bytes: u64,
 }
 
 /// Data that a round starts with.
 struct Base {
     data: Data,
-    position: Position,
+    position: LogPosition,
     /// Snapshot of the data; `None` if the stream began empty and is replayed from its first record.
     snapshot: Option<Snapshot>,
     /// Time that loading the data took.
@@ -283,7 +283,7 @@ impl Rounds {
         };
         let (first, others): (Vec<_>, Vec<_>) = contents.snapshots.iter().rev().partition(may_trim);
         for snapshot in first.into_iter().chain(others) {
-            let position = Position::of(&snapshot.manifest);
+            let position = LogPosition::of(&snapshot.manifest);
             let is_other = match position.tail.cmp(&description.tail) {
                 std::cmp::Ordering::Less => false,
                 std::cmp::Ordering::Equal => position.chain != description.chain,
@@ -308,7 +308,7 @@ impl Rounds {
         check_log_is_complete(order, contents, description)?;
         Ok(Base {
             data: self.empty_data(),
-            position: Position::start_of(stream),
+            position: LogPosition::start_of(stream),
             snapshot: None,
             load_time: Duration::ZERO,
         })
@@ -351,7 +351,7 @@ impl Rounds {
         short_of_room: bool,
     ) -> Result<Replayed, RoundError> {
         let stream = description.stream;
-        let end = Position {
+        let end = LogPosition {
             tail: description.tail,
             chain: description.chain,
         };
@@ -442,14 +442,14 @@ impl Rounds {
         made: &Snapshot,
         contents: &StreamContents,
         trim: Option<Lsn>,
-        archived: Option<Position>,
+        archived: Option<LogPosition>,
     ) -> Result<Option<Lsn>, RoundError> {
         self.check_store().await?;
         let stream = order.stream;
         match base {
             Some(base) if base.manifest.lsn < made.manifest.lsn => {
                 self.check_stored(stream, &[base, made]).await?;
-                let (position, end) = (Position::of(&base.manifest), Position::of(&made.manifest));
+                let (position, end) = (LogPosition::of(&base.manifest), LogPosition::of(&made.manifest));
                 self.trim(stream, position, end, archived).await?;
                 self.retain(order, contents, [base, made]).await?;
                 Ok(position.tail)
@@ -494,9 +494,9 @@ impl Rounds {
         newest: &Snapshot,
         contents: &StreamContents,
         trim: Option<Lsn>,
-        archived: Option<Position>,
+        archived: Option<LogPosition>,
     ) -> Result<Option<Lsn>, RoundError> {
-        let (stream, end) = (newest.manifest.stream, Position::of(&newest.manifest));
+        let (stream, end) = (newest.manifest.stream, LogPosition::of(&newest.manifest));
         let was_missed = |older: &&Snapshot| older.manifest.lsn > trim && older.manifest.lsn < end.tail;
         for older in contents.snapshots.iter().rev().filter(was_missed) {
             let Some(data) = self.load(older).await? else {
@@ -505,7 +505,8 @@ impl Rounds {
             tokio::task::spawn_blocking(move || drop(data)).await?;
             self.check_store().await?;
             self.check_stored(stream, &[older, newest]).await?;
-            self.trim(stream, Position::of(&older.manifest), end, archived).await?;
+            self.trim(stream, LogPosition::of(&older.manifest), end, archived)
+                .await?;
             return Ok(older.manifest.lsn);
         }
         Ok(None)
@@ -515,9 +516,9 @@ impl Rounds {
     async fn trim(
         &self,
         stream: StreamId,
-        base: Position,
-        newest: Position,
-        archived: Option<Position>,
+        base: LogPosition,
+        newest: LogPosition,
+        archived: Option<LogPosition>,
     ) -> Result<(), RoundError> {
         let (Some(second_newest), Some(newest)) = (point(base), point(newest)) else {
             return Ok(());
@@ -668,7 +669,7 @@ impl Replayed {
         let (lsn, appended_bytes) = base.map_or((None, 0), |base| (base.lsn, base.appended_bytes));
         Self {
             data,
-            position: Position {
+            position: LogPosition {
                 tail: Lsn::new(Lsn::count(lsn) + cut.records),
                 chain: cut.chain,
             },
@@ -800,7 +801,7 @@ pub(crate) fn check_log_is_complete(
 
 /// Returns whether only a part of one write is newer than `base`, and no newer snapshot was ordered. A snapshot up to `end` would then be a
 /// copy of `base`.
-fn has_only_partial_write(order: &Order, base: Option<&Snapshot>, end: Position, description: &Description) -> bool {
+fn has_only_partial_write(order: &Order, base: Option<&Snapshot>, end: LogPosition, description: &Description) -> bool {
     let is_requested = base.is_none_or(|base| base.manifest.begun_at < order.begun_from);
     let has_new_records = base.is_none_or(|base| base.manifest.lsn < end.tail);
     !has_new_records && !is_requested && end.tail < description.tail
@@ -824,7 +825,7 @@ fn old_orphans(contents: &StreamContents) -> impl Iterator<Item = object_store::
     old.map(|orphan| orphan.path.clone())
 }
 
-fn point(position: Position) -> Option<StreamPoint> {
+fn point(position: LogPosition) -> Option<StreamPoint> {
     let chain = position.chain;
     position.tail.map(|lsn| StreamPoint { lsn, chain })
 }
@@ -842,7 +843,7 @@ impl Batch {
             if let Some(turn) = &mut newest {
                 turn.charged_bytes += record.charged_bytes();
             }
-            before = Position {
+            before = LogPosition {
                 tail: Some(lsn),
                 chain: record.chain,
             };
@@ -851,7 +852,7 @@ impl Batch {
     }
 
     /// Returns whether the history of this batch matches `position`. Always true if the batch does not contain that position.
-    fn leads_through(&self, position: Position) -> bool {
+    fn leads_through(&self, position: LogPosition) -> bool {
         let numbered = Lsn::all_after(self.before.tail).zip(&self.records);
         let record_there = numbered.into_iter().find(|(lsn, _)| Some(*lsn) == position.tail);
         record_there.is_none_or(|(_, record)| record.chain == position.chain)

@@ -7,7 +7,7 @@ use tenure_types::WallTime;
 use super::Image;
 use super::undo::Note;
 use crate::effect::in_memory;
-use crate::keyspace::{Entry, Keyspace, Position, Usage};
+use crate::keyspace::{Entry, KeyPosition, Keyspace, Usage};
 use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::string::StringChange;
 use crate::types::{ApplyChange, Head};
@@ -70,7 +70,7 @@ impl Image {
             }
             Effect::ClearScripts => self.change_scripts(StoredScripts::clear),
             Effect::Notify { classes } => {
-                self.written.keys.push(Position::METADATA);
+                self.written.keys.push(KeyPosition::METADATA);
                 self.event_classes = *classes;
                 Applied::default()
             }
@@ -320,7 +320,7 @@ impl Image {
 
     /// Replaces the code of a library, or removes the library.
     fn set_library(&mut self, name: &[u8], code: Option<&[u8]>) -> Applied {
-        self.written.keys.push(Position::METADATA);
+        self.written.keys.push(KeyPosition::METADATA);
         let replaced = self.libraries.set(name, code.map(Box::from));
         let applied = Applied {
             added: code.is_some().into(),
@@ -331,7 +331,7 @@ impl Image {
     }
 
     fn change_scripts(&mut self, change: impl FnOnce(&mut StoredScripts) -> ScriptsChange) -> Applied {
-        self.written.keys.push(Position::METADATA);
+        self.written.keys.push(KeyPosition::METADATA);
         let change = change(&mut self.scripts);
         let removed = change.removed();
         self.note_scripts(change);
@@ -349,7 +349,7 @@ impl Image {
     }
 
     /// Notes that a key is about to change. Returns its position.
-    fn note_written(&mut self, key: &[u8]) -> Position {
+    fn note_written(&mut self, key: &[u8]) -> KeyPosition {
         let position = self.keyspace.position(key);
         if let Some(export) = &mut self.export {
             export.before_change(&self.keyspace, position, key);

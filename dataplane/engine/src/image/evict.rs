@@ -6,7 +6,7 @@ use tenure_types::{EvictionPolicy, PolicyKind};
 use super::{Image, Mode, queues};
 use crate::event::Event;
 use crate::eviction::{Guest, Method, Sampler};
-use crate::keyspace::Position;
+use crate::keyspace::KeyPosition;
 use crate::{CommandError, Effect, Random};
 
 impl Image {
@@ -99,7 +99,7 @@ impl Image {
     }
 
     /// Chooses the key to evict. Returns it with its position.
-    fn choose(&mut self, random: &mut Random, guest: Option<&mut Guest>) -> Option<(Position, Box<[u8]>)> {
+    fn choose(&mut self, random: &mut Random, guest: Option<&mut Guest>) -> Option<(KeyPosition, Box<[u8]>)> {
         let policy = self.options.policy;
         match self.eviction_method() {
             Method::Never => None,

@@ -10,7 +10,7 @@ use tenure_types::WallTime;
 
 use super::{Image, Mode};
 use crate::event::Event;
-use crate::keyspace::Position;
+use crate::keyspace::KeyPosition;
 use crate::{Effect, Entry, Hash, HashChange, HashField};
 
 /// Maximum number of leaves of the key table that a call reads. Each takes some ten microseconds.
@@ -102,8 +102,8 @@ impl Image {
                 }
                 false
             });
-            self.expire_from = next.unwrap_or(Position::FIRST);
-            if next.is_none() && from == Position::FIRST {
+            self.expire_from = next.unwrap_or(KeyPosition::FIRST);
+            if next.is_none() && from == KeyPosition::FIRST {
                 break;
             }
             self.stats.expired += keys.len() as u64;
@@ -118,8 +118,8 @@ impl Image {
                 }
             });
             // After the end of a database it is the turn of the next one, however many keys have expired meanwhile.
-            if next == Some(Position::FIRST.in_database(database)) {
-                self.expire_from = Position::FIRST.in_database(database.next());
+            if next == Some(KeyPosition::FIRST.in_database(database)) {
+                self.expire_from = KeyPosition::FIRST.in_database(database.next());
             }
         }
         work

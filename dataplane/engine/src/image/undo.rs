@@ -16,14 +16,14 @@ use tenure_types::WallTime;
 
 use super::{Discarded, Image, LARGE_BYTES, Removed};
 use crate::collections::memory::class_bytes;
-use crate::keyspace::{Entry, Keyspace, Position, PositionMap};
+use crate::keyspace::{Entry, KeyPosition, KeyPositionMap, Keyspace};
 use crate::stored_scripts::{ScriptsChange, StoredScripts};
 use crate::types::ApplyChange;
 use crate::types::string::Replaced;
 use crate::{CommandError, DatabaseNumber, EventClasses, Libraries, ValueRef};
 
 /// Memory of a note that restores a key, besides the key and its value, in bytes. The table that finds it may be half empty.
-const SAVED_KEY_BYTES: usize = size_of::<(DatabaseNumber, Note)>() + 2 * size_of::<(Position, usize)>();
+const SAVED_KEY_BYTES: usize = size_of::<(DatabaseNumber, Note)>() + 2 * size_of::<(KeyPosition, usize)>();
 
 /// Number of notes from which on freeing them takes long.
 const MANY_NOTES: usize = 4096;
@@ -34,7 +34,7 @@ pub(super) struct Undo {
     /// Notes with the databases that they change, the oldest first.
     notes: Vec<(DatabaseNumber, Note)>,
     /// Indexes of the notes that restore a key whole. Of two keys with the same position one is missing, and gets another note.
-    saved: PositionMap<usize>,
+    saved: KeyPositionMap<usize>,
     /// Whether a note restores all keys.
     all_saved: bool,
     /// Bytes that were copied into notes.
@@ -115,7 +115,7 @@ impl Image {
         }
         self.undo = Some(Box::new(Undo {
             notes: Vec::new(),
-            saved: PositionMap::default(),
+            saved: KeyPositionMap::default(),
             all_saved: false,
             copied_bytes: 0,
             moved_bytes: 0,
@@ -190,7 +190,7 @@ impl Image {
     }
 
     /// Saves a key before it is removed or replaced.
-    pub(super) fn save(&mut self, position: Position, key: &[u8]) {
+    pub(super) fn save(&mut self, position: KeyPosition, key: &[u8]) {
         let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
             return;
         };
@@ -206,7 +206,7 @@ impl Image {
     }
 
     /// Saves a key before part of its value changes. Returns whether the value is large, so that the change has to be noted.
-    pub(super) fn save_part(&mut self, position: Position, key: &[u8]) -> bool {
+    pub(super) fn save_part(&mut self, position: KeyPosition, key: &[u8]) -> bool {
         let Some(undo) = self.undo.as_mut().filter(|undo| !undo.is_saved(position, key)) else {
             return false;
         };
@@ -240,7 +240,7 @@ impl Image {
     }
 
     /// Notes an entry that was removed since its value has become empty. The elements are in earlier notes.
-    pub(super) fn note_emptied(&mut self, position: Position, emptied: Entry) {
+    pub(super) fn note_emptied(&mut self, position: KeyPosition, emptied: Entry) {
         let undo = self.undo.as_mut();
         if let Some(undo) = undo.filter(|undo| !undo.is_saved(position, emptied.key())) {
             undo.note_entry(position, emptied);
@@ -248,7 +248,7 @@ impl Image {
     }
 
     /// Saves the expiry of a key before it changes.
-    pub(super) fn save_expiry(&mut self, position: Position, key: &[u8]) {
+    pub(super) fn save_expiry(&mut self, position: KeyPosition, key: &[u8]) {
         if self.save_part(position, key)
             && let Some(undo) = &mut self.undo
             && let Some(entry) = self.keyspace.get(position, key)
@@ -259,7 +259,7 @@ impl Image {
     }
 
     /// Saves two keys before the first becomes the second.
-    pub(super) fn save_renamed(&mut self, from: (Position, &[u8]), to: (Position, &[u8])) {
+    pub(super) fn save_renamed(&mut self, from: (KeyPosition, &[u8]), to: (KeyPosition, &[u8])) {
         if self.undo.is_none() || from == to || self.keyspace.get(from.0, from.1).is_none() {
             return;
         }
@@ -295,7 +295,7 @@ impl Image {
             undo.moved_bytes += size_of::<Note>();
             undo.notes.push((one, Note::Swapped(other)));
             // The saved keys are in the other database now.
-            undo.saved = PositionMap::default();
+            undo.saved = KeyPositionMap::default();
         }
     }
 
@@ -329,7 +329,7 @@ impl Undo {
     }
 
     /// Whether a note restores all of a key.
-    fn is_saved(&self, position: Position, key: &[u8]) -> bool {
+    fn is_saved(&self, position: KeyPosition, key: &[u8]) -> bool {
         let note = self.saved.get(&position).and_then(|index| self.notes.get(*index));
         self.all_saved
             || matches!(note, Some((_, Note::Entry(entry))) if entry.key() == key)
@@ -337,23 +337,23 @@ impl Undo {
     }
 
     /// Adds a note that restores all of a key.
-    fn save(&mut self, position: Position, note: Note) {
+    fn save(&mut self, position: KeyPosition, note: Note) {
         self.moved_bytes += SAVED_KEY_BYTES;
         self.saved.insert(position, self.notes.len());
         self.notes.push((position.database(), note));
     }
 
-    fn note_entry(&mut self, position: Position, entry: Entry) {
+    fn note_entry(&mut self, position: KeyPosition, entry: Entry) {
         self.moved_bytes += entry.memory_bytes();
         self.save(position, Note::Entry(entry));
     }
 
-    fn copy_entry(&mut self, position: Position, entry: &Entry) {
+    fn copy_entry(&mut self, position: KeyPosition, entry: &Entry) {
         self.copied_bytes += entry.memory_bytes();
         self.save(position, Note::Entry(entry.clone()));
     }
 
-    fn note_missing(&mut self, position: Position, key: &[u8]) {
+    fn note_missing(&mut self, position: KeyPosition, key: &[u8]) {
         self.copied_bytes += key.len();
         self.save(position, Note::Missing(key.into()));
     }

@@ -12,7 +12,7 @@ use crate::{Cursor, DatabaseNumber, Slot, key_slot};
 ///
 /// Hazards are recorded by position, and SCAN returns keys in the order of their positions, so a position doesn't change as tables grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position(u64);
+pub struct KeyPosition(u64);
 
 /// Bits below the slot.
 const BITS_BELOW_SLOT: u32 = 50;
@@ -32,7 +32,7 @@ pub(super) fn hashes_of(slot: Slot) -> RangeInclusive<u64> {
     first..=first | u64::MAX >> (64 - BITS_BELOW_SLOT)
 }
 
-impl Position {
+impl KeyPosition {
     /// First position.
     pub const FIRST: Self = Self(0);
 
@@ -77,14 +77,14 @@ impl Position {
 }
 
 /// Table by position.
-pub type PositionMap<V> = hashbrown::HashMap<Position, V, BuildHasherDefault<PositionHasher>>;
+pub type KeyPositionMap<V> = hashbrown::HashMap<KeyPosition, V, BuildHasherDefault<KeyPositionHasher>>;
 
 /// Hasher that only rotates its input, because positions are already hashes. The map uses the lowest and the highest bits most, and those of
 /// a position are the database and the slot.
 #[derive(Debug, Default)]
-pub struct PositionHasher(u64);
+pub struct KeyPositionHasher(u64);
 
-impl Hasher for PositionHasher {
+impl Hasher for KeyPositionHasher {
     fn finish(&self) -> u64 {
         self.0
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tenure_types::WallTime;
 
 use super::position::hash_of;
-use super::{DatabaseNumber, Entry, Position, SplitTable};
+use super::{DatabaseNumber, Entry, KeyPosition, SplitTable};
 use crate::eviction::{Access, Guest, Moved, QueuePolicy, Queues, Tracking};
 use crate::{Cursor, Random};
 
@@ -68,7 +68,7 @@ impl Queued {
         }
     }
 
-    pub(super) fn used(&mut self, position: Position, entry: &mut Entry) {
+    pub(super) fn used(&mut self, position: KeyPosition, entry: &mut Entry) {
         if self.has_record(position) {
             self.queues.used(entry.access().record(), self.now);
         } else {
@@ -76,7 +76,7 @@ impl Queued {
         }
     }
 
-    pub(super) fn idle(&self, position: Position, entry: &Entry, now: WallTime) -> Duration {
+    pub(super) fn idle(&self, position: KeyPosition, entry: &Entry, now: WallTime) -> Duration {
         if !self.has_record(position) {
             return entry.access().idle(now);
         }
@@ -87,7 +87,7 @@ impl Queued {
     }
 
     /// Adds a record for a new entry, if it can be evicted.
-    pub(super) fn insert(&mut self, position: Position, entry: &mut Entry) {
+    pub(super) fn insert(&mut self, position: KeyPosition, entry: &mut Entry) {
         entry.set_access(match self.has_record(position) {
             true => self.add(position, entry, false),
             false => Access::first(Tracking::Recency, self.now),
@@ -95,7 +95,7 @@ impl Queued {
     }
 
     /// Updates the record of an entry whose size or expiry may have changed.
-    pub(super) fn changed(&mut self, position: Position, entry: &mut Entry) -> Option<Moved> {
+    pub(super) fn changed(&mut self, position: KeyPosition, entry: &mut Entry) -> Option<Moved> {
         if !self.has_record(position) {
             return None;
         }
@@ -115,7 +115,7 @@ impl Queued {
         None
     }
 
-    pub(super) fn remove(&mut self, position: Position, entry: &Entry) -> Option<Moved> {
+    pub(super) fn remove(&mut self, position: KeyPosition, entry: &Entry) -> Option<Moved> {
         let has_record = self.has_record(position) && entry.access() != Access::NONE;
         has_record.then(|| self.queues.remove(entry.access().record()))?
     }
@@ -124,7 +124,7 @@ impl Queued {
     pub(super) fn pass_time(&mut self, tables: &mut [SplitTable<Entry>], now: WallTime) {
         self.now = now;
         let Some(from) = self.adopted else { return };
-        let mut keys: Vec<(Position, Box<[u8]>)> = Vec::new();
+        let mut keys: Vec<(KeyPosition, Box<[u8]>)> = Vec::new();
         // All databases advance together, so that none of them is evicted first. The largest table determines how far, and few keys of the
         // others are in that range.
         let mut largest_first: Vec<_> = tables.iter().zip(DatabaseNumber::all()).collect();
@@ -133,7 +133,7 @@ impl Queued {
         for (table, database) in largest_first {
             let earlier = table.scan(from.first_hash(), last, ADOPTED_AT_ONCE, |entry| {
                 let hash = hash_of(entry.key(), table.seed());
-                keys.push((Position::of(hash, database), entry.key().into()));
+                keys.push((KeyPosition::of(hash, database), entry.key().into()));
             });
             if let Some(earlier) = earlier {
                 (end, last) = (Some(earlier), earlier.first_hash().saturating_sub(1));
@@ -150,7 +150,7 @@ impl Queued {
         }
     }
 
-    fn has_record(&self, position: Position) -> bool {
+    fn has_record(&self, position: KeyPosition) -> bool {
         self.adopted.is_none_or(|from| position.hash() < from.first_hash())
     }
 
@@ -159,7 +159,7 @@ impl Queued {
     }
 
     /// Adds a record for an entry. `is_old`: the key is older than the policy, and is not treated as new.
-    fn add(&mut self, position: Position, entry: &Entry, is_old: bool) -> Access {
+    fn add(&mut self, position: KeyPosition, entry: &Entry, is_old: bool) -> Access {
         if !self.can_evict(entry) {
             return Access::NONE;
         }
@@ -177,7 +177,7 @@ impl Queued {
         let mut records = 0;
         for (table, database) in tables.iter().zip(DatabaseNumber::all()) {
             for entry in table.iter() {
-                let position = Position::of(hash_of(entry.key(), table.seed()), database);
+                let position = KeyPosition::of(hash_of(entry.key(), table.seed()), database);
                 if self.has_record(position) && self.can_evict(entry) {
                     assert_eq!(self.queues.key_of(entry.access().record()), Some(position.get()));
                     records += 1;

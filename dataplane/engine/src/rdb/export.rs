@@ -13,7 +13,7 @@ use super::write::{
 };
 use crate::collections::memory::class_bytes;
 use crate::dump::{CRC, Dialect, Output, Target};
-use crate::{Cursor, DatabaseNumber, Entry, EventClasses, Keyspace, Libraries, Position, StoredScripts};
+use crate::{Cursor, DatabaseNumber, Entry, EventClasses, KeyPosition, Keyspace, Libraries, StoredScripts};
 
 /// Maximum size of a part of the file.
 const PART_BYTES: usize = 64 << 10;
@@ -141,7 +141,7 @@ impl Export {
 
     /// Writes a key that is about to change, unless it is written already.
     #[cold]
-    pub(crate) fn before_change(&mut self, keyspace: &Keyspace, position: Position, key: &[u8]) {
+    pub(crate) fn before_change(&mut self, keyspace: &Keyspace, position: KeyPosition, key: &[u8]) {
         let offset = offset_of(position);
         if self.buffer.failure.is_some() || self.scan.is_none_or(|scan| offset < scan) || self.has_changed(offset, key)
         {
@@ -297,7 +297,7 @@ impl Buffer {
     }
 }
 
-fn offset_of(position: Position) -> Offset {
+fn offset_of(position: KeyPosition) -> Offset {
     (position.database(), position.cursor())
 }
 

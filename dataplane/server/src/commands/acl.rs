@@ -6,7 +6,7 @@ use tenure_engine::command::{Category, specs};
 use super::argument::to_text;
 use super::container::help;
 use crate::command_name::CommandName;
-use crate::session::{DEFAULT_USER, Registered, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{DEFAULT_USER, Next, Registered, SessionCall, SessionCommand, SessionError};
 
 pub(super) const ACL: SessionCommand = SessionCommand::container(
     specs::ACL.doc("Commands about access control.", "O(1)"),
@@ -46,7 +46,7 @@ pub(super) const CATEGORIES: [Category; 21] = [
     Category::Scripting,
 ];
 
-fn cat(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn cat(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let names: Vec<CommandName> = match (call.args.len(), call.args.get(2)) {
         (..=3, None) => {
             let names = CATEGORIES.iter().map(|category| category.name());
@@ -63,7 +63,7 @@ fn cat(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     };
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name.as_str().as_bytes()));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Finds a category by name, ignoring case.
@@ -83,7 +83,7 @@ const WHOAMI: SessionCommand = SessionCommand::new(
     |call| {
         let user = call.session.user.as_deref().unwrap_or(DEFAULT_USER);
         call.reply.bulk(user.as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

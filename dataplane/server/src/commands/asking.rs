@@ -3,14 +3,14 @@
 
 use tenure_engine::command::specs;
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const ASKING: SessionCommand = SessionCommand::new(
     specs::ASKING.doc("Follows an ASK redirection. This server never sends any.", "O(1)"),
     asking,
 );
 
-fn asking(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn asking(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

@@ -9,12 +9,12 @@ use tenure_engine::command::specs;
 use tenure_types::User;
 
 use crate::layout::ClusterLayout;
-use crate::session::{DEFAULT_USER, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{DEFAULT_USER, Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const AUTH: SessionCommand =
     SessionCommand::new(specs::AUTH.doc("Authenticates the connection.", "O(1)"), auth);
 
-fn auth(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn auth(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let cluster = call.replica.cluster();
     let (name, password) = match call.args.len() {
         2 => (DEFAULT_USER.as_bytes(), &call.args[1]),
@@ -26,7 +26,7 @@ fn auth(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.session.user = Some(check(&cluster, name, password)?);
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Returns the name of the user if the password is correct, or if the user has none.

@@ -14,7 +14,7 @@ mod unblock;
 use tenure_engine::command::specs;
 
 use super::container::help;
-use crate::session::{SessionCommand, Then};
+use crate::session::{Next, SessionCommand};
 
 pub(super) const CLIENT: SessionCommand = SessionCommand::container(
     specs::CLIENT.doc("Commands about connections.", "O(1)"),
@@ -46,7 +46,7 @@ const ID: SessionCommand = SessionCommand::new(
     specs::CLIENT_ID.doc("Returns the ID of the connection.", "O(1)"),
     |call| {
         call.reply.integer(i64::try_from(call.client.id).unwrap_or(i64::MAX));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -10,7 +10,7 @@ pub(super) mod view;
 use tenure_engine::command::{Flags, specs};
 
 use super::container::help;
-use crate::session::{SessionCommand, Then};
+use crate::session::{Next, SessionCommand};
 use view::View;
 
 pub(super) const CLUSTER: SessionCommand = SessionCommand::container(
@@ -37,7 +37,7 @@ const LINKS: SessionCommand = SessionCommand::new(
     specs::CLUSTER_LINKS.doc("Lists the connections between nodes, of which there are none.", "O(1)"),
     |call| {
         call.reply.array(0);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -48,7 +48,7 @@ const MYID: SessionCommand = SessionCommand::new(
     |call| {
         let id = View::of(call.replica).own_id();
         call.reply.bulk(id.as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -57,7 +57,7 @@ const MYSHARDID: SessionCommand = SessionCommand::new(
     |call| {
         let id = View::of(call.replica).own_shard_id();
         call.reply.bulk(id.as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -8,7 +8,7 @@ use tenure_engine::command::{Flags, newer};
 use tenure_engine::commands::scan_slots;
 use tenure_engine::{Args, CommandError, Cursor, OwnedArgs, SLOTS, Slot, integer, key_slot, prefix_slot};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const CLUSTERSCAN: SessionCommand = SessionCommand::new(
     newer::CLUSTERSCAN.with(Flags::ALL_KEYS).doc(
@@ -29,7 +29,7 @@ static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
     tags
 });
 
-fn run(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn run(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let (only, options) = split_slot(call.args.from(2))?;
     let (mut names, mut next) = (Vec::new(), Some((only.unwrap_or(*Slot::ALL.start()), Cursor::START)));
     // The cursor `0` has no tag, and leads to the shard of the key `0`. That only names the first slot.
@@ -58,7 +58,7 @@ fn run(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.reply.bulk(next.map_or("0".to_owned(), text).as_bytes());
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Separates the option SLOT from the options of SCAN.

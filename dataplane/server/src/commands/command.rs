@@ -9,7 +9,7 @@ use tenure_engine::command::specs;
 
 use super::argument::names;
 use super::container::help;
-use crate::session::{Found, Registered, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Found, Next, Registered, SessionCall, SessionCommand, SessionError};
 use describe::describe;
 
 pub(super) const COMMAND: SessionCommand = SessionCommand {
@@ -26,11 +26,11 @@ pub(super) const COMMAND: SessionCommand = SessionCommand {
     ],
 };
 
-fn all(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn all(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let commands = call.all(false);
     call.reply.array(commands.len());
     commands.iter().for_each(|command| describe(call.reply, command));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const COUNT: SessionCommand = SessionCommand::new(
@@ -38,7 +38,7 @@ const COUNT: SessionCommand = SessionCommand::new(
     |call| {
         let count = call.all(false).len();
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -47,7 +47,7 @@ const INFO: SessionCommand = SessionCommand::new(
     info,
 );
 
-fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let names = names(call.args.from(2))?;
     if names.is_empty() {
         return all(call);
@@ -59,7 +59,7 @@ fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             None => call.reply.null(),
         }
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Finds a listed command by its full name, such as `config|get`.

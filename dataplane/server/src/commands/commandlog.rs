@@ -6,7 +6,7 @@ use tenure_engine::command::{newer, specs};
 
 use super::argument::{integer, is, to_text};
 use super::container::help;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 use crate::statistics::LogKind;
 
 pub(super) const COMMANDLOG: SessionCommand = SessionCommand::container(
@@ -62,7 +62,7 @@ pub(super) const SLOWLOG: SessionCommand = SessionCommand::container(
     ],
 );
 
-fn get(call: &mut SessionCall<'_, '_>, count: usize, kind: LogKind) -> Result<Then, SessionError> {
+fn get(call: &mut SessionCall<'_, '_>, count: usize, kind: LogKind) -> Result<Next, SessionError> {
     let log = call.replica.statistics.log(kind).borrow();
     call.reply.array(count.min(log.entries().len()));
     for entry in log.entries().iter().take(count) {
@@ -75,19 +75,19 @@ fn get(call: &mut SessionCall<'_, '_>, count: usize, kind: LogKind) -> Result<Th
         call.reply.bulk(entry.client.to_string().as_bytes());
         call.reply.bulk(&entry.client_name);
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn len(call: &mut SessionCall<'_, '_>, kind: LogKind) -> Result<Then, SessionError> {
+fn len(call: &mut SessionCall<'_, '_>, kind: LogKind) -> Result<Next, SessionError> {
     let len = call.replica.statistics.log(kind).borrow().entries().len();
     call.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn reset(call: &mut SessionCall<'_, '_>, kind: LogKind) -> Result<Then, SessionError> {
+fn reset(call: &mut SessionCall<'_, '_>, kind: LogKind) -> Result<Next, SessionError> {
     call.replica.statistics.log(kind).borrow_mut().clear();
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn count(word: &[u8]) -> Result<usize, CommandError> {

@@ -14,7 +14,7 @@ use tenure_ownership::Standing;
 
 use super::argument::{integer, names, to_text};
 use super::container::help;
-use crate::session::{Reason, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError};
 use settings::{OWN_SETTINGS, settings};
 
 pub(super) const CONFIG: SessionCommand = SessionCommand::container(
@@ -27,7 +27,7 @@ const GET: SessionCommand = SessionCommand::new(
     get,
 );
 
-fn get(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn get(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let settings = settings(call.replica, call.turn.image().event_classes());
     let mut found: BTreeMap<String, &str> = BTreeMap::new();
     for wanted in names(call.args.from(2))?.iter() {
@@ -45,7 +45,7 @@ fn get(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if found.keys().any(is_of_shard) {
         // Libraries add their events to the value that they read. An old one would remove those of others.
         if awaits_owner(call) {
-            return Ok(Then::AwaitShard);
+            return Ok(Next::AwaitShard);
         }
         match call.turn.can_answer(Flags::NONE) {
             Ok(()) => call.turn.look_at_metadata(),
@@ -58,7 +58,7 @@ fn get(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.reply.bulk(name.as_bytes());
         call.reply.bulk(value.as_bytes());
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const RESETSTAT: SessionCommand = SessionCommand::new(
@@ -68,7 +68,7 @@ const RESETSTAT: SessionCommand = SessionCommand::new(
         call.replica.statistics.reset();
         call.turn.image().forget_stats();
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -81,7 +81,7 @@ const SET: SessionCommand = SessionCommand::new(
 );
 
 /// Changes all given settings, or none if there is an error.
-fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let args = names(call.args.from(2))?;
     let (mut changes, mut event_classes) = (Vec::new(), None);
     for at in (0..args.len()).step_by(2) {
@@ -116,7 +116,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         changes.push((own, value));
     }
     match event_classes {
-        Some(_) if awaits_owner(call) => return Ok(Then::AwaitShard),
+        Some(_) if awaits_owner(call) => return Ok(Next::AwaitShard),
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
         Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded() => {}
         Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
@@ -129,7 +129,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         own.set(call.replica, value);
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Whether the request has to wait for the next owner of the shard. A transaction can't.

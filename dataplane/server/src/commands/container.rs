@@ -3,7 +3,7 @@
 
 use tenure_engine::command::Spec;
 
-use crate::session::{Found, SessionCall, SessionCommand, SessionError, SessionRun, Then};
+use crate::session::{Found, Next, SessionCall, SessionCommand, SessionError, SessionRun};
 
 impl SessionCommand {
     /// Creates a command without subcommands.
@@ -25,7 +25,7 @@ impl SessionCommand {
     }
 }
 
-fn fail_without_subcommand(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn fail_without_subcommand(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let command = String::from_utf8_lossy(&call.args[0]).to_ascii_lowercase();
     Err(tenure_engine::CommandError::WrongArity { command })?
 }
@@ -35,9 +35,9 @@ pub(super) const fn help(spec: Spec) -> SessionCommand {
     SessionCommand::new(spec.doc("Lists the subcommands.", "O(1)"), run_help)
 }
 
-fn run_help(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn run_help(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let Found::Command(container) = call.table.find(&call.args[0], None) else {
-        return Ok(Then::GoOn);
+        return Ok(Next::Continue);
     };
     let mut lines = vec![format!(
         "{} <subcommand> [<arg> ...]. Subcommands are:",
@@ -51,5 +51,5 @@ fn run_help(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.reply.array(lines.len());
     lines.iter().for_each(|line| call.reply.simple(line.as_bytes()));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::DISCARD.with(Flags::NOT_QUEUED).doc(
@@ -12,11 +12,11 @@ pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     discard,
 );
 
-fn discard(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn discard(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.session.transaction.take().is_none() {
         return Err(SessionError::DiscardWithoutMulti);
     }
     call.session.watch = None;
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

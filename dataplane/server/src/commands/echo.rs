@@ -2,13 +2,13 @@
 
 use tenure_engine::command::specs;
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const ECHO: SessionCommand = SessionCommand::new(specs::ECHO.doc("Returns its argument.", "O(1)"), echo);
 
-fn echo(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn echo(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.reply.bulk(&call.args[1]);
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::argument::integer;
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::scripts::Kind;
-use crate::session::{RunningScript, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, RunningScript, SessionCall, SessionCommand, SessionError};
 
 pub(super) const EVAL: SessionCommand = SessionCommand::new(
     specs::EVAL
@@ -55,7 +55,7 @@ fn by_hash(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<
     call.replica.scripts.find(interpreter, stored, &call.args[1])
 }
 
-fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<Then, SessionError> {
+fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<Next, SessionError> {
     let (keys, args) = keys_and_args(call.args)?;
     let interpreter = interpreter(call)?;
     let script = find(call, &interpreter)?;
@@ -107,12 +107,12 @@ pub(super) fn begin(
     script: &Script,
     (keys, args): (Args<'_>, Args<'_>),
     may_write: bool,
-) -> Result<Then, SessionError> {
+) -> Result<Next, SessionError> {
     let flags = script.flags;
     let writes = may_write && !flags.no_writes;
     // Only now it is known whether the script writes. EXEC has waited before its first command.
     if writes && call.replica.frontend.paused().is_some() && !call.session.runs_queue() {
-        return Ok(Then::AwaitUnpause);
+        return Ok(Next::AwaitUnpause);
     }
     if flags.is_strict {
         if !may_write && !flags.no_writes {
@@ -127,5 +127,5 @@ pub(super) fn begin(
     }
     let running = RunningScript::begin(entered.interpreter, script, (keys, args), writes, call.session.database)?;
     call.session.script = Some(Box::new(running));
-    Ok(Then::RunScript)
+    Ok(Next::RunScript)
 }

@@ -7,7 +7,7 @@
 use tenure_engine::command::{Flags, specs};
 
 use crate::replica::{MemoryNeed, Refusal, Turn};
-use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then, Transaction};
+use crate::session::{Next, Registered, SessionCall, SessionCommand, SessionError, Transaction};
 
 /// Maximum number of commands with [`Flags::WRITES_DIGITS`] in a transaction without an undo log.
 const LONG_NUMBERS_MAX: usize = 200;
@@ -32,7 +32,7 @@ pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     exec,
 );
 
-fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn exec(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let Some(transaction) = call.session.transaction.as_deref() else {
         return Err(SessionError::ExecWithoutMulti);
     };
@@ -62,7 +62,7 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.turn.end_transaction();
         call.session.transaction = None;
         call.reply.null_array();
-        return Ok(Then::GoOn);
+        return Ok(Next::Continue);
     }
     let may_reach_ceiling = need != MemoryNeed::None
         && queued_bytes.saturating_mul(STORED_PER_BYTE_MAX) + STRUCTURES_BYTES > call.turn.image().room_bytes();
@@ -71,7 +71,7 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.turn.begin_undoable();
     }
     call.reply.array(transaction.len());
-    Ok(Then::RunQueue)
+    Ok(Next::RunQueue)
 }
 
 /// Whether a command can exceed the size limit of a turn after others have run. That limit grows with the queue, so

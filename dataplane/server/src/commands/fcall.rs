@@ -5,7 +5,7 @@ use tenure_engine::command::{Flags, specs};
 use super::argument::integer;
 use super::eval::{begin, interpreter, keys_and_args};
 use super::function::current;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const FCALL: SessionCommand = SessionCommand::new(
     specs::FCALL
@@ -19,7 +19,7 @@ pub(super) const FCALL_RO: SessionCommand = SessionCommand::new(
     |call| fcall(call, false),
 );
 
-fn fcall(call: &mut SessionCall<'_, '_>, may_write: bool) -> Result<Then, SessionError> {
+fn fcall(call: &mut SessionCall<'_, '_>, may_write: bool) -> Result<Next, SessionError> {
     // Data that may be old can't show that there is no such function.
     let may_answer = call.turn.can_answer(Flags::NONE);
     let functions = current(call)?;

@@ -11,7 +11,7 @@ use super::container::help;
 use super::eval::interpreter;
 use super::script::check_flush_mode;
 use crate::scripts::Functions;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const FUNCTION: SessionCommand = SessionCommand::container(
     specs::FUNCTION.doc("Commands about functions.", "O(1)"),
@@ -36,7 +36,7 @@ const LOAD: SessionCommand = SessionCommand::new(
     load,
 );
 
-fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let args = call.args;
     let code = &args[args.len() - 1];
     let mut replaces = false;
@@ -62,7 +62,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     })?;
     keep(call, functions);
     call.reply.bulk(name);
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Returns the functions of all libraries. The reply depends on them.
@@ -96,7 +96,7 @@ const DELETE: SessionCommand = SessionCommand::new(
         })?;
         call.replica.scripts.forget_library(name);
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -110,7 +110,7 @@ const FLUSH: SessionCommand = SessionCommand::new(
             .change_metadata(0, |image| replace_all(image, &Libraries::default()))?;
         keep(call, Functions::default());
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -134,7 +134,7 @@ const DUMP: SessionCommand = SessionCommand::new(
         call.turn.look_at_metadata();
         let payload = call.turn.image().libraries().dump();
         call.reply.bulk(&payload);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -147,7 +147,7 @@ const RESTORE: SessionCommand = SessionCommand::new(
     restore,
 );
 
-fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn restore(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.args.len() > 4 {
         let (command, subcommand) = ("FUNCTION", "restore".to_owned());
         return Err(SessionError::SubcommandArguments { command, subcommand });
@@ -182,7 +182,7 @@ fn restore(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     })?;
     keep(call, functions);
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const LIST: SessionCommand = SessionCommand::new(
@@ -190,7 +190,7 @@ const LIST: SessionCommand = SessionCommand::new(
     list,
 );
 
-fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn list(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let (mut with_code, mut pattern) = (false, None);
     let mut options = call.args.from(2).iter();
     while let Some(option) = options.next() {
@@ -223,7 +223,7 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             reply.bulk(code);
         }
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn put_functions(reply: &mut dyn Reply, functions: &Functions, library: &[u8]) {
@@ -278,7 +278,7 @@ const STATS: SessionCommand = SessionCommand::new(
         reply.integer(i64::try_from(libraries).unwrap_or(i64::MAX));
         reply.bulk(b"functions_count");
         reply.integer(i64::try_from(functions).unwrap_or(i64::MAX));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -290,6 +290,6 @@ const KILL: SessionCommand = SessionCommand::new(
     |call| {
         call.turn.kill_script(true)?;
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );

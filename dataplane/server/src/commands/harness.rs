@@ -15,7 +15,7 @@ use tenure_types::{Clock, ClusterSpec, NodeId, StreamId, TenantId, TenantSpec, U
 use crate::client::Client;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, SlotRange};
 use crate::replica::Replica;
-use crate::session::{Found, Registered, Session, SessionCall, Table, Then};
+use crate::session::{Found, Next, Registered, Session, SessionCall, Table};
 
 /// Connection to the primary of the first shard.
 pub(crate) struct Server {
@@ -25,7 +25,7 @@ pub(crate) struct Server {
     pub(crate) session: Session,
     pub(crate) client: Rc<Client>,
     /// Next step of the connection after the latest command.
-    pub(crate) then: Then,
+    pub(crate) next: Next,
     /// Whether the newest reply depends on all keys.
     pub(crate) looked_at_all: bool,
 }
@@ -107,7 +107,7 @@ impl Server {
             table: super::table(),
             session,
             client,
-            then: Then::GoOn,
+            next: Next::Continue,
             looked_at_all: false,
         }
     }
@@ -161,7 +161,7 @@ impl Server {
                     reply: &mut reply,
                 });
                 let outcome = outcome.map_err(|error| error.to_string());
-                outcome.map(|then| self.then = then)
+                outcome.map(|next| self.next = next)
             }
         };
         self.looked_at_all = turn.image().lookups().all;

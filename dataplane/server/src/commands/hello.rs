@@ -9,7 +9,7 @@ use super::auth;
 use super::client::name::check_name;
 use super::cluster::view::View;
 use super::info::VERSION;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const HELLO: SessionCommand = SessionCommand::new(
     specs::HELLO.with(Flags::CHOOSES_PROTOCOL).doc(
@@ -27,7 +27,7 @@ struct HelloOptions<'a> {
     name: Option<&'a [u8]>,
 }
 
-fn hello(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn hello(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let options = parse(call)?;
     let cluster = call.replica.cluster();
     let user = match options.auth {
@@ -45,7 +45,7 @@ fn hello(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.session.protocol = protocol;
     }
     answer(call);
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn parse<'a>(call: &SessionCall<'a, '_>) -> Result<HelloOptions<'a>, SessionError> {

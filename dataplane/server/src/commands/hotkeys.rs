@@ -10,7 +10,7 @@ use super::argument::{integer, is};
 use super::cluster::view::{View, ranges};
 use super::container::help;
 use crate::layout::SlotRange;
-use crate::session::{SessionCall, SessionCommand, Then};
+use crate::session::{Next, SessionCall, SessionCommand};
 use crate::statistics::{HotKeys, HotKeysOptions};
 
 pub(super) const HOTKEYS: SessionCommand = SessionCommand::container(
@@ -28,7 +28,7 @@ const START: SessionCommand = SessionCommand::new(
         let hot_keys = HotKeys::start(options(call)?, call.turn.now(), call.replica.clock().wall());
         call.replica.statistics.hot_keys.replace(Some(Box::new(hot_keys)));
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -40,7 +40,7 @@ const STOP: SessionCommand = SessionCommand::new(
             true => call.reply.ok(),
             false => call.reply.null(),
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -50,7 +50,7 @@ const RESET: SessionCommand = SessionCommand::new(
         check_stopped(call, "hotkey tracking session in progress, stop tracking first")?;
         call.replica.statistics.hot_keys.take();
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -61,7 +61,7 @@ const GET: SessionCommand = SessionCommand::new(
             Some(hot_keys) => report(call, hot_keys),
             None => call.reply.null(),
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -9,7 +9,7 @@ mod sections;
 use tenure_engine::command::specs;
 
 use super::argument::{is, names};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 use sections::SECTIONS;
 pub(super) use sections::human;
 
@@ -30,7 +30,7 @@ enum Shown {
     WithAll,
 }
 
-fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let names = names(call.args.from(1))?;
     let mut text = String::new();
     for section in SECTIONS {
@@ -53,7 +53,7 @@ fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         }
     }
     call.reply.verbatim("txt", text.as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

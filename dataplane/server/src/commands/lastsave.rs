@@ -2,7 +2,7 @@
 
 use tenure_engine::command::specs;
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const LASTSAVE: SessionCommand = SessionCommand::new(
     specs::LASTSAVE.doc(
@@ -12,10 +12,10 @@ pub(super) const LASTSAVE: SessionCommand = SessionCommand::new(
     lastsave,
 );
 
-fn lastsave(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn lastsave(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let seconds = call.replica.clock().wall().as_unix_millis() / 1000;
     call.reply.integer(i64::try_from(seconds).unwrap_or(i64::MAX));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use tenure_engine::command::specs;
 
 use super::argument::{names, to_text};
 use super::container::help;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 use crate::statistics::{CommandStatistics, Spike, Spikes};
 
 /// Longest bar of LATENCY GRAPH, in characters.
@@ -48,7 +48,7 @@ const DOCTOR: SessionCommand = SessionCommand::new(
             text.push_str("No latency spikes since the shard started on this node or since LATENCY RESET.\n");
         }
         call.reply.verbatim("txt", text.as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -71,7 +71,7 @@ const GRAPH: SessionCommand = SessionCommand::new(
             let _ = writeln!(text, "{ago:>8} s ago {millis:>8} ms {bar}");
         }
         call.reply.verbatim("txt", text.as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -103,7 +103,7 @@ const HISTOGRAM: SessionCommand = SessionCommand::new(
                 integer(call, count);
             }
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -118,7 +118,7 @@ const HISTORY: SessionCommand = SessionCommand::new(
             integer(call, sample.at_seconds);
             integer(call, millis(sample));
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -138,7 +138,7 @@ const LATEST: SessionCommand = SessionCommand::new(
             integer(call, newest.map_or(0, millis));
             integer(call, longest(samples));
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -153,7 +153,7 @@ const RESET: SessionCommand = SessionCommand::new(
         };
         let forgotten = events.iter().filter(|event| spikes.forget(event)).count();
         integer(call, forgotten as u64);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

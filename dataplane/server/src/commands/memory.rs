@@ -6,7 +6,7 @@ use tenure_engine::command::specs;
 use super::container::help;
 use super::info::human;
 use crate::layout::limit;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 /// Part of a limit, in percent, from which MEMORY DOCTOR reports it.
 const NEARLY_FULL_PERCENT: usize = 90;
@@ -32,7 +32,7 @@ const MALLOC_STATS: SessionCommand = SessionCommand::new(
         // The reply of Redis with an allocator other than jemalloc.
         call.reply
             .verbatim("txt", b"Stats not supported for the current allocator");
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -43,13 +43,13 @@ const PURGE: SessionCommand = SessionCommand::new(
     ),
     |call| {
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
 /// Writes the fields of Redis 7.2, without those of each database. `total.allocated` is the `used_memory` of INFO, which `maxmemory`
 /// limits. Connections and scripts have a limit of their own, so they aren't overhead.
-fn stats(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn stats(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.turn.look_at_all();
     let image = call.turn.image();
     let (used, keys) = (image.memory_bytes(), image.keyspace().len());
@@ -94,10 +94,10 @@ fn stats(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.reply.bulk(name.as_bytes());
         call.reply.double(ratio);
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn doctor(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn doctor(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let spec = call.replica.cluster().spec;
     let limits = [
         (
@@ -124,7 +124,7 @@ fn doctor(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         format!("{what} use {} of {}. {verdict}\n", human(used), human(max))
     };
     call.reply.verbatim("txt", limits.map(describe).concat().as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use tenure_engine::command::specs;
 
 use super::container::help;
-use crate::session::{SessionCommand, Then};
+use crate::session::{Next, SessionCommand};
 
 pub(super) const MODULE: SessionCommand = SessionCommand::container(
     specs::MODULE.doc("Commands about modules.", "O(1)"),
@@ -25,7 +25,7 @@ const LIST: SessionCommand =
             call.reply.bulk(b"args");
             call.reply.array(0);
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     });
 
 /// Converts a plugin's version to a number, as Redis modules have it: 1.2.3 becomes 1002003.

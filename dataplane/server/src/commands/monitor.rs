@@ -4,7 +4,7 @@ use tenure_engine::CommandError;
 use tenure_engine::command::specs;
 
 use crate::client::MONITORS_MAX;
-use crate::session::{SessionCommand, Then};
+use crate::session::{Next, SessionCommand};
 
 pub(super) const MONITOR: SessionCommand = SessionCommand::new(
     specs::MONITOR.doc("Streams the commands that this node runs for the shard.", "O(1)"),
@@ -19,6 +19,6 @@ pub(super) const MONITOR: SessionCommand = SessionCommand::new(
             );
         }
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );

@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::MULTI.with(Flags::NOT_QUEUED).doc(
@@ -12,11 +12,11 @@ pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     multi,
 );
 
-fn multi(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn multi(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.session.transaction.is_some() {
         return Err(SessionError::NestedMulti);
     }
     call.session.transaction = Some(Box::default());
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

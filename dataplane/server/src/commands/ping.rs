@@ -3,7 +3,7 @@
 use tenure_engine::CommandError;
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PING: SessionCommand = SessionCommand::new(
     specs::PING
@@ -12,7 +12,7 @@ pub(super) const PING: SessionCommand = SessionCommand::new(
     ping,
 );
 
-fn ping(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn ping(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     match (call.args.len(), call.args.get(1)) {
         (..=2, message) if call.session.is_listening() => {
             call.reply.array(2);
@@ -26,7 +26,7 @@ fn ping(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             return Err(CommandError::WrongArity { command }.into());
         }
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use tenure_engine::command::{Flags, specs};
 use tenure_engine::{Message, MessageKind};
 
 use crate::pubsub::Deadline;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBLISH: SessionCommand = SessionCommand::new(
     specs::PUBLISH.with(Flags::PUBLISHES).doc(
@@ -23,12 +23,12 @@ pub(super) const SPUBLISH: SessionCommand = SessionCommand::new(
     |call| publish(call, MessageKind::Sharded),
 );
 
-fn publish(call: &mut SessionCall<'_, '_>, kind: MessageKind) -> Result<Then, SessionError> {
+fn publish(call: &mut SessionCall<'_, '_>, kind: MessageKind) -> Result<Next, SessionError> {
     let (channel, payload) = (&call.args[1], &call.args[2]);
     let message = Message { kind, channel, payload };
     let mut deadline = Deadline::new(call.replica.clock());
     let receivers = call.replica.frontend.channels.count(message, &mut deadline)?;
     call.turn.publish(message)?;
     call.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

@@ -10,7 +10,7 @@ use super::container::help;
 use crate::client::Push;
 use crate::pubsub::{Subscriber, Topic, kind_name};
 use crate::relay::{CONFIRMATION, SAME_SHARD, secret};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
     specs::PUBSUB.doc("Commands about subscriptions.", "O(1)"),
@@ -40,7 +40,7 @@ const SHARDCHANNELS: SessionCommand = SessionCommand::new(
     |call| channels(call, Topic::ShardChannel),
 );
 
-fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Next, SessionError> {
     if call.args.len() > 3 {
         let (command, subcommand) = ("PUBSUB", to_text(&call.args[1]));
         return Err(SessionError::SubcommandArguments { command, subcommand });
@@ -54,7 +54,7 @@ fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, Sessio
     pattern.check()?;
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const NUMSUB: SessionCommand = SessionCommand::new(
@@ -73,7 +73,7 @@ const SHARDNUMSUB: SessionCommand = SessionCommand::new(
     |call| subscribers(call, Topic::ShardChannel),
 );
 
-fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Next, SessionError> {
     let names = call.args.from(2);
     call.reply.array(2 * names.len());
     for name in names.iter() {
@@ -81,7 +81,7 @@ fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, Ses
         let count = call.replica.frontend.channels.receivers(topic, name);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const NUMPAT: SessionCommand = SessionCommand::new(
@@ -89,7 +89,7 @@ const NUMPAT: SessionCommand = SessionCommand::new(
     |call| {
         let count = call.replica.frontend.channels.len(Topic::Pattern);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -116,6 +116,6 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
         kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
         let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
         call.replica.frontend.push([call.client].into_iter(), &confirmation);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );

@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const QUIT: SessionCommand = SessionCommand::new(
     specs::QUIT
@@ -11,7 +11,7 @@ pub(super) const QUIT: SessionCommand = SessionCommand::new(
     quit,
 );
 
-fn quit(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn quit(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.reply.ok();
-    Ok(Then::Close)
+    Ok(Next::Close)
 }

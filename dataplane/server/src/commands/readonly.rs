@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const READONLY: SessionCommand = SessionCommand::new(
     specs::READONLY
@@ -18,16 +18,16 @@ pub(super) const READWRITE: SessionCommand = SessionCommand::new(
     readwrite,
 );
 
-fn readonly(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn readonly(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.session.readonly = true;
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn readwrite(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn readwrite(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.session.readonly = false;
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 use tenure_engine::command::{Flags, Spec, specs};
 
 use super::argument::to_text;
-use crate::session::{Reason, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError};
 
 #[derive(Debug)]
 struct Refused {
@@ -79,13 +79,13 @@ pub(super) fn all() -> impl Iterator<Item = &'static SessionCommand> {
     REFUSED.iter().map(|refused| &refused.command)
 }
 
-fn refuse(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn refuse(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let first = to_text(&call.args[0]).to_ascii_lowercase();
     let second = call.args.get(1).map(to_text).unwrap_or_default().to_ascii_lowercase();
     let both = format!("{first}|{second}");
     let is_it = |refused: &&Refused| [&first, &both].iter().any(|name| *name == refused.command.spec.name);
     let Some(Refused { command, reason }) = REFUSED.iter().find(is_it) else {
-        return Ok(Then::GoOn);
+        return Ok(Next::Continue);
     };
     Err(SessionError::NotForTenants {
         command: command.spec.name.replace('|', " ").to_ascii_uppercase(),

@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Flags, specs};
 
-use crate::session::{Session, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Session, SessionCall, SessionCommand, SessionError};
 
 pub(super) const RESET: SessionCommand = SessionCommand::new(
     specs::RESET
@@ -11,7 +11,7 @@ pub(super) const RESET: SessionCommand = SessionCommand::new(
     reset,
 );
 
-fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn reset(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     *call.session = Session::new(&call.replica.cluster());
     // The name and version of the client library stay.
     let mut info = call.client.info.borrow_mut();
@@ -21,7 +21,7 @@ fn reset(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.replica.frontend.clients.remove_monitor(call.client);
     call.replica.frontend.tracking.disable(call.client);
     call.reply.simple(b"RESET");
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

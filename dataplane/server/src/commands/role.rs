@@ -3,7 +3,7 @@
 use tenure_engine::command::specs;
 
 use super::cluster::view::View;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const ROLE: SessionCommand = SessionCommand::new(
     specs::ROLE.doc(
@@ -13,7 +13,7 @@ pub(super) const ROLE: SessionCommand = SessionCommand::new(
     role,
 );
 
-fn role(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     if view.is_primary(call.turn.standing()) {
         let others = view.own_replicas();
@@ -39,7 +39,7 @@ fn role(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.reply.bulk(b"connected");
         call.reply.integer(0);
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::argument::to_text;
 use super::container::help;
 use super::eval::interpreter;
 use crate::scripts::Kind;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 /// Stored scripts may take the memory of the shard divided by this.
 const MEMORY_SHARE: u64 = 8;
@@ -36,7 +36,7 @@ const EXISTS: SessionCommand = SessionCommand::new(
         for hash in hashes.iter() {
             call.reply.integer(call.replica.scripts.has(stored, hash).into());
         }
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -47,7 +47,7 @@ const FLUSH: SessionCommand = SessionCommand::new(
     flush,
 );
 
-fn flush(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn flush(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_flush_mode(call, "SCRIPT")?;
     if call.turn.standing() != Standing::Replica {
         call.turn
@@ -55,7 +55,7 @@ fn flush(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.replica.scripts.flush();
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Checks the argument ASYNC or SYNC, which makes no difference here.
@@ -78,7 +78,7 @@ const KILL: SessionCommand = SessionCommand::new(
     |call| {
         call.turn.kill_script(false)?;
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -90,7 +90,7 @@ const LOAD: SessionCommand = SessionCommand::new(
     load,
 );
 
-fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let (interpreter, scripts, code) = (interpreter(call)?, &call.replica.scripts, &call.args[2]);
     let sha = Interpreter::name(code);
     call.turn.look_at_metadata();
@@ -106,7 +106,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         })?;
     }
     call.reply.bulk(name);
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const SHOW: SessionCommand = SessionCommand::new(
@@ -115,6 +115,6 @@ const SHOW: SessionCommand = SessionCommand::new(
         call.turn.look_at_metadata();
         let text = call.replica.scripts.text(call.turn.image().scripts(), &call.args[2]);
         call.reply.bulk(&text.ok_or(SessionError::NoScript)?);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );

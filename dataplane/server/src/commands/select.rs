@@ -3,15 +3,15 @@
 use tenure_engine::DatabaseNumber;
 use tenure_engine::command::specs;
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const SELECT: SessionCommand =
     SessionCommand::new(specs::SELECT.doc("Selects a database, from 0 to 15.", "O(1)"), select);
 
-fn select(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn select(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.session.database = DatabaseNumber::parse(&call.args[1])?;
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use tenure_engine::glob::Pattern;
 use crate::client::Push;
 use crate::layout::limit;
 use crate::pubsub::{SUBSCRIPTION_BYTES, Subscriber, Topic};
-use crate::session::{SessionCall, SessionCommand, SessionError, SessionRun, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, SessionRun};
 
 pub(super) const SUBSCRIBE: SessionCommand = command(specs::SUBSCRIBE, "Subscribes to channels.", |call| {
     subscribe(call, "subscribe", Topic::Channel)
@@ -52,7 +52,7 @@ const fn command(spec: Spec, summary: &'static str, run: SessionRun) -> SessionC
     )
 }
 
-fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result<Then, SessionError> {
+fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result<Next, SessionError> {
     // With the confirmations. A short request could otherwise take 50 times its size.
     let bytes = 2 * (call.args.bytes() + call.args.len() * SUBSCRIPTION_BYTES);
     let all_bytes_max = limit(call.replica.cluster().spec.clients_memory_bytes());
@@ -67,17 +67,17 @@ fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result
     }
     // A transaction can't wait.
     if !call.replica.frontend.links.request(call.client) && !call.session.runs_queue() {
-        return Ok(Then::AwaitWakeUp);
+        return Ok(Next::AwaitWakeUp);
     }
     for (index, name) in call.args.from(1).iter().enumerate() {
         let new = || Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
         call.session.subscriber.get_or_insert_with(new).add(topic, name);
         confirm(call, word, topic, Some(name), index);
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn unsubscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result<Then, SessionError> {
+fn unsubscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result<Next, SessionError> {
     let names: Vec<Rc<[u8]>> = match &call.session.subscriber {
         Some(subscriber) if call.args.len() == 1 => subscriber.names(topic),
         Some(_) | None => call.args.from(1).iter().map(Rc::from).collect(),
@@ -92,7 +92,7 @@ fn unsubscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Resu
         confirm(call, word, topic, Some(name), index);
     }
     call.session.subscriber.take_if(|subscriber| subscriber.is_empty());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Confirms the name with this index in its command.

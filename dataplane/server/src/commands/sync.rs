@@ -5,7 +5,7 @@ use tenure_engine::CommandError;
 use tenure_engine::command::specs;
 use tenure_engine::rdb::Content;
 
-use crate::session::{Reason, SessionCall, SessionCommand, SessionError, SyncState, Then};
+use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError, SyncState};
 
 pub(super) const REPLCONF: SessionCommand =
     SessionCommand::new(specs::REPLCONF.doc("Sets the options of SYNC.", "O(1)"), replconf);
@@ -18,7 +18,7 @@ pub(super) const SYNC: SessionCommand = SessionCommand::new(
     sync,
 );
 
-fn replconf(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn replconf(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let mut words = call.args.from(1).iter().map(<[u8]>::to_ascii_lowercase);
     while let Some(name) = words.next() {
         let value = words.next().ok_or(CommandError::Syntax)?;
@@ -33,12 +33,12 @@ fn replconf(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         }
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Always ends the file with a mark instead of announcing its length. `redis-cli --cluster backup` accepts that without sending
 /// `REPLCONF capa eof`.
-fn sync(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn sync(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let SyncState::Ready(content) = call.session.sync else {
         return Err(replication_refused("SYNC by a replica"));
     };
@@ -53,7 +53,7 @@ fn sync(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     }
     call.replica.begin_export(call.turn, call.client, content)?;
     call.session.sync = SyncState::Exporting;
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn replication_refused(command: &str) -> SessionError {

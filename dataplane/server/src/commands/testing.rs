@@ -2,7 +2,7 @@
 
 use tenure_engine::command::{Arity, Flags, Group, Spec};
 
-use crate::session::{SessionCall, SessionCommand, SessionError, SessionRun, Table, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, SessionRun, Table};
 
 const COMMANDS: &[SessionCommand] = &[
     command("t.login", Flags::NO_AUTH, login),
@@ -36,26 +36,26 @@ const fn command(name: &'static str, flags: Flags, run: SessionRun) -> SessionCo
     }
 }
 
-fn no_multi(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn no_multi(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn login(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn login(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.session.user = Some("default".to_owned());
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Returns as many bytes as its argument says.
-fn big(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn big(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let bytes = String::from_utf8_lossy(&call.args[1]).parse().unwrap_or_default();
     call.reply.bulk(&vec![b'x'; bytes]);
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Fails after it has written a part of its reply.
-fn half(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn half(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     call.reply.array(2);
     call.reply.integer(1);
     Err(tenure_engine::CommandError::Syntax.into())

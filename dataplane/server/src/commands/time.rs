@@ -2,14 +2,14 @@
 
 use tenure_engine::command::specs;
 
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const TIME: SessionCommand = SessionCommand::new(
     specs::TIME.doc("Returns the server time in seconds and microseconds.", "O(1)"),
     time,
 );
 
-fn time(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn time(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let millis = call.replica.clock().wall().as_unix_millis();
     // The clock has milliseconds. Replies within one of them still differ, because rate limiters use them as members of sorted sets.
     let micros = match call.replica.frontend.told_micros.get() {
@@ -20,7 +20,7 @@ fn time(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.reply.array(2);
     call.reply.bulk((micros / 1_000_000).to_string().as_bytes());
     call.reply.bulk((micros % 1_000_000).to_string().as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 use tenure_engine::command::{Flags, specs};
 
 use super::argument::{integer, timeout};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const WAIT: SessionCommand = SessionCommand::new(
     specs::WAIT.with(Flags::NEEDS_OWNER).doc(
@@ -27,15 +27,15 @@ pub(super) const WAITAOF: SessionCommand = SessionCommand::new(
     waitaof,
 );
 
-fn wait(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn wait(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     integer(&call.args[1])?;
     timeout(&call.args[2])?;
     call.turn.look_at_all();
     call.reply.integer(replica_copies(call));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
-fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if !(0..=1).contains(&integer(&call.args[1])?) {
         return Err(SessionError::LocalCopies);
     }
@@ -45,7 +45,7 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.reply.array(2);
     call.reply.integer(1);
     call.reply.integer(replica_copies(call));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn replica_copies(call: &SessionCall<'_, '_>) -> i64 {

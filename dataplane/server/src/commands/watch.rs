@@ -4,7 +4,7 @@ use tenure_engine::command::{Flags, specs};
 
 use crate::frontend::Watch;
 use crate::layout::limit;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then, WATCHED_KEY_BYTES};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, WATCHED_KEY_BYTES};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::WATCH.with(Flags::NOT_QUEUED).doc(
@@ -14,7 +14,7 @@ pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     watch,
 );
 
-fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn watch(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.session.transaction.is_some() {
         return Err(SessionError::WatchInsideMulti);
     }
@@ -30,7 +30,7 @@ fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.turn.watch(key, watch)?;
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::output::{Output, Timed};
 use crate::plugin::FoundPlugin;
 use crate::replica::{Replica, Turn};
-use crate::session::{Dispatch, Found, Routes, Session, Table, Then};
+use crate::session::{Dispatch, Found, Next, Routes, Session, Table};
 
 /// Maximum number of requests that a poll runs.
 pub(super) const REQUESTS_PER_POLL: usize = 512;
@@ -102,16 +102,16 @@ impl<'c> Run<'c> {
         let mut stop = None;
         if self.session.blocked().is_some() {
             let mut dispatch = self.dispatch(&mut turn);
-            let (then, writes) = (dispatch.blocked(), dispatch.has_run_write);
+            let (next, writes) = (dispatch.blocked(), dispatch.has_run_write);
             // Null means that the keys were empty, and the write that emptied them may still wait for the log.
             turn.hold_until(self.output.newest_ticket());
-            stop = self.finish(then, writes, &mut turn);
+            stop = self.finish(next, writes, &mut turn);
         }
         if self.session.script.is_some() {
             let mut dispatch = self.dispatch(&mut turn);
-            let (then, writes) = (dispatch.resume_script(), dispatch.has_run_write);
+            let (next, writes) = (dispatch.resume_script(), dispatch.has_run_write);
             // Clients that have waited for the script go before the next request of this one.
-            stop = self.finish(then, writes, &mut turn).or(Some(Stop::LimitReached));
+            stop = self.finish(next, writes, &mut turn).or(Some(Stop::LimitReached));
         }
         let mut requests = 0;
         let stop = loop {
@@ -151,24 +151,25 @@ impl<'c> Run<'c> {
                         break Stop::TenantBacklogged;
                     }
                     let mut dispatch = self.dispatch(&mut turn);
-                    let (then, writes) = (dispatch.request(args), dispatch.has_run_write);
+                    let (next, writes) = (dispatch.request(args), dispatch.has_run_write);
                     if !is_admitted && self.session.has_logged_in() {
                         self.replica.frontend.clients.admit(self.client);
                     }
-                    match then {
-                        Then::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
-                        Then::AwaitWakeUp => break Stop::AwaitsWakeUp,
-                        Then::AwaitUnpause => {
+                    match next {
+                        Next::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
+                        Next::AwaitWakeUp => break Stop::AwaitsWakeUp,
+                        Next::AwaitUnpause => {
                             break Stop::AwaitsUnpause {
                                 request_bytes: consumed,
                             };
                         }
-                        Then::AwaitShard => break Stop::AwaitsShard,
-                        Then::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
-                        Then::GoOn | Then::Close | Then::Block | Then::Pause | Then::RunQueue | Then::RunScript => {}
+                        Next::AwaitShard => break Stop::AwaitsShard,
+                        Next::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
+                        Next::Continue | Next::Close | Next::Block | Next::Pause | Next::RunQueue | Next::RunScript => {
+                        }
                     }
                     input_bytes += consumed;
-                    stop = self.finish(then, writes, &mut turn);
+                    stop = self.finish(next, writes, &mut turn);
                 }
                 // A web page may have sent this through a browser. It gets no reply, so that it learns nothing.
                 Err(error @ (RequestError::Http | RequestError::Tls)) => {
@@ -217,14 +218,14 @@ impl<'c> Run<'c> {
     }
 
     /// Ends a reply, records its timing, and delivers the messages of its request. Returns the reason to end the turn, if there is one.
-    fn finish(&mut self, then: Then, writes: bool, turn: &mut Turn<'c>) -> Option<Stop> {
+    fn finish(&mut self, next: Next, writes: bool, turn: &mut Turn<'c>) -> Option<Stop> {
         let hold = turn.take_hold();
         if hold.is_some() {
             self.replica.tallies.replies_held.update(|count| count + 1);
         }
         let timed = Timed::one(self.waits_since.unwrap_or(turn.now()), writes);
         let may_leave = self.output.end_reply(hold, turn.now(), timed);
-        if may_leave && !matches!(then, Then::Block | Then::Pause) {
+        if may_leave && !matches!(next, Next::Block | Next::Pause) {
             self.replica.tallies.replied(timed, turn.looked_at());
         }
         // A message may depend on any earlier request of this client.
@@ -236,17 +237,17 @@ impl<'c> Run<'c> {
         for push in self.session.take_pushes(self.client) {
             self.output.push(&push, self.session.protocol, turn.now());
         }
-        match then {
-            Then::Block => Some(Stop::Blocked),
-            Then::Pause => Some(Stop::Scripting),
-            Then::Close => Some(Stop::Closing),
-            Then::GoOn
-            | Then::RunQueue
-            | Then::RunScript
-            | Then::AwaitShard
-            | Then::AwaitUnpause
-            | Then::AwaitWakeUp
-            | Then::AwaitMemory { .. } => None,
+        match next {
+            Next::Block => Some(Stop::Blocked),
+            Next::Pause => Some(Stop::Scripting),
+            Next::Close => Some(Stop::Closing),
+            Next::Continue
+            | Next::RunQueue
+            | Next::RunScript
+            | Next::AwaitShard
+            | Next::AwaitUnpause
+            | Next::AwaitWakeUp
+            | Next::AwaitMemory { .. } => None,
         }
     }
 

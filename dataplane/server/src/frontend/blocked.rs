@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::rc::Rc;
 
 use tenure_engine::command::{Command, Wait};
-use tenure_engine::{Args, DatabaseNumber, Lookups, OwnedArgs, Position, Protocol};
+use tenure_engine::{Args, DatabaseNumber, KeyPosition, Lookups, OwnedArgs, Protocol};
 use tenure_ownership::Ticket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ pub(crate) struct BlockedRequest {
     /// Name of the type that the command needs, or [`ANY_CHANGE`].
     type_name: &'static str,
     /// Keys with their places among the arguments.
-    keys: BTreeMap<Position, usize>,
+    keys: BTreeMap<KeyPosition, usize>,
     deadline: Option<Instant>,
     /// Whether its turn had come, but there was too little space for its change or its reply.
     is_postponed: Cell<bool>,
@@ -69,7 +69,7 @@ pub(crate) struct Blocked {
 struct Queues {
     requests: BTreeMap<u64, Rc<BlockedRequest>>,
     /// Numbers of the requests by key and by the type that they need.
-    by_key: BTreeSet<(Position, &'static str, u64)>,
+    by_key: BTreeSet<(KeyPosition, &'static str, u64)>,
     by_deadline: BTreeSet<(Instant, u64)>,
     /// Changed keys whose clients were not served yet.
     changed: ChangedKeys,
@@ -95,8 +95,8 @@ impl Queues {
 /// clients that are blocked on the key.
 #[derive(Debug, Default)]
 struct ChangedKeys {
-    order: VecDeque<Position>,
-    keys: BTreeSet<Position>,
+    order: VecDeque<KeyPosition>,
+    keys: BTreeSet<KeyPosition>,
 }
 
 impl ChangedKeys {
@@ -104,11 +104,11 @@ impl ChangedKeys {
         self.order.is_empty()
     }
 
-    fn extend<'a>(&mut self, keys: impl Iterator<Item = &'a Position>) {
+    fn extend<'a>(&mut self, keys: impl Iterator<Item = &'a KeyPosition>) {
         self.order.extend(keys.filter(|key| self.keys.insert(**key)));
     }
 
-    fn pop_front(&mut self) -> Option<Position> {
+    fn pop_front(&mut self) -> Option<KeyPosition> {
         let key = self.order.pop_front()?;
         self.keys.take(&key)
     }
@@ -140,7 +140,7 @@ impl BlockedRequest {
     }
 
     /// Returns the key with this position.
-    pub(crate) fn key(&self, position: Position) -> Option<&[u8]> {
+    pub(crate) fn key(&self, position: KeyPosition) -> Option<&[u8]> {
         self.args.as_args().get(*self.keys.get(&position)?)
     }
 }
@@ -171,7 +171,7 @@ impl Blocked {
         args: Args<'_>,
         protocol: Protocol,
         wait: Wait,
-        position: impl Fn(&[u8]) -> Position,
+        position: impl Fn(&[u8]) -> KeyPosition,
     ) -> Rc<BlockedRequest> {
         let mut queues = self.queues.borrow_mut();
         let number = queues.next_number;
@@ -267,7 +267,7 @@ impl Blocked {
         // SWAPDB may have brought values to any of the keys.
         queues.all_changed |= written.all;
         let Queues { by_key, changed, .. } = &mut *queues;
-        let is_awaited = |key: Position| by_key.range((key, "", 0)..).next().is_some_and(|next| next.0 == key);
+        let is_awaited = |key: KeyPosition| by_key.range((key, "", 0)..).next().is_some_and(|next| next.0 == key);
         changed.extend(written.keys.iter().filter(|key| is_awaited(**key)));
     }
 
@@ -300,7 +300,7 @@ impl Blocked {
     }
 
     /// Returns the next changed key, with a request that is blocked on it.
-    pub(crate) fn next_changed(&self) -> Option<(Position, Rc<BlockedRequest>)> {
+    pub(crate) fn next_changed(&self) -> Option<(KeyPosition, Rc<BlockedRequest>)> {
         let mut queues = self.queues.borrow_mut();
         loop {
             if queues.changed.is_empty() && std::mem::take(&mut queues.all_changed) {
@@ -318,7 +318,7 @@ impl Blocked {
     /// Returns the first request after another one that can be served by a value of this type at a key, or by its absence.
     pub(crate) fn next_on(
         &self,
-        key: Position,
+        key: KeyPosition,
         type_name: Option<&'static str>,
         after: Option<&BlockedRequest>,
     ) -> Option<Rc<BlockedRequest>> {

@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use tenure_engine::{Lookups, Position};
+use tenure_engine::{KeyPosition, Lookups};
 
 use super::Frontend;
 
@@ -14,7 +14,7 @@ use super::Frontend;
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     /// Flags by key, and by their addresses.
-    keys: BTreeMap<(Position, usize), Rc<Cell<bool>>>,
+    keys: BTreeMap<(KeyPosition, usize), Rc<Cell<bool>>>,
 }
 
 impl Watches {
@@ -31,7 +31,7 @@ impl Watches {
         if written.all {
             return self.touch_all();
         }
-        let flags_of = |key: &Position| self.keys.range((*key, 0)..=(*key, usize::MAX));
+        let flags_of = |key: &KeyPosition| self.keys.range((*key, 0)..=(*key, usize::MAX));
         // One command can write a key a million times, and thousands of clients can watch it.
         let watched: BTreeSet<_> = written
             .keys
@@ -79,14 +79,14 @@ impl Watch {
     }
 
     /// Adds a key.
-    pub(crate) fn add(&mut self, key: Position) {
+    pub(crate) fn add(&mut self, key: KeyPosition) {
         let flags = &mut self.table.borrow_mut().keys;
         if flags.insert(self.entry(key), Rc::clone(&self.touched)).is_none() {
             self.keys.keys.push(key);
         }
     }
 
-    fn entry(&self, key: Position) -> (Position, usize) {
+    fn entry(&self, key: KeyPosition) -> (KeyPosition, usize) {
         (key, Rc::as_ptr(&self.touched).addr())
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct SessionCommand {
 }
 
 /// Function that executes a command. If it fails, its partial reply is dropped and the client receives the error.
-pub(crate) type SessionRun = fn(&mut SessionCall<'_, '_>) -> Result<Then, SessionError>;
+pub(crate) type SessionRun = fn(&mut SessionCall<'_, '_>) -> Result<Next, SessionError>;
 
 /// Arguments and context of one call of a session command.
 pub(crate) struct SessionCall<'a, 'r> {
@@ -58,9 +58,9 @@ impl SessionCall<'_, '_> {
 
 /// Next step of the connection after a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Then {
+pub(crate) enum Next {
     /// Run the next request.
-    GoOn,
+    Continue,
     /// Close the connection after the reply is sent.
     Close,
     /// Run no further request until keys have changed: the request is [`Session::blocked`]. Its reply so far is dropped.
@@ -82,12 +82,12 @@ pub(crate) enum Then {
     Pause,
 }
 
-impl Then {
+impl Next {
     /// Whether the request stays in the input, as if it hadn't arrived yet.
     pub(crate) fn retries(self) -> bool {
         match self {
             Self::AwaitShard | Self::AwaitWakeUp | Self::AwaitUnpause | Self::AwaitMemory { .. } => true,
-            Self::GoOn | Self::Close | Self::Block | Self::RunQueue | Self::RunScript | Self::Pause => false,
+            Self::Continue | Self::Close | Self::Block | Self::RunQueue | Self::RunScript | Self::Pause => false,
         }
     }
 }

@@ -12,10 +12,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_engine::command::{BorrowedSpec, Flags};
-use tenure_engine::{Args, CommandError, Position, Protocol, Reply};
+use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
 
-use super::{KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
+use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
 use crate::client::{Client, MonitorLine};
 use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
@@ -50,7 +50,7 @@ pub(crate) struct Dispatch<'a, 'r> {
 
 impl Dispatch<'_, '_> {
     /// Runs a request and appends its reply to the output.
-    pub(crate) fn request(&mut self, args: Args<'_>) -> Then {
+    pub(crate) fn request(&mut self, args: Args<'_>) -> Next {
         if self.session.replies == Replies::SkipNext {
             self.session.replies = Replies::Skipping;
         }
@@ -58,25 +58,25 @@ impl Dispatch<'_, '_> {
         let outcome = self
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
-        let then = self.finish(start, outcome);
-        if !then.retries() {
+        let next = self.finish(start, outcome);
+        if !next.retries() {
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
-        then
+        next
     }
 
     /// Writes the reply of the blocked request, if its wait has ended.
-    pub(crate) fn blocked(&mut self) -> Then {
+    pub(crate) fn blocked(&mut self) -> Next {
         let Some(request) = self.session.blocked.clone() else {
-            return Then::GoOn;
+            return Next::Continue;
         };
         self.replica.frontend.blocked.resume(&request);
         self.serve_blocked();
         let Some(outcome) = request.take_outcome() else {
             // Nobody is served while a script is paused, and its client may never continue it.
             self.turn.wake_after_script(self.client);
-            return Then::Block;
+            return Next::Block;
         };
         self.session.blocked = None;
         self.has_run_write |= request.command.spec.flags.may_write();
@@ -85,20 +85,20 @@ impl Dispatch<'_, '_> {
             Outcome::Served { reply, hold } => {
                 reply.iter().for_each(|chunk| self.output.put(chunk));
                 self.turn.hold_until(hold);
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             Outcome::TimedOut => {
                 let name = request.command.spec.name;
                 self.replica.statistics.count(name, Duration::ZERO, false);
                 self.client.commands.update(|count| count + 1);
                 Writer::new(self.output, request.protocol, usize::MAX).null_array();
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             // Libraries connect again after a closed connection, but some treat this error as fatal. A Celery worker exits.
-            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Then::Close),
+            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Next::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
         };
         self.finish(start, outcome)
@@ -135,7 +135,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Returns the type of the value at a position for which a request waits.
-    fn type_at(&mut self, position: Position, request: &BlockedRequest) -> Option<&'static str> {
+    fn type_at(&mut self, position: KeyPosition, request: &BlockedRequest) -> Option<&'static str> {
         let entry = self.turn.image().keyspace().get(position, request.key(position)?)?;
         Some(entry.value().type_name())
     }
@@ -222,18 +222,18 @@ impl Dispatch<'_, '_> {
     }
 
     /// Takes a request through its checks and waits, and runs or queues it. After a wait it starts again at the first step.
-    fn answer(&mut self, args: Args<'_>) -> Result<Then, Rejection> {
+    fn answer(&mut self, args: Args<'_>) -> Result<Next, Rejection> {
         let Some(name) = args.get(0) else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         if self.turn.standing() != Standing::Primary && self.client.is_told() {
             // Without a reply: the client has not moved in time, and an error would keep it here.
-            return Ok(Then::Close);
+            return Ok(Next::Close);
         }
         // 1. Find the command.
         let command = match self.find(name, args) {
             Ok(Some(command)) => command,
-            Ok(None) => return Ok(Then::Close),
+            Ok(None) => return Ok(Next::Close),
             Err(rejection) => return Err(self.reject(None, rejection)),
         };
         self.client.info.borrow_mut().command = command.name();
@@ -245,7 +245,7 @@ impl Dispatch<'_, '_> {
         // 2. Wait for the shard. Before the checks, because they would refuse what it can answer afterwards.
         match self.await_shard(&command, args) {
             Ok(None) => {}
-            Ok(Some(then)) => return Ok(then),
+            Ok(Some(next)) => return Ok(next),
             Err(busy) => return Err(self.reject(Some(&command), busy.into())),
         }
         // 3. Check the request.
@@ -255,12 +255,12 @@ impl Dispatch<'_, '_> {
         };
         // 4. Wait for the end of a pause. After the checks, so that errors don't wait, as in Redis.
         if self.awaits_unpause(&command) {
-            return Ok(Then::AwaitUnpause);
+            return Ok(Next::AwaitUnpause);
         }
         // 5. Queue or run the command.
         if self.session.transaction.is_some() && !command.spec().flags.has(Flags::NOT_QUEUED) {
             return match self.queue(command.clone(), slots, args) {
-                Ok(()) => Ok(Then::GoOn),
+                Ok(()) => Ok(Next::Continue),
                 Err(rejection) => Err(self.reject(Some(&command), rejection)),
             };
         }
@@ -301,15 +301,15 @@ impl Dispatch<'_, '_> {
     }
 
     /// Runs a command, and for EXEC the queued commands. Records it, and shows it to monitors.
-    fn run_timed(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
+    fn run_timed(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         let (began, before) = (self.turn.looked_at(), self.output.len());
         let spec = command.spec();
         self.has_run_write |= spec.flags.may_write();
         let allowed = self.routes.check_mode(&spec).map_err(Rejection::from);
         let mut outcome = allowed.and_then(|()| self.run(command, args));
         let (runs_queue, runs_script) = (
-            matches!(outcome, Ok(Then::RunQueue)),
-            matches!(outcome, Ok(Then::RunScript)),
+            matches!(outcome, Ok(Next::RunQueue)),
+            matches!(outcome, Ok(Next::RunScript)),
         );
         if runs_queue {
             outcome = self.run_queue();
@@ -328,9 +328,9 @@ impl Dispatch<'_, '_> {
             took = self.turn.looked_at().elapsed_since(began);
         }
         match &outcome {
-            Ok(then) if then.retries() => return outcome,
+            Ok(next) if next.retries() => return outcome,
             // Recorded when it ends.
-            Ok(Then::Block | Then::Pause) => {}
+            Ok(Next::Block | Next::Pause) => {}
             Ok(_) => self.record(&self.execution(&spec, args, took, reply_bytes)),
             Err(rejection) if self.retry(rejection).is_some() => return outcome,
             Err(rejection) if rejection.is_failure() => self.record(&Execution {
@@ -394,7 +394,7 @@ impl Dispatch<'_, '_> {
         self.output.put_error(text);
     }
 
-    fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
+    fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         self.turn.image().select(self.session.database);
         let protocol = self.protocol_of_reply(command, args);
         let mut output_bytes_max = self
@@ -417,13 +417,13 @@ impl Dispatch<'_, '_> {
                 let wait = self.turn.run(command, args, &mut reply)?;
                 reply.check_length().map_err(Refusal::Command)?;
                 let Some(wait) = wait.filter(|_| !self.session.runs_queue) else {
-                    return Ok(Then::GoOn);
+                    return Ok(Next::Continue);
                 };
                 let keyspace = self.turn.image().keyspace();
                 let position = |key: &[u8]| keyspace.position(key);
                 let blocked = &self.replica.frontend.blocked;
                 self.session.blocked = Some(blocked.add(self.client, command, args, protocol, wait, position));
-                Ok(Then::Block)
+                Ok(Next::Block)
             }
             Registered::Plugin(command) => {
                 let to = ReplyTo {
@@ -432,7 +432,7 @@ impl Dispatch<'_, '_> {
                     output_bytes_max,
                 };
                 self.turn.run_plugin(command, args, to)?;
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             Registered::Session(command) => {
                 let mut reply = Writer::new(self.output, protocol, output_bytes_max);
@@ -445,7 +445,7 @@ impl Dispatch<'_, '_> {
                     table: self.table,
                     reply: &mut reply,
                 });
-                let outcome = outcome.and_then(|then| Ok(reply.check_length().map(|()| then)?));
+                let outcome = outcome.and_then(|next| Ok(reply.check_length().map(|()| next)?));
                 self.session.update_info(&mut self.client.info.borrow_mut());
                 Ok(outcome?)
             }
@@ -473,14 +473,14 @@ impl Dispatch<'_, '_> {
     }
 
     /// Runs the queued commands after the header that EXEC wrote. An error means that all of them were undone.
-    fn run_queue(&mut self) -> Result<Then, Rejection> {
+    fn run_queue(&mut self) -> Result<Next, Rejection> {
         let Some(transaction) = self.session.transaction.take() else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         if !self.turn.is_undoable() && self.may_outgrow_output(&transaction) && !transaction.has_plugins() {
             self.turn.begin_undoable();
         }
-        let mut outcome = Ok(Then::GoOn);
+        let mut outcome = Ok(Next::Continue);
         let database = self.session.database;
         self.session.runs_queue = true;
         for queued in transaction.queue() {
@@ -490,7 +490,7 @@ impl Dispatch<'_, '_> {
             }
             let start = self.output.len();
             match self.run_timed(&queued.command, transaction.args(queued)) {
-                Ok(Then::Close) => outcome = Ok(Then::Close),
+                Ok(Next::Close) => outcome = Ok(Next::Close),
                 Ok(_) => {}
                 Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {
                     outcome = Err(error);
@@ -526,13 +526,13 @@ impl Dispatch<'_, '_> {
     }
 
     /// Replaces the partial reply of a failed command by its error, and drops a reply that the client has turned off.
-    pub(super) fn finish(&mut self, start: usize, outcome: Result<Then, Rejection>) -> Then {
-        let then = outcome.unwrap_or_else(|rejection| {
+    pub(super) fn finish(&mut self, start: usize, outcome: Result<Next, Rejection>) -> Next {
+        let next = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
             self.write_error(&rejection.text());
-            Then::GoOn
+            Next::Continue
         });
-        let runs_again = then.retries() || matches!(then, Then::Block | Then::Pause);
+        let runs_again = next.retries() || matches!(next, Next::Block | Next::Pause);
         match self.session.replies {
             Replies::On | Replies::SkipNext => {}
             Replies::Off => self.output.truncate(start),
@@ -547,6 +547,6 @@ impl Dispatch<'_, '_> {
         } else if self.session.transaction.is_none() {
             self.client.info.borrow_mut().end_caching();
         }
-        then
+        next
     }
 }

@@ -13,7 +13,7 @@ use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, Scr
 use tenure_types::TenantCode;
 use tracing::debug;
 
-use super::{Dispatch, Found, KeySlots, Registered, Rejection, SessionCall, SessionError, Then};
+use super::{Dispatch, Found, KeySlots, Next, Registered, Rejection, SessionCall, SessionError};
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
@@ -236,9 +236,9 @@ impl Dispatch<'_, '_> {
     }
 
     /// Runs the script that the session has begun, until it ends or pauses.
-    pub(super) fn run_script(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
+    pub(super) fn run_script(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         let Some(mut script) = self.session.script.take() else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         let _inside = Inside::enter(self.routes.cluster().tenant, TenantCode::Scripts);
         let in_transaction = self.session.runs_queue;
@@ -269,7 +269,7 @@ impl Dispatch<'_, '_> {
             };
             self.turn.pause_script(self.client, &info);
             self.session.script = Some(script);
-            return Ok(Then::Pause);
+            return Ok(Next::Pause);
         };
         drop(script);
         self.replica.scripts.clean_up();
@@ -284,7 +284,7 @@ impl Dispatch<'_, '_> {
             }
             self.turn.end_script();
         }
-        outcome.map(|()| Then::GoOn)
+        outcome.map(|()| Next::Continue)
     }
 
     /// Runs a script for one slice, and writes its reply if it ends. Returns `None` if it has paused.
@@ -324,7 +324,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Continues the paused script of this client.
-    pub(crate) fn resume_script(&mut self) -> Then {
+    pub(crate) fn resume_script(&mut self) -> Next {
         let start = self.output.len();
         let outcome = match self.turn.resume_script(self.client) {
             Ok(()) => self.run_resumed(),
@@ -333,15 +333,15 @@ impl Dispatch<'_, '_> {
                 Err(SessionError::ScriptEnded(end).into())
             }
         };
-        let then = self.finish(start, outcome);
+        let next = self.finish(start, outcome);
         self.serve_blocked();
-        then
+        next
     }
 
-    fn run_resumed(&mut self) -> Result<Then, Rejection> {
+    fn run_resumed(&mut self) -> Result<Next, Rejection> {
         let script = self.session.script.as_ref();
         let Some((command, args)) = script.and_then(|script| script.request.clone()) else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         self.has_run_write |= command.spec().flags.may_write();
         let before = script.map_or(Duration::ZERO, |script| script.took);

@@ -16,7 +16,7 @@ use crate::manifest::Manifest;
 use crate::names::SnapshotName;
 use crate::objects::ObjectError;
 use crate::pipe::{self, Checksum, PieceWriter};
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::replay::Data;
 
 /// Metadata of a snapshot that has not been written yet.
@@ -27,7 +27,7 @@ pub(crate) struct Draft {
     pub(crate) cluster: String,
     pub(crate) shard: String,
     pub(crate) slots: Vec<RangeInclusive<u16>>,
-    pub(crate) position: Position,
+    pub(crate) position: LogPosition,
     pub(crate) begun_at: WallTime,
     pub(crate) appended_bytes: u64,
     pub(crate) begins_with_data: bool,

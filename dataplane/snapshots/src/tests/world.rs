@@ -20,7 +20,7 @@ use tenure_wire::control_v1 as wire;
 
 use super::faults::{Faulty, splitmix};
 use crate::objects::RetryPolicy;
-use crate::position::Position;
+use crate::position::LogPosition;
 use crate::{LoadError, Loaded, Snapshotter, SnapshotterOptions, Store};
 
 pub(super) const RETRY_POLICY: RetryPolicy = RetryPolicy {
@@ -175,17 +175,17 @@ impl World {
     }
 
     /// Loads a stream like a data node: the newest snapshot, then the log.
-    async fn read(&self, stream: StreamId) -> (Image, Position) {
+    async fn read(&self, stream: StreamId) -> (Image, LogPosition) {
         let loaded = self.clean.newest(stream, OPTIONS).await.unwrap();
         let (mut image, mut position) = match loaded {
             Some(loaded) => {
-                let position = Position {
+                let position = LogPosition {
                     tail: loaded.manifest.lsn,
                     chain: loaded.manifest.chain,
                 };
                 (loaded.image, position)
             }
-            None => (Image::new(OPTIONS), Position::start_of(stream)),
+            None => (Image::new(OPTIONS), LogPosition::start_of(stream)),
         };
         let tail = self.status(stream).await.description.tail;
         let mut tailing = self.log.tail(stream, Lsn::after(position.tail).unwrap());
@@ -251,7 +251,7 @@ pub(super) struct Writer {
     stream: StreamId,
     incarnation: Incarnation,
     epoch: Epoch,
-    position: Position,
+    position: LogPosition,
     image: Image,
     pub(super) engine_version: EngineVersion,
     /// Time of each record, with the digest of the data after it.
@@ -281,7 +281,7 @@ impl Writer {
             stream,
             incarnation,
             epoch: granted.epoch,
-            position: Position::start_of(stream),
+            position: LogPosition::start_of(stream),
             image: Image::new(OPTIONS),
             engine_version: EngineVersion::new(1),
             moments: Vec::new(),

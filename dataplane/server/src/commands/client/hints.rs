@@ -6,7 +6,7 @@
 use tenure_engine::command::{newer, specs};
 
 use crate::commands::argument::{is, one_of};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const CAPA: SessionCommand = SessionCommand::new(
     newer::CLIENT_CAPA.doc(
@@ -16,7 +16,7 @@ pub(super) const CAPA: SessionCommand = SessionCommand::new(
     |call| {
         call.client.info.borrow_mut().follows_redirects |= call.args.from(2).iter().any(|word| is(word, "redirect"));
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -27,7 +27,7 @@ pub(super) const NO_EVICT: SessionCommand = SessionCommand::new(
     ),
     |call| {
         call.client.info.borrow_mut().no_evict = answer_switch(call)?;
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -39,7 +39,7 @@ pub(super) const NO_TOUCH: SessionCommand = SessionCommand::new(
     |call| {
         call.turn.no_touch = answer_switch(call)?;
         call.client.info.borrow_mut().no_touch = call.turn.no_touch;
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -7,40 +7,40 @@ use tenure_engine::command::specs;
 use super::filter::select;
 use crate::client::{Client, End};
 use crate::commands::argument::to_text;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const KILL: SessionCommand = SessionCommand::new(
     specs::CLIENT_KILL.doc("Closes connections.", "O(N) for N connections"),
     kill,
 );
 
-fn kill(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn kill(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.args.len() == 3 {
         let address = to_text(&call.args[2]);
         let victim = call.replica.frontend.clients.list();
         let victim = victim.iter().find(|client| client.address.to_string() == address);
-        let then = end(call, victim.ok_or(SessionError::NoSuchClient)?);
+        let next = end(call, victim.ok_or(SessionError::NoSuchClient)?);
         call.reply.ok();
-        return Ok(then);
+        return Ok(next);
     }
     let victims = select(call, true)?;
-    let mut then = Then::GoOn;
+    let mut next = Next::Continue;
     for victim in &victims {
-        if end(call, victim) == Then::Close {
-            then = Then::Close;
+        if end(call, victim) == Next::Close {
+            next = Next::Close;
         }
     }
     call.reply.integer(i64::try_from(victims.len()).unwrap_or(i64::MAX));
-    Ok(then)
+    Ok(next)
 }
 
 /// Closes a connection. The caller's own connection is closed after the reply is sent.
-fn end(call: &SessionCall<'_, '_>, victim: &Rc<Client>) -> Then {
+fn end(call: &SessionCall<'_, '_>, victim: &Rc<Client>) -> Next {
     if Rc::ptr_eq(victim, call.client) {
-        return Then::Close;
+        return Next::Close;
     }
     victim.end(End::Killed);
-    Then::GoOn
+    Next::Continue
 }
 
 #[cfg(test)]
@@ -71,10 +71,10 @@ mod tests {
     fn the_callers_connection_is_skipped_unless_requested() {
         let mut server = Server::new();
         server.check(&[("CLIENT KILL ID 7", "(integer) 0")]);
-        assert_eq!(server.then, Then::GoOn);
+        assert_eq!(server.next, Next::Continue);
         server.check(&[("CLIENT KILL ID 7 SKIPME no", "(integer) 1")]);
-        assert_eq!(server.then, Then::Close);
+        assert_eq!(server.next, Next::Close);
         server.check(&[("CLIENT KILL 127.0.0.1:50007", "OK")]);
-        assert_eq!(server.then, Then::Close);
+        assert_eq!(server.next, Next::Close);
     }
 }

@@ -8,19 +8,19 @@ use tenure_types::BootTime;
 use super::filter::{Type, select};
 use super::tracking::redirect;
 use crate::client::{Client, TrackingMode};
-use crate::session::{DEFAULT_USER, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{DEFAULT_USER, Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const LIST: SessionCommand = SessionCommand::new(
     specs::CLIENT_LIST.doc("Lists the connections to this node.", "O(N) for N connections"),
     list,
 );
 
-fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn list(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let wanted = select(call, false)?;
     let now = call.turn.now();
     let lines: String = wanted.iter().map(|client| line(client, now)).collect();
     call.reply.verbatim("txt", lines.as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 pub(super) const INFO: SessionCommand = SessionCommand::new(
@@ -28,7 +28,7 @@ pub(super) const INFO: SessionCommand = SessionCommand::new(
     |call| {
         call.reply
             .verbatim("txt", line(call.client, call.turn.now()).as_bytes());
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

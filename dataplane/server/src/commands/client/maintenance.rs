@@ -5,7 +5,7 @@ use tenure_engine::command::{Arity, Spec, specs};
 
 use crate::client::Notifications;
 use crate::commands::argument::{is, one_of};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 /// Kinds of addresses that a client can ask for. A cluster has only one, so they make no difference.
 const ENDPOINT_TYPES: [&str; 4] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn"];
@@ -20,7 +20,7 @@ pub(super) const MAINT_NOTIFICATIONS: SessionCommand = SessionCommand::new(
     set,
 );
 
-fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let is_on = one_of(&call.args[2], "on", "off")?;
     let has_address = match call.args.from(3).iter().take(3).collect::<Vec<_>>()[..] {
         [] => true,
@@ -37,7 +37,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         is_tracking: info.tracker.as_ref().is_some_and(|tracker| tracker.redirect.is_none()),
     });
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use tenure_engine::command::specs;
 
 use crate::commands::argument::{is, to_text};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 /// Maximum length of a name, in bytes. Redis only limits the request.
 const BYTES_MAX: usize = 1024;
@@ -16,7 +16,7 @@ pub(super) const SETNAME: SessionCommand = SessionCommand::new(
         check_name("Client names", name)?;
         call.client.info.borrow_mut().name = name.into();
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -25,7 +25,7 @@ pub(super) const GETNAME: SessionCommand = SessionCommand::new(
     |call| {
         let name = &*call.client.info.borrow().name;
         call.reply.bulk_or_null(Some(name).filter(|name| !name.is_empty()));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -34,7 +34,7 @@ pub(super) const SETINFO: SessionCommand = SessionCommand::new(
     set_info,
 );
 
-fn set_info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn set_info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let (attribute, value) = (&call.args[2], &call.args[3]);
     if is(attribute, "lib-name") {
         check_name("lib-name", value)?;
@@ -47,7 +47,7 @@ fn set_info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         return Err(SessionError::UnknownAttribute { option });
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Checks a name. `what` is the name of the attribute, for the error.

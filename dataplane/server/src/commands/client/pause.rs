@@ -7,7 +7,7 @@ use tenure_ownership::Standing;
 use crate::commands::argument::{is, timeout, to_text};
 use crate::frontend::Paused;
 use crate::replica::Refusal;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PAUSE: SessionCommand = SessionCommand::new(
     specs::CLIENT_PAUSE.doc(
@@ -25,11 +25,11 @@ pub(super) const UNPAUSE: SessionCommand = SessionCommand::new(
     |call| {
         call.replica.frontend.unpause();
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
-fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn pause(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let paused = match call.args.get(3) {
         _ if call.args.len() > 4 => {
             let (command, subcommand) = ("CLIENT", to_text(&call.args[1]));
@@ -50,5 +50,5 @@ fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     // Once the client has the reply, all earlier writes are committed.
     call.turn.look_at_all();
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

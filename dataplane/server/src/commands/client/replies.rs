@@ -4,7 +4,7 @@ use tenure_engine::CommandError;
 use tenure_engine::command::{Flags, specs};
 
 use crate::commands::argument::is;
-use crate::session::{Replies, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Replies, SessionCall, SessionCommand, SessionError};
 
 pub(super) const REPLY: SessionCommand = SessionCommand::new(
     // As in Valkey. In a transaction of Redis, it leaves the reply of EXEC with too few elements.
@@ -14,7 +14,7 @@ pub(super) const REPLY: SessionCommand = SessionCommand::new(
     reply,
 );
 
-fn reply(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn reply(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let mode = &call.args[2];
     if is(mode, "on") {
         call.session.replies = Replies::On;
@@ -28,7 +28,7 @@ fn reply(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     } else {
         return Err(CommandError::Syntax.into());
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

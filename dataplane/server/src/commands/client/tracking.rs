@@ -6,7 +6,7 @@ use tenure_engine::command::specs;
 use crate::client::{PREFIX_BYTES, Tracker, TrackingMode};
 use crate::commands::argument::{integer, is, one_of, to_text};
 use crate::layout::limit;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then, TrackingError};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, TrackingError};
 use crate::tracking::PREFIXES_MAX;
 
 pub(super) const TRACKING: SessionCommand = SessionCommand::new(
@@ -28,7 +28,7 @@ struct Options<'a> {
     noloop: bool,
 }
 
-fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let options = Options::parse(call)?;
     if one_of(&call.args[2], "on", "off")? {
         check_room(call, options.prefixes.len())?;
@@ -38,7 +38,7 @@ fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.replica.frontend.tracking.disable(call.client);
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Checks that a client can add this many prefixes. A short request could otherwise take 20 times its size.
@@ -146,7 +146,7 @@ pub(super) const CACHING: SessionCommand = SessionCommand::new(
         }
         tracker.has_caching = true;
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -158,7 +158,7 @@ pub(super) const GETREDIR: SessionCommand = SessionCommand::new(
     |call| {
         call.reply
             .integer(redirect(call.client.info.borrow().tracker.as_deref()));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -186,7 +186,7 @@ pub(super) const TRACKINGINFO: SessionCommand = SessionCommand::new(
         call.reply.array(tracker.map_or(0, |tracker| tracker.prefixes().len()));
         let prefixes = tracker.into_iter().flat_map(Tracker::prefixes);
         prefixes.for_each(|prefix| call.reply.bulk(prefix));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -4,7 +4,7 @@ use tenure_engine::command::specs;
 
 use crate::commands::argument::{integer, is, to_text};
 use crate::frontend::Outcome;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const UNBLOCK: SessionCommand = SessionCommand::new(
     specs::CLIENT_UNBLOCK.doc(
@@ -14,7 +14,7 @@ pub(super) const UNBLOCK: SessionCommand = SessionCommand::new(
     unblock,
 );
 
-fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let outcome = match call.args.get(3) {
         _ if call.args.len() > 4 => {
             let (command, subcommand) = ("CLIENT", to_text(&call.args[1]));
@@ -28,7 +28,7 @@ fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let id = u64::try_from(integer(&call.args[2])?).unwrap_or(0);
     let was_blocked = call.replica.frontend.blocked.finish_client(id, outcome);
     call.reply.integer(i64::from(was_blocked));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use tenure_ownership::Standing;
 use tenure_types::Epoch;
 
 use super::view::View;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const INFO: SessionCommand = SessionCommand::new(
     specs::CLUSTER_INFO
@@ -16,7 +16,7 @@ pub(super) const INFO: SessionCommand = SessionCommand::new(
     info,
 );
 
-fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     let state = match call.turn.standing() {
         Standing::Primary | Standing::Replica => "ok",
@@ -59,7 +59,7 @@ fn info(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         let _ = write!(text, "{name}:0\r\n");
     }
     call.reply.verbatim("txt", text.as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

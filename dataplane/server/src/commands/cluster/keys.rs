@@ -6,13 +6,13 @@ use tenure_engine::command::{Flags, Spec, specs};
 use tenure_engine::{Slot, key_slot};
 
 use crate::commands::argument::integer;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const KEYSLOT: SessionCommand = SessionCommand::new(
     specs::CLUSTER_KEYSLOT.doc("Returns the hash slot of a key.", "O(N) for N bytes"),
     |call| {
         call.reply.integer(i64::from(key_slot(&call.args[2]).get()));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -26,12 +26,12 @@ pub(super) const COUNTKEYSINSLOT: SessionCommand = SessionCommand::new(
     count_keys,
 );
 
-fn count_keys(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn count_keys(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let slot = slot(&call.args[2])?.ok_or(SessionError::InvalidSlot)?;
     call.turn.look_at_all();
     let count = call.turn.image().keyspace().selected().count_in_slot(slot);
     call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 pub(super) const GETKEYSINSLOT: SessionCommand = SessionCommand::new(
@@ -44,7 +44,7 @@ pub(super) const GETKEYSINSLOT: SessionCommand = SessionCommand::new(
     get_keys,
 );
 
-fn get_keys(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn get_keys(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let slot = slot(&call.args[2])?;
     let count = usize::try_from(integer(&call.args[3])?);
     let (Some(slot), Ok(count)) = (slot, count) else {
@@ -61,7 +61,7 @@ fn get_keys(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     });
     call.reply.array(keys.len());
     keys.iter().for_each(|key| call.reply.bulk(key));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 /// Parses a slot. `None` if there is no slot with this number.

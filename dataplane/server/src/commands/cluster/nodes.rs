@@ -8,7 +8,7 @@ use tenure_engine::command::{Flags, specs};
 
 use super::view::{Member, View, ranges};
 use crate::commands::argument::to_text;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const NODES: SessionCommand = SessionCommand::new(
     specs::CLUSTER_NODES
@@ -17,12 +17,12 @@ pub(super) const NODES: SessionCommand = SessionCommand::new(
     nodes,
 );
 
-fn nodes(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn nodes(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     let members = view.all_members();
     let lines: String = members.iter().map(|member| line(&view, member) + "\n").collect();
     call.reply.verbatim("txt", lines.as_bytes());
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 pub(super) const REPLICAS: SessionCommand = SessionCommand::new(
@@ -35,7 +35,7 @@ pub(super) const SLAVES: SessionCommand = SessionCommand::new(
     replicas,
 );
 
-fn replicas(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn replicas(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     let primary = find(&view, &call.args[2])?;
     if !primary.is_primary {
@@ -46,7 +46,7 @@ fn replicas(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     let lines: Vec<_> = lines.map(|member| line(&view, member)).collect();
     call.reply.array(lines.len());
     lines.iter().for_each(|line| call.reply.bulk(line.as_bytes()));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 pub(super) const COUNT_FAILURE_REPORTS: SessionCommand = SessionCommand::new(
@@ -57,7 +57,7 @@ pub(super) const COUNT_FAILURE_REPORTS: SessionCommand = SessionCommand::new(
     |call| {
         find(&View::of(call.replica), &call.args[2])?;
         call.reply.integer(0);
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -4,14 +4,14 @@ use tenure_engine::command::specs;
 use tenure_ownership::Standing;
 
 use super::view::{Member, View, ranges};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const SHARDS: SessionCommand = SessionCommand::new(
     specs::CLUSTER_SHARDS.doc("Returns the slots and nodes of each shard.", "O(N) for N nodes"),
     shards,
 );
 
-fn shards(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn shards(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     call.reply.array(view.cluster().shards.len());
     for shard in &view.cluster().shards {
@@ -28,7 +28,7 @@ fn shards(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.reply.array(members.len());
         members.iter().for_each(|member| node(call, &view, member));
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {

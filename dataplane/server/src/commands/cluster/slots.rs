@@ -3,14 +3,14 @@
 use tenure_engine::command::specs;
 
 use super::view::{View, ranges};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const SLOTS: SessionCommand = SessionCommand::new(
     specs::CLUSTER_SLOTS.doc("Returns the nodes of each range of slots.", "O(N) for N nodes"),
     slots,
 );
 
-fn slots(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn slots(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     let shards = view.cluster().shards.iter();
     let all: Vec<_> = shards
@@ -33,7 +33,7 @@ fn slots(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
             call.reply.map(0);
         }
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use tenure_engine::command::specs;
 
 use super::named;
 use crate::commands::argument::names;
-use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Registered, SessionCall, SessionCommand, SessionError};
 
 pub(super) const DOCS: SessionCommand = SessionCommand::new(
     specs::COMMAND_DOCS.doc(
@@ -15,7 +15,7 @@ pub(super) const DOCS: SessionCommand = SessionCommand::new(
     docs,
 );
 
-fn docs(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn docs(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let names = names(call.args.from(2))?;
     let mut commands = match names.is_empty() {
         true => call.all(false),
@@ -26,7 +26,7 @@ fn docs(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     commands.dedup_by_key(|command| command.name());
     call.reply.map(commands.len());
     commands.iter().for_each(|command| document(call.reply, command));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn document(reply: &mut dyn Reply, command: &Registered) {

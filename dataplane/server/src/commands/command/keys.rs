@@ -4,7 +4,7 @@ use tenure_engine::command::{Access, Group, KeySpec, specs};
 use tenure_engine::{Args, Reply};
 
 use super::describe::flags;
-use crate::session::{Found, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Found, Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const GETKEYS: SessionCommand = SessionCommand::new(
     specs::COMMAND_GETKEYS.doc("Returns the keys of a command line.", "O(N) for N arguments"),
@@ -12,7 +12,7 @@ pub(super) const GETKEYS: SessionCommand = SessionCommand::new(
         let keys = keys(call)?;
         call.reply.array(keys.len());
         keys.iter().for_each(|(key, _)| call.reply.bulk(key));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -25,7 +25,7 @@ pub(super) const GETKEYSANDFLAGS: SessionCommand = SessionCommand::new(
         let keys = keys(call)?;
         call.reply.array(keys.len());
         keys.iter().for_each(|(key, spec)| with_flags(call.reply, key, spec));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 

@@ -6,14 +6,14 @@ use tenure_engine::glob;
 
 use crate::commands::acl::find_category;
 use crate::commands::argument::is;
-use crate::session::{Registered, SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, Registered, SessionCall, SessionCommand, SessionError};
 
 pub(super) const LIST: SessionCommand = SessionCommand::new(
     specs::COMMAND_LIST.doc("Lists the names of commands.", "O(N) for N commands"),
     list,
 );
 
-fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn list(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let mut all = call.all(true);
     match (call.args.len(), call.args.get(2), call.args.get(3), call.args.get(4)) {
         (2, ..) => {}
@@ -23,7 +23,7 @@ fn list(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     call.reply.array(all.len());
     all.iter()
         .for_each(|command| call.reply.bulk(command.name().as_str().as_bytes()));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 fn retain(all: &mut Vec<Registered>, by: &[u8], value: &[u8]) -> Result<(), CommandError> {

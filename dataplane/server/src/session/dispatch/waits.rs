@@ -8,25 +8,25 @@ use tenure_ownership::Standing;
 use super::Dispatch;
 use crate::frontend::Paused;
 use crate::replica::Refusal;
-use crate::session::{KeySlots, Registered, Rejection, Then};
+use crate::session::{KeySlots, Next, Registered, Rejection};
 
 impl Dispatch<'_, '_> {
     /// Returns the next step if the shard can't take a request now, or `None` if it can. Fails if a script has run for too long.
     #[inline]
-    pub(super) fn await_shard(&mut self, command: &Registered, args: Args<'_>) -> Result<Option<Then>, Refusal> {
+    pub(super) fn await_shard(&mut self, command: &Registered, args: Args<'_>) -> Result<Option<Next>, Refusal> {
         if self.turn.awaits_owner() && self.needs_owner(command, args) {
-            return Ok(Some(Then::AwaitShard));
+            return Ok(Some(Next::AwaitShard));
         }
         let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
         if self.session.user.is_some() && !is_allowed_busy && self.turn.awaits_script()? {
-            return Ok(Some(Then::AwaitShard));
+            return Ok(Some(Next::AwaitShard));
         }
         if self.client.is_forwarded()
             && self.replica.sends_forwarded_away(self.turn.standing())
             && self.needs_owner(command, args)
         {
             // Without a reply: the client connects again, and reaches the primary.
-            return Ok(Some(Then::Close));
+            return Ok(Some(Next::Close));
         }
         Ok(self.exec_awaits_memory(command))
     }
@@ -53,25 +53,25 @@ impl Dispatch<'_, '_> {
 
     /// Returns the wait before a rejected request is retried, or `None` if it fails. A request whose reply was too long has
     /// changed nothing. It is retried if unread replies to other clients use the memory that it needs.
-    pub(super) fn retry(&self, rejection: &Rejection) -> Option<Then> {
+    pub(super) fn retry(&self, rejection: &Rejection) -> Option<Next> {
         // The size of the reply is unknown. It exceeds the limit, so twice as much is assumed.
         self.await_memory(rejection.exceeded_reply_bytes()?.saturating_mul(2))
     }
 
     /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
     /// already, or if the request has waited too long.
-    fn await_memory(&self, bytes: usize) -> Option<Then> {
+    fn await_memory(&self, bytes: usize) -> Option<Next> {
         let bytes = bytes.min(self.replica.frontend.clients.awaited_bytes_max(self.all_bytes_max()));
         let available = self
             .replica
             .frontend
             .clients
             .output_bytes_max(self.client, self.all_bytes_max());
-        (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
+        (self.may_await_memory && available < bytes).then_some(Next::AwaitMemory { bytes })
     }
 
     /// Makes EXEC wait for memory before it runs, because it can't be retried afterwards.
-    fn exec_awaits_memory(&mut self, command: &Registered) -> Option<Then> {
+    fn exec_awaits_memory(&mut self, command: &Registered) -> Option<Next> {
         // Usually there is enough memory for any reply.
         if !command.spec().flags.has(Flags::RUNS_QUEUE) || self.await_memory(usize::MAX).is_none() {
             return None;
