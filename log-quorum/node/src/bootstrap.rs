@@ -81,11 +81,11 @@ impl Bootstrap {
     }
 
     /// Fails if the bootstrap has expired.
-    pub(crate) fn check_age(&self, now: WallTime) -> Result<(), StaysOut> {
+    pub(crate) fn check_age(&self, now: WallTime) -> Result<(), JoinRefused> {
         if now < self.good_until {
             Ok(())
         } else {
-            Err(StaysOut::TooLate)
+            Err(JoinRefused::TooLate)
         }
     }
 }
@@ -103,7 +103,7 @@ struct Inner {
 
 /// Reason for which a node with an empty folder does not take part.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum StaysOut {
+pub enum JoinRefused {
     /// The quorum has begun without this folder.
     #[error("the quorum has begun ({member} has entries of it), but the data folder of this node is new")]
     Begun {
@@ -115,7 +115,7 @@ pub enum StaysOut {
     TooLate,
     /// A member has another identity than in the bootstrap.
     #[error("{member} at {address} has another data folder than the one in the bootstrap file")]
-    OtherLife {
+    OtherIncarnation {
         /// Node that answered.
         member: NodeId,
         /// Address of the request.
@@ -182,7 +182,7 @@ pub(crate) async fn wait_for_all(
     here: NodeId,
     transport: &Transport,
     wanted: RaftStage,
-) -> Result<(), StaysOut> {
+) -> Result<(), JoinRefused> {
     // Concurrently: a member that is down must not hide that another one has begun.
     let others = bootstrap.members.iter().filter(|member| member.node != here);
     let waits = others.map(|member| wait_for(bootstrap.quorum, member, transport, wanted));
@@ -190,7 +190,12 @@ pub(crate) async fn wait_for_all(
     Ok(())
 }
 
-async fn wait_for(quorum: QuorumId, member: &Member, transport: &Transport, wanted: RaftStage) -> Result<(), StaysOut> {
+async fn wait_for(
+    quorum: QuorumId,
+    member: &Member,
+    transport: &Transport,
+    wanted: RaftStage,
+) -> Result<(), JoinRefused> {
     loop {
         match hello(quorum, member.node, &member.address, transport).await {
             Some(hello) => {
@@ -205,15 +210,15 @@ async fn wait_for(quorum: QuorumId, member: &Member, transport: &Transport, want
 }
 
 /// Whether a member has reached `wanted`.
-fn judge(member: &Member, hello: &wire::RaftHelloResponse, wanted: RaftStage) -> Result<bool, StaysOut> {
+fn judge(member: &Member, hello: &wire::RaftHelloResponse, wanted: RaftStage) -> Result<bool, JoinRefused> {
     if hello.node != member.node.get() || Incarnation::new(hello.incarnation) != Some(member.incarnation) {
-        return Err(StaysOut::OtherLife {
+        return Err(JoinRefused::OtherIncarnation {
             member: NodeId::new(hello.node),
             address: member.address.clone(),
         });
     }
     match hello.stage() {
-        RaftStage::Begun => Err(StaysOut::Begun { member: member.node }),
+        RaftStage::Begun => Err(JoinRefused::Begun { member: member.node }),
         stage @ (RaftStage::Fresh | RaftStage::Ready | RaftStage::Unspecified) => Ok(stage >= wanted),
     }
 }
@@ -264,7 +269,7 @@ mod tests {
     fn a_new_folder_stays_out_of_a_quorum_that_has_begun() {
         for wanted in [RaftStage::Fresh, RaftStage::Ready] {
             let begun = judge(&member(), &hello(RaftStage::Begun), wanted);
-            assert_eq!(begun, Err(StaysOut::Begun { member: NodeId::new(2) }));
+            assert_eq!(begun, Err(JoinRefused::Begun { member: NodeId::new(2) }));
         }
     }
 
@@ -279,7 +284,7 @@ mod tests {
         };
         let judged = |now_millis| bootstrap.check_age(WallTime::from_unix_millis(now_millis));
         assert_eq!(judged(599_999), Ok(()));
-        assert_eq!(judged(600_000), Err(StaysOut::TooLate));
+        assert_eq!(judged(600_000), Err(JoinRefused::TooLate));
     }
 
     #[tokio::test]
@@ -298,7 +303,7 @@ mod tests {
         };
         assert!(matches!(
             judge(&member(), &other, RaftStage::Fresh),
-            Err(StaysOut::OtherLife { .. })
+            Err(JoinRefused::OtherIncarnation { .. })
         ));
     }
 

@@ -35,7 +35,7 @@ mod spread;
 pub mod transport;
 mod zones;
 
-pub use bootstrap::{Bootstrap, Member, StaysOut};
+pub use bootstrap::{Bootstrap, JoinRefused, Member};
 pub use change_voters::{ChangeVoters, ChangeVotersError, QuorumView, Stage};
 pub use client::{ClientError, ClientOptions, NodeAddress, QuorumLog};
 pub use joining::Join;

@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use tonic::transport::server::Router;
 
 use crate::active_tenants::ActiveTenants;
-use crate::bootstrap::{self, Bootstrap, Bootstrapping, StaysOut};
+use crate::bootstrap::{self, Bootstrap, Bootstrapping, JoinRefused};
 use crate::disk_budget::{ByteCounter, DiskBudget};
 use crate::generated::log_server::LogServer;
 use crate::generated::raft_server::RaftServer;
@@ -243,7 +243,7 @@ pub enum StartError {
 pub enum ServeError {
     /// The node must not take part in the quorum.
     #[error("this node must not take part")]
-    StaysOut(#[from] StaysOut),
+    JoinRefused(#[from] JoinRefused),
     /// The port failed.
     #[error("serving failed")]
     Port(#[from] tonic::transport::Error),
@@ -455,7 +455,7 @@ impl LogNode {
             serving();
             let outcome = tokio::select! {
                 outcome = serve => outcome.map_err(ServeError::from),
-                stays_out = begin => stays_out,
+                refused = begin => refused,
                 () = removed => mark_removed(disk.as_ref(), identity.node),
                 // Tasks of a group end only when the group has stopped.
                 _ = tasks.join_next() => Err(ServeError::GroupStopped),
@@ -774,7 +774,7 @@ async fn begin(
             };
             tokio::select! {
                 biased;
-                member = bootstrapping.called() => return Err(StaysOut::Begun { member }.into()),
+                member = bootstrapping.called() => return Err(JoinRefused::Begun { member }.into()),
                 seen = all_are_new => seen?,
             }
             bootstrap.check_age(clock.wall())?;
@@ -794,10 +794,10 @@ async fn begin(
 }
 
 /// Ignores that the quorum has begun: the first member may have crashed after initializing only some of the groups.
-fn ignore_begun(stays_out: StaysOut) -> Result<(), StaysOut> {
-    match stays_out {
-        StaysOut::Begun { .. } => Ok(()),
-        other @ (StaysOut::TooLate | StaysOut::OtherLife { .. }) => Err(other),
+fn ignore_begun(refused: JoinRefused) -> Result<(), JoinRefused> {
+    match refused {
+        JoinRefused::Begun { .. } => Ok(()),
+        other @ (JoinRefused::TooLate | JoinRefused::OtherIncarnation { .. }) => Err(other),
     }
 }
 

@@ -31,7 +31,7 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// HTTP/2 flow-control window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Interval of a server's pings to an idle client, as a multiple of [`Patience::silence`]. Long, because no call waits
+/// Interval of a server's pings to an idle client, as a multiple of [`Timeouts::silence`]. Long, because no call waits
 /// for a client that vanished.
 const SERVER_SILENCES: u32 = 10;
 
@@ -96,7 +96,7 @@ pub fn server_name(node: NodeId) -> String {
 
 /// Timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
-pub struct Patience {
+pub struct Timeouts {
     /// Timeout for connecting.
     pub connect: Duration,
     /// Time without data after which a client with a call in flight sends a ping. The response must arrive within the
@@ -109,13 +109,13 @@ pub struct Patience {
 pub struct Transport {
     dial: Arc<dyn Dial>,
     credentials: Option<Credentials>,
-    patience: Patience,
+    timeouts: Timeouts,
 }
 
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport")
-            .field("patience", &self.patience)
+            .field("timeouts", &self.timeouts)
             .finish_non_exhaustive()
     }
 }
@@ -143,11 +143,11 @@ pub enum TransportError {
 impl Transport {
     /// Creates a transport. Without `credentials` connections are neither encrypted nor authenticated: for simulations
     /// only.
-    pub fn new(dial: Arc<dyn Dial>, credentials: Option<Credentials>, patience: Patience) -> Self {
+    pub fn new(dial: Arc<dyn Dial>, credentials: Option<Credentials>, timeouts: Timeouts) -> Self {
         Self {
             dial,
             credentials,
-            patience,
+            timeouts,
         }
     }
 
@@ -196,9 +196,9 @@ impl Transport {
     fn endpoint(&self, scheme: &str, address: &str) -> Result<Endpoint, TransportError> {
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(|_| not_an_address(address))?;
         Ok(endpoint
-            .connect_timeout(self.patience.connect)
-            .http2_keep_alive_interval(self.patience.silence)
-            .keep_alive_timeout(self.patience.silence)
+            .connect_timeout(self.timeouts.connect)
+            .http2_keep_alive_interval(self.timeouts.silence)
+            .keep_alive_timeout(self.timeouts.silence)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
     }
@@ -207,8 +207,8 @@ impl Transport {
     pub fn server(&self) -> Result<Server, TransportError> {
         let server = Server::builder()
             .tcp_nodelay(true)
-            .http2_keepalive_interval(Some(SERVER_SILENCES * self.patience.silence))
-            .http2_keepalive_timeout(Some(self.patience.silence))
+            .http2_keepalive_interval(Some(SERVER_SILENCES * self.timeouts.silence))
+            .http2_keepalive_timeout(Some(self.timeouts.silence))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let Some(credentials) = &self.credentials else {
@@ -350,11 +350,11 @@ lig0kK4MYJfrCpTk3ulEClVZ9IdogLA7ZivqFMNWQTK17rpN6XZmSIw1
     }
 
     fn router() -> tonic::transport::server::Router {
-        let patience = Patience {
+        let timeouts = Timeouts {
             connect: Duration::from_secs(1),
             silence: Duration::from_secs(1),
         };
-        let server = Transport::new(Arc::new(TcpDial), Some(credentials()), patience).server();
+        let server = Transport::new(Arc::new(TcpDial), Some(credentials()), timeouts).server();
         server.unwrap().add_service(LogServer::new(LogService {
             groups: Arc::default(),
             verifier: Verifier::default(),

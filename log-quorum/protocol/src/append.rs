@@ -6,7 +6,7 @@
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId};
 
 use crate::limits::{APPEND_PAYLOAD_BYTES_MAX, APPEND_RECORDS_MAX, RECENT_RECORDS_MAX};
-use crate::ownership::Standing;
+use crate::ownership::SenderStatus;
 use crate::{Chain, Fenced, Record, Sender, Stream};
 
 /// Records for the positions after `prev_lsn`.
@@ -168,10 +168,10 @@ pub enum Malformed {
 impl Stream {
     /// Applies an append that passed [`Append::check`].
     pub(crate) fn append(&mut self, append: &Append) -> Result<AppendVerdict, Unsettled> {
-        match self.standing(append.epoch, append.incarnation) {
-            Standing::Holder => {}
-            Standing::Released(fenced) | Standing::Fenced(fenced) => return Ok(AppendVerdict::Fenced(fenced)),
-            Standing::Ahead { current } => return Err(Unsettled::Ahead { current }),
+        match self.sender_status(append.epoch, append.incarnation) {
+            SenderStatus::Holder => {}
+            SenderStatus::Released(fenced) | SenderStatus::Fenced(fenced) => return Ok(AppendVerdict::Fenced(fenced)),
+            SenderStatus::Ahead { current } => return Err(Unsettled::Ahead { current }),
         }
         // 1. Check all records. 2. Apply those after the tail. So an append is applied completely or not at all.
         let last = self.check_records(append)?;

@@ -101,9 +101,9 @@ pub struct Sender {
     pub under_lease: bool,
 }
 
-/// Standing of a sender according to its epoch and incarnation.
+/// Status of a sender according to its epoch and incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum SenderStatus {
     /// The sender is the current owner. The content of the call is checked next.
     Holder,
     /// The sender is the current owner and has released the epoch. Only a repeated Release succeeds.
@@ -147,20 +147,20 @@ impl Ownerships {
         self.longest_lease
     }
 
-    /// Determines the standing of `incarnation` in `epoch`, on a stream that ends at `tail`.
-    pub(crate) fn standing(&self, epoch: Epoch, incarnation: Incarnation, tail: Option<Lsn>) -> Standing {
+    /// Determines the status of `incarnation` in `epoch`, on a stream that ends at `tail`.
+    pub(crate) fn sender_status(&self, epoch: Epoch, incarnation: Incarnation, tail: Option<Lsn>) -> SenderStatus {
         let current = self.epoch();
         if epoch > current {
-            return Standing::Ahead { current };
+            return SenderStatus::Ahead { current };
         }
         let is_owner = |o: &&Ownership| o.epoch == epoch && o.owner.incarnation == incarnation;
         match self.current().filter(is_owner) {
-            Some(own) if own.released => Standing::Released(Fenced {
+            Some(own) if own.released => SenderStatus::Released(Fenced {
                 epoch: current,
                 fence_lsn: tail,
             }),
-            Some(_) => Standing::Holder,
-            None => Standing::Fenced(Fenced {
+            Some(_) => SenderStatus::Holder,
+            None => SenderStatus::Fenced(Fenced {
                 epoch: current,
                 fence_lsn: self.end_of_epoch(epoch, incarnation),
             }),
@@ -237,9 +237,9 @@ mod tests {
     }
 
     fn bound(of: &Ownerships, epoch: u64, incarnation: u64) -> Option<u64> {
-        let standing = of.standing(Epoch::new(epoch), new_incarnation(incarnation), Lsn::new(99));
-        let Standing::Fenced(fenced) = standing else {
-            panic!("expected Fenced, got {standing:?}")
+        let status = of.sender_status(Epoch::new(epoch), new_incarnation(incarnation), Lsn::new(99));
+        let SenderStatus::Fenced(fenced) = status else {
+            panic!("expected Fenced, got {status:?}")
         };
         fenced.fence_lsn.map(Lsn::get)
     }
@@ -268,8 +268,8 @@ mod tests {
             fence_lsn: Lsn::new(15),
         };
         assert_eq!(
-            two.standing(Epoch::new(2), new_incarnation(2), Lsn::new(15)),
-            Standing::Released(fenced)
+            two.sender_status(Epoch::new(2), new_incarnation(2), Lsn::new(15)),
+            SenderStatus::Released(fenced)
         );
     }
 
@@ -288,8 +288,8 @@ mod tests {
         let none = begun_at(&[]);
         assert_eq!(bound(&none, 0, 1), None);
         assert_eq!(
-            none.standing(Epoch::new(1), new_incarnation(1), None),
-            Standing::Ahead { current: Epoch::NONE }
+            none.sender_status(Epoch::new(1), new_incarnation(1), None),
+            SenderStatus::Ahead { current: Epoch::NONE }
         );
     }
 

@@ -5,7 +5,7 @@
 
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId};
 
-use crate::ownership::Standing;
+use crate::ownership::SenderStatus;
 use crate::{NotHeld, Stream};
 
 /// Releases `epoch`.
@@ -29,14 +29,14 @@ pub struct Released {
 impl Stream {
     /// Applies a release.
     pub(crate) fn release(&mut self, release: &Release) -> Result<Released, NotHeld> {
-        match self.standing(release.epoch, release.incarnation) {
+        match self.sender_status(release.epoch, release.incarnation) {
             // A repeat finds the epoch released and the tail unchanged.
-            Standing::Holder | Standing::Released(_) => {
+            SenderStatus::Holder | SenderStatus::Released(_) => {
                 self.ownerships.release();
                 Ok(Released { lsn: self.tail() })
             }
-            Standing::Fenced(fenced) => Err(NotHeld::Fenced(fenced)),
-            Standing::Ahead { current } => Err(NotHeld::Ahead { current }),
+            SenderStatus::Fenced(fenced) => Err(NotHeld::Fenced(fenced)),
+            SenderStatus::Ahead { current } => Err(NotHeld::Ahead { current }),
         }
     }
 }

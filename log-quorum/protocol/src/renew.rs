@@ -5,7 +5,7 @@
 
 use tenure_types::{Epoch, Incarnation, StreamId};
 
-use crate::ownership::Standing;
+use crate::ownership::SenderStatus;
 use crate::{NotHeld, Sender, Stream};
 
 /// Checks whether the sender still holds `epoch`.
@@ -35,10 +35,10 @@ impl Renew {
 impl Stream {
     /// Checks a renewal against the state on this node.
     pub(crate) fn check_renew(&self, renew: &Renew) -> Result<(), NotHeld> {
-        match self.standing(renew.epoch, renew.incarnation) {
-            Standing::Holder => Ok(()),
-            Standing::Released(fenced) | Standing::Fenced(fenced) => Err(NotHeld::Fenced(fenced)),
-            Standing::Ahead { current } => Err(NotHeld::Ahead { current }),
+        match self.sender_status(renew.epoch, renew.incarnation) {
+            SenderStatus::Holder => Ok(()),
+            SenderStatus::Released(fenced) | SenderStatus::Fenced(fenced) => Err(NotHeld::Fenced(fenced)),
+            SenderStatus::Ahead { current } => Err(NotHeld::Ahead { current }),
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use tenure_types::{Epoch, Incarnation, Lsn, StreamId, TenantId};
 
-use crate::ownership::{Ownerships, Standing};
+use crate::ownership::{Ownerships, SenderStatus};
 use crate::recent::RecentChains;
 use crate::{Create, Ownership};
 
@@ -72,7 +72,7 @@ impl Stream {
         self.appended_bytes
     }
 
-    pub(crate) fn standing(&self, epoch: Epoch, incarnation: Incarnation) -> Standing {
-        self.ownerships.standing(epoch, incarnation, self.tail())
+    pub(crate) fn sender_status(&self, epoch: Epoch, incarnation: Incarnation) -> SenderStatus {
+        self.ownerships.sender_status(epoch, incarnation, self.tail())
     }
 }

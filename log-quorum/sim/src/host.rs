@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tenure_log_node::transport::{Patience, Transport};
+use tenure_log_node::transport::{Timeouts, Transport};
 use tenure_log_node::{Bootstrap, ColdReads, Drive, Join, LogNode, NodeOptions, Profile, ServeError, StartError};
 use tenure_log_storage::fault::SimDisk;
 use tenure_log_storage::{Disk, IdentityError, Sequence, Wal, WalOptions, WalWriter, Wrote, check};
@@ -279,7 +279,7 @@ impl Process {
                 std::future::pending().await
             }
             // The voter has been replaced, so it isn't restarted.
-            Err(error @ (ServeError::StaysOut(_) | ServeError::Removed { .. })) => {
+            Err(error @ (ServeError::JoinRefused(_) | ServeError::Removed { .. })) => {
                 tracing::info!(%error, "the process ends");
                 std::future::pending().await
             }
@@ -303,11 +303,11 @@ fn is_disk_error(error: &StartError, disk_failed: bool) -> bool {
 
 /// Connections without TLS, with the timeouts of a real node.
 pub(crate) fn transport() -> Transport {
-    let patience = Patience {
+    let timeouts = Timeouts {
         connect: Duration::from_millis(300),
         silence: Duration::from_millis(500),
     };
-    Transport::new(Arc::new(SimDial), None, patience)
+    Transport::new(Arc::new(SimDial), None, timeouts)
 }
 
 /// Runs the writer of the journal in a task instead of a thread. Each batch takes some time, like a sync.

@@ -224,7 +224,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use tenure_log_node::transport::{Patience, TcpDial, Transport};
+    use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
     use tokio::net::TcpListener;
     use tokio_stream::wrappers::TcpListenerStream;
     use tonic::body::Body;
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     fn transport(credentials: Credentials) -> Transport {
-        let patience = Patience {
+        let patience = Timeouts {
             connect: Duration::from_secs(10),
             silence: Duration::from_secs(10),
         };

@@ -14,7 +14,7 @@ use serde::de::IgnoredAny;
 use tempfile::TempDir;
 use tenure_devcluster::{ControlNode, DataNodes, Fleet, LogNodes, PlatformOptions};
 use tenure_log::{Log, Ownership};
-use tenure_log_node::transport::{Dial, Patience, TcpDial, Transport};
+use tenure_log_node::transport::{Dial, TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_types::{NodeId, StreamId};
 use tokio::runtime::Handle;
@@ -243,7 +243,7 @@ pub(crate) fn log_client(log: &LogNodes, nodes: &[NodeId]) -> Result<QuorumLog> 
 
 /// Creates a client whose connections are opened by `dial`.
 pub(crate) fn log_client_over(dial: Arc<dyn Dial>, log: &LogNodes, nodes: &[NodeId]) -> Result<QuorumLog> {
-    let patience = Patience {
+    let patience = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(1),
     };

@@ -19,12 +19,12 @@ pub(super) struct Tailer {
     shared: Arc<Mutex<State>>,
     reader: ReaderId,
     stream: StreamId,
-    position: Position,
+    progress: Progress,
 }
 
 /// Progress of a reader.
 #[derive(Debug, Clone, Copy)]
-enum Position {
+enum Progress {
     /// Position of the next record.
     At(Lsn),
     /// The reader has returned an error, so there are no more batches.
@@ -38,7 +38,7 @@ impl Tailer {
             shared,
             reader,
             stream,
-            position: Position::At(from),
+            progress: Progress::At(from),
         }
     }
 
@@ -63,7 +63,7 @@ impl Stream for Tailer {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        let Position::At(next) = this.position else {
+        let Progress::At(next) = this.progress else {
             return Poll::Ready(None);
         };
         let read = this.read(next, context.waker());
@@ -74,7 +74,7 @@ impl Stream for Tailer {
                 .ok()
                 .and_then(|batch| batch.numbered().last())
                 .and_then(|(last, _)| last.next());
-            this.position = after.map_or(Position::Ended, Position::At);
+            this.progress = after.map_or(Progress::Ended, Progress::At);
         }
         read.map(Some)
     }

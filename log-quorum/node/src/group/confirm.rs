@@ -152,7 +152,7 @@ async fn confirm_by_majority<A: Future<Output = Option<Vote>>>(
     let voters = own.voters.voter_ids().filter(|voter| *voter != node);
     let (first, others): (Vec<_>, Vec<_>) = voters.partition(|voter| last.contains(voter));
     let mut requested = FuturesUnordered::new();
-    for (voters, patience) in [(first, MAJORITY_TIMEOUT), (others, Duration::MAX)] {
+    for (voters, timeout) in [(first, MAJORITY_TIMEOUT), (others, Duration::MAX)] {
         requested.extend(voters.into_iter().filter_map(|voter| {
             let asking = ask(voter, own.voters.get_node(&voter)?);
             Some(async move { (voter, asking.await) })
@@ -166,7 +166,7 @@ async fn confirm_by_majority<A: Future<Output = Option<Vote>>>(
             }
             true
         };
-        if tokio::time::timeout(patience, majority).await == Ok(true) {
+        if tokio::time::timeout(timeout, majority).await == Ok(true) {
             *last = votes.into_keys().collect();
             return Ok(());
         }

@@ -478,7 +478,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::raft::types::Membership;
-    use crate::transport::{Patience, TcpDial, Transport};
+    use crate::transport::{TcpDial, Timeouts, Transport};
     use crate::{Bootstrap, LogNode, Member, NodeOptions, Profile, drive_by_thread};
 
     /// Generous timeout for everything in these tests.
@@ -539,11 +539,11 @@ pub(crate) mod tests {
             good_until: WallTime::from_unix_millis(u64::MAX),
             members: (1..=voters).map(member).collect(),
         });
-        let patience = Patience {
+        let timeouts = Timeouts {
             connect: BOUND,
             silence: BOUND,
         };
-        let transport = Transport::new(Arc::new(TcpDial), None, patience);
+        let transport = Transport::new(Arc::new(TcpDial), None, timeouts);
         let drive = drive_by_thread(Scheduling::Ordinary, Box::new(|error| unreachable!("{error}")));
         let disk = Arc::new(SimDisk::new());
         LogNode::start(options, disk, clock, transport, drive).await.unwrap()

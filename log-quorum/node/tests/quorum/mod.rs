@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tenure_log::ManualClock;
-use tenure_log_node::transport::{Dial, Patience, Transport};
+use tenure_log_node::transport::{Dial, Timeouts, Transport};
 use tenure_log_node::{
     Bootstrap, ClientOptions, LogNode, Member, NodeAddress, NodeOptions, QuorumLog, drive_by_thread,
 };
@@ -28,11 +28,11 @@ pub(crate) async fn run(test: impl Future<Output = ()>) {
 
 /// Connections without TLS, with this value for all timeouts.
 pub(crate) fn transport(dial: impl Dial, silence_max: Duration) -> Transport {
-    let patience = Patience {
+    let timeouts = Timeouts {
         connect: silence_max,
         silence: silence_max,
     };
-    Transport::new(Arc::new(dial), None, patience)
+    Transport::new(Arc::new(dial), None, timeouts)
 }
 
 /// Bootstrap of new nodes with these addresses. Their ids start at 1.

@@ -11,7 +11,7 @@ use crate::salt::Salt;
 
 const SEGMENT_BYTES: u64 = 16 * PIECE_BYTES;
 /// Timeout that turns a hang into a failure.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the thread. The receiver reports its end. On return the first piece of a file is written, and the thread pauses.
 fn spawn(disk: &SimDisk) -> (Arc<Spares>, mpsc::Receiver<()>) {
@@ -49,7 +49,7 @@ fn the_thread_pauses_after_each_piece_so_that_the_journal_can_use_the_disk() {
     );
     spares.end();
     assert_eq!(
-        has_ended.recv_timeout(PATIENCE),
+        has_ended.recv_timeout(TIMEOUT),
         Ok(()),
         "the end of the log interrupts the pause"
     );
@@ -73,11 +73,11 @@ fn a_released_segment_is_recycled_while_a_file_is_being_created() {
     let begun = Instant::now();
     // Two are kept besides the file in progress, which makes three.
     while spares.usage() != (2, 3 * SEGMENT_BYTES, SEGMENT_BYTES) {
-        assert!(begun.elapsed() < PATIENCE, "{:?}", disk.names());
+        assert!(begun.elapsed() < TIMEOUT, "{:?}", disk.names());
         thread::yield_now();
     }
     spares.end();
-    assert_eq!(has_ended.recv_timeout(PATIENCE), Ok(()));
+    assert_eq!(has_ended.recv_timeout(TIMEOUT), Ok(()));
 }
 
 #[test]
@@ -89,10 +89,10 @@ fn a_file_that_is_needed_now_is_created_without_pauses() {
     thread::spawn(move || {
         let _ = obtained.send(waiting.obtain());
     });
-    let given = given.recv_timeout(PATIENCE);
+    let given = given.recv_timeout(TIMEOUT);
     assert!(matches!(given, Ok(Ok(Obtained::Spare(spare))) if spare.bytes == SEGMENT_BYTES));
     // The next one is not urgent.
     assert_eq!(spares.usage().0, RESERVED);
     spares.end();
-    assert_eq!(has_ended.recv_timeout(PATIENCE), Ok(()));
+    assert_eq!(has_ended.recv_timeout(TIMEOUT), Ok(()));
 }

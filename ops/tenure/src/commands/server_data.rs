@@ -20,7 +20,7 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use futures::FutureExt;
 use tenure_log::Log;
-use tenure_log_node::transport::{Patience, TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientError, ClientOptions, NodeAddress, QuorumLog};
 use tenure_server::{Control, DataNode, DataNodeOptions, Layout, LogFactory, Snapshots, StartError};
 use tenure_types::{LeaseLength, NodeId};
@@ -43,7 +43,7 @@ use crate::{logging, open_files, ready_line};
 
 /// Timeouts of connections to the log, the same as between log nodes. A connection to a killed process is detected at
 /// once, and one to an unreachable machine within two seconds. `tenure dev` uses them, too.
-pub(super) const PATIENCE: Patience = Patience {
+pub(super) const PATIENCE: Timeouts = Timeouts {
     connect: Duration::from_secs(1),
     silence: Duration::from_secs(1),
 };

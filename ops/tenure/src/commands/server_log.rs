@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use tenure_log_node::transport::{Patience, Transport, server_name};
+use tenure_log_node::transport::{Timeouts, Transport, server_name};
 use tenure_log_node::{
-    Bootstrap, Join, LogNode, NodeOptions, Profile, ServeError, StartError, StaysOut, drive_by_thread,
+    Bootstrap, Join, JoinRefused, LogNode, NodeOptions, Profile, ServeError, StartError, drive_by_thread,
 };
 use tenure_log_storage::{Identity, IdentityError, OpenFolderError, Scheduling, StdDisk, WalError};
 use tenure_types::NodeId;
@@ -37,7 +37,7 @@ use crate::{bootstrap_file, join_file, logging, ready_line};
 
 /// Timeouts of connections to other log nodes. Elections wait for less than a second, so a peer that needs longer to
 /// respond is of no use. A connection to an unreachable machine is detected within two seconds.
-const PATIENCE: Patience = Patience {
+const PATIENCE: Timeouts = Timeouts {
     connect: Duration::from_secs(1),
     silence: Duration::from_secs(1),
 };
@@ -236,11 +236,11 @@ pub(crate) fn not_started(error: StartError, node: NodeId) -> Failure {
 
 fn not_serving(error: ServeError) -> Failure {
     let hint = match &error {
-        ServeError::StaysOut(StaysOut::TooLate) => {
+        ServeError::JoinRefused(JoinRefused::TooLate) => {
             "if the quorum has been started before, mount the disks of its nodes, and stop those that were replaced; if not, check that \
              the clock is right, or create a new file with tenure log bootstrap and empty the data_dir of each member"
         }
-        ServeError::StaysOut(StaysOut::Begun { .. } | StaysOut::OtherLife { .. }) => {
+        ServeError::JoinRefused(JoinRefused::Begun { .. } | JoinRefused::OtherIncarnation { .. }) => {
             "if the disk of this node was lost, replace the voter: see tenure log replace; otherwise check data_dir"
         }
         ServeError::Removed { .. } => NOT_NEEDED,

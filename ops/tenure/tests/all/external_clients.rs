@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tenure_devcluster::Authority;
 use tenure_log::Log;
-use tenure_log_node::transport::{Credentials, Patience, TcpDial, Transport};
+use tenure_log_node::transport::{Credentials, TcpDial, Timeouts, Transport};
 use tenure_log_node::{ChangeVoters, ChangeVotersError, ClientOptions, NodeAddress, QuorumLog};
 use tenure_types::NodeId;
 use tenure_wire::log_v1 as wire;
@@ -16,7 +16,7 @@ use crate::support::quorum::{Quorum, leader};
 use crate::support::wait::until;
 
 fn transport(credentials: Credentials) -> Transport {
-    let patience = Patience {
+    let patience = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(5),
     };

@@ -38,8 +38,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "fence",
         file: "log-quorum/protocol/src/append.rs",
-        text: "Standing::Released(fenced) | Standing::Fenced(fenced) => return Ok(AppendVerdict::Fenced(fenced)),",
-        without: "Standing::Released(_) | Standing::Fenced(_) => {}",
+        text: "SenderStatus::Released(fenced) | SenderStatus::Fenced(fenced) => return Ok(AppendVerdict::Fenced(fenced)),",
+        without: "SenderStatus::Released(_) | SenderStatus::Fenced(_) => {}",
         target: "--package tenure-log-protocol --test rules",
         test: "append::older_epoch_is_fenced_whatever_its_append_says",
     },
@@ -134,7 +134,7 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "stays-out",
         file: "log-quorum/node/src/bootstrap.rs",
-        text: "RaftStage::Begun => Err(StaysOut::Begun { member: member.node }),",
+        text: "RaftStage::Begun => Err(JoinRefused::Begun { member: member.node }),",
         without: "RaftStage::Begun => Ok(true),",
         target: "--package tenure-log-node --lib",
         test: "bootstrap::tests::a_new_folder_stays_out_of_a_quorum_that_has_begun",

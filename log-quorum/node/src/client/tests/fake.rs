@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::client::NodeAddress;
 use crate::convert;
 use crate::generated::log_server::{Log, LogServer};
-use crate::transport::{Dial, Io, Patience, TcpDial, Transport};
+use crate::transport::{Dial, Io, TcpDial, Timeouts, Transport};
 
 pub(in crate::client) fn transport() -> Transport {
     transport_over(TcpDial)
@@ -61,11 +61,11 @@ impl Dial for SlowDial {
 }
 
 fn transport_over(dial: impl Dial) -> Transport {
-    let patience = Patience {
+    let timeouts = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(5),
     };
-    Transport::new(Arc::new(dial), None, patience)
+    Transport::new(Arc::new(dial), None, timeouts)
 }
 
 /// Behavior of the nodes towards calls.

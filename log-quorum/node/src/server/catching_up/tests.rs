@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use super::*;
 use crate::generated::log_client::LogClient;
 use crate::transport::tests::credentials;
-use crate::transport::{Dial, Patience, Transport, TransportError};
+use crate::transport::{Dial, Timeouts, Transport, TransportError};
 
 /// Dialer whose connections lead to the test.
 struct ToTest(mpsc::UnboundedSender<DuplexStream>);
@@ -29,12 +29,12 @@ impl Dial for ToTest {
 
 /// Returns the purpose that the server detects for a client's connection.
 async fn purpose(channel: impl FnOnce(&Transport) -> Result<Channel, TransportError>) -> Purpose {
-    let patience = Patience {
+    let timeouts = Timeouts {
         connect: Duration::from_secs(10),
         silence: Duration::from_secs(10),
     };
     let (to, mut dialled) = mpsc::unbounded_channel();
-    let transport = Transport::new(Arc::new(ToTest(to)), Some(credentials()), patience);
+    let transport = Transport::new(Arc::new(ToTest(to)), Some(credentials()), timeouts);
     let mut client = LogClient::new(channel(&transport).unwrap());
     let asking = tokio::spawn(async move { client.status(tenure_wire::log_v1::StatusRequest {}).await });
     let there = dialled.recv().await.unwrap();

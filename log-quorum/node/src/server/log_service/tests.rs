@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::generated::log_client::LogClient;
 use crate::transport::tests::credentials;
-use crate::transport::{Accept, CATCHING_UP, Credentials, Dial, Io, Patience, Transport};
+use crate::transport::{Accept, CATCHING_UP, Credentials, Dial, Io, Timeouts, Transport};
 use crate::{Bootstrap, ClientOptions, LogNode, Member, NodeAddress, NodeOptions, Profile, QuorumLog, drive_by_thread};
 
 const NODE: NodeId = NodeId::new(1);
@@ -132,7 +132,7 @@ struct World {
 
 impl World {
     fn transport(&self, reads_bytes_max: usize) -> Transport {
-        let patience = Patience {
+        let timeouts = Timeouts {
             connect: BOUND,
             silence: BOUND,
         };
@@ -141,7 +141,7 @@ impl World {
             seen: Arc::clone(&self.seen),
             reads_bytes_max,
         };
-        Transport::new(Arc::new(dial), self.credentials.clone(), patience)
+        Transport::new(Arc::new(dial), self.credentials.clone(), timeouts)
     }
 
     /// Creates a stream and writes large records to it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
-use tenure_log_node::transport::{Patience, Transport};
+use tenure_log_node::transport::{Timeouts, Transport};
 use tenure_log_node::{ChangeVoters, ChangeVotersError, NodeAddress, QuorumView, Stage};
 use tenure_types::NodeId;
 
@@ -20,7 +20,7 @@ use crate::failure::{DEFECT, Exit, Failure, OrHint};
 use crate::output::{self, say};
 use crate::reroute::Reroute;
 
-const PATIENCE: Patience = Patience {
+const PATIENCE: Timeouts = Timeouts {
     connect: Duration::from_secs(2),
     silence: Duration::from_secs(5),
 };

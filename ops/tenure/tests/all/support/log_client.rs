@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_devcluster::Authority;
-use tenure_log_node::transport::{Patience, TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_types::NodeId;
 use tokio::runtime::Handle;
@@ -16,7 +16,7 @@ pub(crate) fn log_client(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     learns_nodes: bool,
 ) -> QuorumLog {
-    let patience = Patience {
+    let patience = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(1),
     };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tenure_devcluster::{Direction, Flow, LogNodes, LogNodesOptions, Proxy};
 use tenure_log::Log;
-use tenure_log_node::transport::{Patience, TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_log_storage::QuorumId;
 use tenure_types::{Incarnation, LeaseLength, NodeId};
@@ -58,7 +58,7 @@ impl Quorum {
             proxies.insert(node, Proxy::start(address).await.unwrap());
         }
         let credentials = nodes.authority().data_node(NodeId::new(101)).unwrap();
-        let patience = Patience {
+        let patience = Timeouts {
             connect: Duration::from_secs(1),
             silence: Duration::from_secs(5),
         };
