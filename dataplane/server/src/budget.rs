@@ -1,5 +1,5 @@
 //! Resources that all tenants of a node share: connections, the memory that these use, and that of writes on their way to the log.
-//! Guarantees that no tenant takes all of them. A tenant may have at most four times as much as is free, so there is always some left for
+//! Guarantees that no tenant takes all of them. A tenant may use up to 80 % of what other tenants leave, so there is always some left for
 //! others (A. K. Choudhury and E. L. Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches", IEEE/ACM Transactions on
 //! Networking, 1998). Connections that have not logged in belong to no tenant: they share a lobby.
 

@@ -100,7 +100,7 @@ struct OpenTransaction {
     writes: bool,
     /// Whether the memory was full at its start. No command that needs memory may then be the first one to write.
     is_full: bool,
-    /// Size of its own effects at which it may write no more. Its undo data may exceed the data by as much.
+    /// Write limit for its own effects, in bytes. Its undo data may exceed the data by as much.
     bytes_max: usize,
     /// Size of the effects at its start.
     effects_before: usize,
@@ -256,7 +256,7 @@ impl<'r> Turn<'r> {
         Ok(())
     }
 
-    /// Returns the size of its effects at which a transaction or script may write no more. Queued arguments, and the names of their keys
+    /// Returns the write limit of a transaction or script, in bytes of effects. Queued arguments, and the names of their keys
     /// again if these had expired, stay below it. Only commands that write more than they were sent can reach it.
     fn written_bytes_max(&self, queued_bytes: usize) -> usize {
         let of_cluster = limit(self.replica.cluster().spec.transaction_bytes_max());
