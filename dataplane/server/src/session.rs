@@ -16,7 +16,7 @@ use tenure_engine::rdb::Content;
 use tenure_engine::{DatabaseNumber, Protocol};
 use tenure_types::User;
 
-pub(crate) use command::{SessionCall, SessionCommand, SessionRun, Then};
+pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun};
 pub(crate) use dispatch::Dispatch;
 pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;
@@ -26,9 +26,9 @@ pub(crate) use table::{Found, Registered, Table};
 pub(crate) use transaction::Transaction;
 
 use crate::client::{Client, ClientInfo, Push};
+use crate::frontend::{Blocked, BlockedRequest, Watch};
 use crate::layout::ClusterLayout;
 use crate::pubsub::{Subscriber, Topic};
-use crate::replica::{Blocked, BlockedRequest, Watch};
 
 /// User that `AUTH password` authenticates. New connections have it if it has no password.
 pub(crate) const DEFAULT_USER: &str = "default";

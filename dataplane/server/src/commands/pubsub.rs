@@ -10,7 +10,7 @@ use super::container::help;
 use crate::client::Push;
 use crate::pubsub::{Subscriber, Topic, kind_name};
 use crate::relay::{CONFIRMATION, SAME_SHARD, secret};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
     specs::PUBSUB.doc("Commands about subscriptions.", "O(1)"),
@@ -40,17 +40,21 @@ const SHARDCHANNELS: SessionCommand = SessionCommand::new(
     |call| channels(call, Topic::ShardChannel),
 );
 
-fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+fn channels(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Next, SessionError> {
     if call.args.len() > 3 {
         let (command, subcommand) = ("PUBSUB", to_text(&call.args[1]));
         return Err(SessionError::SubcommandArguments { command, subcommand });
     }
     let pattern = Pattern::new(call.args.get(2).unwrap_or(b"*"))?;
-    let names = call.replica.channels.names(topic, |name| pattern.matches(name));
+    let names = call
+        .replica
+        .frontend
+        .channels
+        .names(topic, |name| pattern.matches(name));
     pattern.check()?;
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const NUMSUB: SessionCommand = SessionCommand::new(
@@ -69,23 +73,23 @@ const SHARDNUMSUB: SessionCommand = SessionCommand::new(
     |call| subscribers(call, Topic::ShardChannel),
 );
 
-fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Then, SessionError> {
+fn subscribers(call: &mut SessionCall<'_, '_>, topic: Topic) -> Result<Next, SessionError> {
     let names = call.args.from(2);
     call.reply.array(2 * names.len());
     for name in names.iter() {
         call.reply.bulk(name);
-        let count = call.replica.channels.receivers(topic, name);
+        let count = call.replica.frontend.channels.receivers(topic, name);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     }
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 const NUMPAT: SessionCommand = SessionCommand::new(
     specs::PUBSUB_NUMPAT.doc("Counts the patterns with subscribers on this node.", "O(1)"),
     |call| {
-        let count = call.replica.channels.len(Topic::Pattern);
+        let count = call.replica.frontend.channels.len(Topic::Pattern);
         call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
@@ -107,11 +111,11 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
             true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],
             false => &[MessageKind::Plain],
         };
-        let link = Box::new(Subscriber::new(&call.replica.channels, call.client));
+        let link = Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
         let link = call.session.subscriber.insert(link);
         kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
         let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
-        call.replica.push([call.client].into_iter(), &confirmation);
-        Ok(Then::GoOn)
+        call.replica.frontend.push([call.client].into_iter(), &confirmation);
+        Ok(Next::Continue)
     },
 );

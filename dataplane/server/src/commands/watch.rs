@@ -2,9 +2,9 @@
 
 use tenure_engine::command::{Flags, specs};
 
+use crate::frontend::Watch;
 use crate::layout::limit;
-use crate::replica::Watch;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then, WATCHED_KEY_BYTES};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, WATCHED_KEY_BYTES};
 
 pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     specs::WATCH.with(Flags::NOT_QUEUED).doc(
@@ -14,12 +14,15 @@ pub(super) const COMMAND: SessionCommand = SessionCommand::new(
     watch,
 );
 
-fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn watch(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if call.session.transaction.is_some() {
         return Err(SessionError::WatchInsideMulti);
     }
     let keys_max = limit(call.replica.cluster().spec.transaction_bytes_max()) / WATCHED_KEY_BYTES;
-    let watch = call.session.watch.get_or_insert_with(|| Watch::on(call.replica));
+    let watch = call
+        .session
+        .watch
+        .get_or_insert_with(|| Watch::on(&call.replica.frontend));
     for key in call.args.from(1).iter() {
         if watch.len() >= keys_max {
             return Err(SessionError::TooManyWatched { keys_max });
@@ -27,7 +30,7 @@ fn watch(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         call.turn.watch(key, watch)?;
     }
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]

@@ -1,25 +1,26 @@
 //! Dispatch of a request: finds its command, checks whether it may run here and now, and writes its reply.
 //!
 //! Guarantees that every request has exactly one reply in the output, unless the client has turned replies off, and
-//! that a rejected command has changed nothing. The checks have the order of Redis, so a request with two errors gets
-//! the same reply. Leaves to the connection when replies are sent, and how many requests a turn has.
+//! that a rejected command has changed nothing. Leaves to `checks` which requests are rejected, to `waits` which ones
+//! wait, and to the connection when replies are sent, and how many requests a turn has.
+
+mod checks;
+mod waits;
 
 use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_engine::command::{BorrowedSpec, Flags};
-use tenure_engine::{Args, CommandError, Position, Protocol, Reply};
+use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
-use tracing::debug;
 
-use super::{Found, KeySlots, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Then, Transaction};
+use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
 use crate::client::{Client, MonitorLine};
-use crate::command_name::CommandName;
+use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
-use crate::plugin::{FoundPlugin, PluginError};
-use crate::replica::{BlockedRequest, Outcome, Paused, Refusal, Replica, ReplyTo, Turn};
+use crate::replica::{Refusal, Replica, ReplyTo, Turn};
 use crate::statistics::{Excerpt, Execution};
 
 /// Maximum size of a reply that a command writes after its change, in bytes. INCRBYFLOAT returns up to 5 KB.
@@ -49,7 +50,7 @@ pub(crate) struct Dispatch<'a, 'r> {
 
 impl Dispatch<'_, '_> {
     /// Runs a request and appends its reply to the output.
-    pub(crate) fn request(&mut self, args: Args<'_>) -> Then {
+    pub(crate) fn request(&mut self, args: Args<'_>) -> Next {
         if self.session.replies == Replies::SkipNext {
             self.session.replies = Replies::Skipping;
         }
@@ -57,25 +58,25 @@ impl Dispatch<'_, '_> {
         let outcome = self
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
-        let then = self.finish(start, outcome);
-        if !then.retries() {
+        let next = self.finish(start, outcome);
+        if !next.retries() {
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
-        then
+        next
     }
 
     /// Writes the reply of the blocked request, if its wait has ended.
-    pub(crate) fn blocked(&mut self) -> Then {
+    pub(crate) fn blocked(&mut self) -> Next {
         let Some(request) = self.session.blocked.clone() else {
-            return Then::GoOn;
+            return Next::Continue;
         };
-        self.replica.blocked.resume(&request);
+        self.replica.frontend.blocked.resume(&request);
         self.serve_blocked();
         let Some(outcome) = request.take_outcome() else {
             // Nobody is served while a script is paused, and its client may never continue it.
             self.turn.wake_after_script(self.client);
-            return Then::Block;
+            return Next::Block;
         };
         self.session.blocked = None;
         self.has_run_write |= request.command.spec.flags.may_write();
@@ -84,20 +85,20 @@ impl Dispatch<'_, '_> {
             Outcome::Served { reply, hold } => {
                 reply.iter().for_each(|chunk| self.output.put(chunk));
                 self.turn.hold_until(hold);
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             Outcome::TimedOut => {
                 let name = request.command.spec.name;
                 self.replica.statistics.count(name, Duration::ZERO, false);
                 self.client.commands.update(|count| count + 1);
                 Writer::new(self.output, request.protocol, usize::MAX).null_array();
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             // Libraries connect again after a closed connection, but some treat this error as fatal. A Celery worker exits.
-            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Then::Close),
+            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Next::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
         };
         self.finish(start, outcome)
@@ -109,18 +110,22 @@ impl Dispatch<'_, '_> {
             return;
         }
         let began = self.turn.looked_at();
-        while let Some((position, any)) = self.replica.blocked.next_changed() {
+        while let Some((position, any)) = self.replica.frontend.blocked.next_changed() {
             let mut last: Option<Rc<BlockedRequest>> = None;
             while let type_name = self.type_at(position, &any)
-                && let Some(request) = self.replica.blocked.next_on(position, type_name, last.as_deref())
+                && let Some(request) = self
+                    .replica
+                    .frontend
+                    .blocked
+                    .next_on(position, type_name, last.as_deref())
             {
                 if request.client.must_end().is_some() {
                     // It could lose the element.
-                    self.replica.blocked.remove(&request);
+                    self.replica.frontend.blocked.remove(&request);
                 } else if self.turn.looked_at().elapsed_since(began) > SERVING_TIME_MAX {
-                    self.replica.blocked.postpone(&request);
+                    self.replica.frontend.blocked.postpone(&request);
                     return request.client.wake();
-                } else if !self.replica.blocked.is_tried(&request) && !self.serve(&request) {
+                } else if !self.replica.frontend.blocked.is_tried(&request) && !self.serve(&request) {
                     // Those behind it must not overtake it.
                     break;
                 }
@@ -130,7 +135,7 @@ impl Dispatch<'_, '_> {
     }
 
     /// Returns the type of the value at a position for which a request waits.
-    fn type_at(&mut self, position: Position, request: &BlockedRequest) -> Option<&'static str> {
+    fn type_at(&mut self, position: KeyPosition, request: &BlockedRequest) -> Option<&'static str> {
         let entry = self.turn.image().keyspace().get(position, request.key(position)?)?;
         Some(entry.value().type_name())
     }
@@ -138,12 +143,12 @@ impl Dispatch<'_, '_> {
     /// Runs a blocked request again, and keeps its reply for the connection. Returns false if it has to wait: for the log, for memory for
     /// its reply, or for the end of a pause.
     fn serve(&mut self, request: &BlockedRequest) -> bool {
-        if self.replica.paused().is_some() && request.command.spec.flags.may_write() {
+        if self.replica.frontend.paused().is_some() && request.command.spec.flags.may_write() {
             return false;
         }
         self.turn.image().select(request.database());
         let (behind, all_bytes_max) = (self.turn.backlog(true), self.all_bytes_max());
-        let clients = &self.replica.clients;
+        let clients = &self.replica.frontend.clients;
         let free_bytes = clients.free_output_bytes(&request.client, all_bytes_max);
         if behind.is_some() || free_bytes < request.reply_bytes_min.get() {
             self.postpone(request, behind);
@@ -158,6 +163,7 @@ impl Dispatch<'_, '_> {
         let outcome = self.turn.run_blocked(request.command, args, &mut writer);
         (self.turn.client, self.turn.no_touch) = (running, no_touch);
         self.replica
+            .frontend
             .tracking
             .note_command(&request.client, &request.command.spec, args);
         let outcome = outcome.and_then(|wait| Ok(writer.check_length().map(|()| wait)?));
@@ -166,7 +172,7 @@ impl Dispatch<'_, '_> {
         let (took, has_failed) = (self.turn.lap(false), outcome.is_err());
         match outcome.map_err(Rejection::from) {
             Ok(Some(_)) => {
-                self.replica.blocked.note_tried(request);
+                self.replica.frontend.blocked.note_tried(request);
                 return true;
             }
             Ok(None) => {}
@@ -194,16 +200,19 @@ impl Dispatch<'_, '_> {
         });
         clients.account_reply(&request.client, reply.len());
         let hold = hold_of_reply;
-        self.replica.blocked.finish(request, Outcome::Served { reply, hold });
+        self.replica
+            .frontend
+            .blocked
+            .finish(request, Outcome::Served { reply, hold });
         true
     }
 
     /// Leaves a request blocked until a ticket is released, or without one until other clients use less memory.
     fn postpone(&mut self, request: &BlockedRequest, behind: Option<Ticket>) {
-        self.replica.blocked.postpone(request);
+        self.replica.frontend.blocked.postpone(request);
         match behind {
             Some(ticket) => self.turn.wake_when_released(ticket, &request.client),
-            None => self.replica.clients.wake_when_memory_is_freed(&request.client),
+            None => self.replica.frontend.clients.wake_when_memory_is_freed(&request.client),
         }
     }
 
@@ -212,36 +221,20 @@ impl Dispatch<'_, '_> {
         limit(self.routes.cluster().spec.clients_memory_bytes())
     }
 
-    fn answer(&mut self, args: Args<'_>) -> Result<Then, Rejection> {
+    /// Takes a request through its checks and waits, and runs or queues it. After a wait it starts again at the first step.
+    fn answer(&mut self, args: Args<'_>) -> Result<Next, Rejection> {
         let Some(name) = args.get(0) else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         if self.turn.standing() != Standing::Primary && self.client.is_told() {
             // Without a reply: the client has not moved in time, and an error would keep it here.
-            return Ok(Then::Close);
+            return Ok(Next::Close);
         }
-        let found = self.table.find(name, args.get(1));
-        if !matches!(found, Found::Command(_)) {
-            self.client.info.borrow_mut().command = CommandName::default();
-        }
-        let command = match found {
-            Found::Command(command) => command,
-            Found::UnknownSubcommand(command) => {
-                let rejection = Rejection::unknown_subcommand(command.name(), args);
-                return Err(self.reject(None, rejection));
-            }
-            Found::Unknown if is_http(name) => {
-                debug!(client = self.client.id, "closing a client that speaks HTTP");
-                return Ok(Then::Close);
-            }
-            Found::Unknown => match self.replica.plugins().find(name) {
-                Some(FoundPlugin::Command(command)) => Registered::Plugin(command),
-                Some(FoundPlugin::NotReady { name }) => {
-                    let not_ready = Refusal::from(PluginError::NotReady { name });
-                    return Err(self.reject(None, not_ready.into()));
-                }
-                None => return Err(self.reject(None, Rejection::unknown_command(args))),
-            },
+        // 1. Find the command.
+        let command = match self.find(name, args) {
+            Ok(Some(command)) => command,
+            Ok(None) => return Ok(Next::Close),
+            Err(rejection) => return Err(self.reject(None, rejection)),
         };
         self.client.info.borrow_mut().command = command.name();
         if let Some(transaction) = &mut self.session.transaction
@@ -249,160 +242,29 @@ impl Dispatch<'_, '_> {
         {
             transaction.update_plugins(self.replica.plugins());
         }
-        if self.turn.awaits_owner() && self.needs_owner(&command, args) {
-            return Ok(Then::AwaitShard);
+        // 2. Wait for the shard. Before the checks, because they would refuse what it can answer afterwards.
+        match self.await_shard(&command, args) {
+            Ok(None) => {}
+            Ok(Some(next)) => return Ok(next),
+            Err(busy) => return Err(self.reject(Some(&command), busy.into())),
         }
-        let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
-        if self.session.user.is_some() && !is_allowed_busy {
-            match self.turn.awaits_script() {
-                Ok(false) => {}
-                Ok(true) => return Ok(Then::AwaitShard),
-                Err(busy) => return Err(self.reject(Some(&command), busy.into())),
-            }
-        }
-        if self.client.is_forwarded()
-            && self.replica.sends_forwarded_away(self.turn.standing())
-            && self.needs_owner(&command, args)
-        {
-            // Without a reply: the client connects again, and reaches the primary.
-            return Ok(Then::Close);
-        }
-        if let Some(then) = self.exec_awaits_memory(&command) {
-            return Ok(then);
-        }
+        // 3. Check the request.
         let slots = match self.admit(&command, args) {
             Ok(slots) => slots,
             Err(rejection) => return Err(self.reject(Some(&command), rejection)),
         };
-        if self
-            .replica
-            .paused()
-            .is_some_and(|paused| self.is_paused(&command, paused))
-        {
-            return Ok(Then::AwaitUnpause);
+        // 4. Wait for the end of a pause. After the checks, so that errors don't wait, as in Redis.
+        if self.awaits_unpause(&command) {
+            return Ok(Next::AwaitUnpause);
         }
+        // 5. Queue or run the command.
         if self.session.transaction.is_some() && !command.spec().flags.has(Flags::NOT_QUEUED) {
             return match self.queue(command.clone(), slots, args) {
-                Ok(()) => Ok(Then::GoOn),
+                Ok(()) => Ok(Next::Continue),
                 Err(rejection) => Err(self.reject(Some(&command), rejection)),
             };
         }
         self.run_timed(&command, args)
-    }
-
-    /// Whether a command waits for the end of a pause. A script waits when it begins, if it may write.
-    fn is_paused(&self, command: &Registered, paused: Paused) -> bool {
-        // SCRIPT LOAD changes no key, and a client that only reads may need it.
-        let writes =
-            |flags: Flags| (flags.may_write() && !flags.has(Flags::MAY_REPLICATE)) || flags.has(Flags::PUBLISHES);
-        let flags = command.spec().flags;
-        match (paused, &self.session.transaction) {
-            (Paused::All, _) => !flags.has(Flags::NO_AUTH) && !flags.has(Flags::ALLOW_PAUSED),
-            (Paused::Writes, Some(transaction)) if flags.has(Flags::RUNS_QUEUE) => transaction
-                .queue()
-                .iter()
-                .any(|queued| writes(queued.command.spec().flags)),
-            (Paused::Writes, _) => writes(flags) && !flags.has(Flags::RUNS_SCRIPT),
-        }
-    }
-
-    /// Returns the wait before a rejected request is retried, or `None` if it fails. A request whose reply was too long has
-    /// changed nothing. It is retried if unread replies to other clients use the memory that it needs.
-    fn retry(&self, rejection: &Rejection) -> Option<Then> {
-        // The size of the reply is unknown. It exceeds the limit, so twice as much is assumed.
-        self.await_memory(rejection.exceeded_reply_bytes()?.saturating_mul(2))
-    }
-
-    /// Returns a wait until the reply may have this many bytes, or nearly the maximum if that is less. `None` if it may
-    /// already, or if the request has waited too long.
-    fn await_memory(&self, bytes: usize) -> Option<Then> {
-        let bytes = bytes.min(self.replica.clients.awaited_bytes_max(self.all_bytes_max()));
-        let available = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
-        (self.may_await_memory && available < bytes).then_some(Then::AwaitMemory { bytes })
-    }
-
-    /// Makes EXEC wait for memory before it runs, because it can't be retried afterwards.
-    fn exec_awaits_memory(&mut self, command: &Registered) -> Option<Then> {
-        // Usually there is enough memory for any reply.
-        if !command.spec().flags.has(Flags::RUNS_QUEUE) || self.await_memory(usize::MAX).is_none() {
-            return None;
-        }
-        let transaction = self.session.transaction.as_deref()?;
-        let bytes = transaction.estimated_reply_bytes(self.turn.image().keyspace());
-        self.await_memory(self.output.len() + bytes)
-    }
-
-    /// Whether only an owner of this shard can answer: the command accesses data of the shard, and isn't a read that a
-    /// replica may serve.
-    fn needs_owner(&self, command: &Registered, args: Args<'_>) -> bool {
-        let spec = command.spec();
-        let is_about_data = match command {
-            Registered::Engine(_) | Registered::Plugin(_) => true,
-            // Shard channels have slots, but any replica of the shard serves them.
-            Registered::Session(_) if spec.flags.has(Flags::PUBSUB) => false,
-            Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
-        };
-        let reads_here =
-            self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
-        let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
-        self.session.user.is_some() && is_about_data && !reads_here && !is_elsewhere
-    }
-
-    /// Checks whether a command may run or be queued. Returns the slots of its keys.
-    pub(super) fn admit(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
-        let spec = command.spec();
-        if !spec.arity.allows(args.len()) {
-            return Err(Rejection::WrongArity {
-                command: command.name(),
-            });
-        }
-        if self.session.user.is_none() && !spec.flags.has(Flags::NO_AUTH) {
-            return Err(Rejection::NotAuthenticated);
-        }
-        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
-        if self.session.is_listening() && !is_for_subscribers {
-            let command = command.name();
-            return Err(Rejection::Subscribed { command });
-        }
-        let transaction = self.session.transaction.as_deref();
-        if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
-            return Err(Rejection::NotInTransaction {
-                command: command.name(),
-            });
-        }
-        let mut slots = KeySlots::of(&spec, args);
-        self.check_route(slots, &spec, self.session.readonly)?;
-        if let Some(transaction) = transaction.filter(|_| spec.flags.has(Flags::RUNS_QUEUE)) {
-            slots = self.admit_exec(transaction)?;
-        }
-        if matches!(slots, KeySlots::Several(_))
-            || spec.flags.has(Flags::STANDALONE) && self.routes.cluster().is_standalone()
-        {
-            self.replica.note_crossed_slots();
-        }
-        match command {
-            // Outside of a transaction, the turn checks this when it runs the command.
-            Registered::Engine(_) | Registered::Plugin(_) if transaction.is_some() => self.turn.can_run(spec.flags)?,
-            Registered::Engine(_) | Registered::Plugin(_) => {}
-            // Subscriptions work without the data, so PING must not make a subscriber reconnect.
-            Registered::Session(_) if is_for_subscribers && self.session.subscriber.is_some() => {}
-            Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
-        }
-        Ok(slots)
-    }
-
-    /// Checks that the keys of all queued commands may meet, and that this shard still has their slots. Returns these.
-    fn admit_exec(&self, transaction: &Transaction) -> Result<KeySlots, Rejection> {
-        let queue = transaction.queue();
-        let all = queue
-            .iter()
-            .map(|queued| queued.slots)
-            .fold(KeySlots::None, KeySlots::and);
-        self.routes.check_together(all)?;
-        for queued in queue {
-            self.check_route(queued.slots, &queued.command.spec(), self.session.readonly)?;
-        }
-        Ok(all)
     }
 
     /// Records a rejected request, and aborts the transaction to which it belongs.
@@ -439,15 +301,15 @@ impl Dispatch<'_, '_> {
     }
 
     /// Runs a command, and for EXEC the queued commands. Records it, and shows it to monitors.
-    fn run_timed(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
+    fn run_timed(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         let (began, before) = (self.turn.looked_at(), self.output.len());
         let spec = command.spec();
         self.has_run_write |= spec.flags.may_write();
         let allowed = self.routes.check_mode(&spec).map_err(Rejection::from);
         let mut outcome = allowed.and_then(|()| self.run(command, args));
         let (runs_queue, runs_script) = (
-            matches!(outcome, Ok(Then::RunQueue)),
-            matches!(outcome, Ok(Then::RunScript)),
+            matches!(outcome, Ok(Next::RunQueue)),
+            matches!(outcome, Ok(Next::RunScript)),
         );
         if runs_queue {
             outcome = self.run_queue();
@@ -456,7 +318,7 @@ impl Dispatch<'_, '_> {
             outcome = self.run_script(command, args);
         } else {
             // The commands of a script count instead of its declared keys.
-            self.replica.tracking.note_command(self.client, &spec, args);
+            self.replica.frontend.tracking.note_command(self.client, &spec, args);
         }
         let reply_bytes = self.output.len().saturating_sub(before);
         let is_quick =
@@ -466,9 +328,9 @@ impl Dispatch<'_, '_> {
             took = self.turn.looked_at().elapsed_since(began);
         }
         match &outcome {
-            Ok(then) if then.retries() => return outcome,
+            Ok(next) if next.retries() => return outcome,
             // Recorded when it ends.
-            Ok(Then::Block | Then::Pause) => {}
+            Ok(Next::Block | Next::Pause) => {}
             Ok(_) => self.record(&self.execution(&spec, args, took, reply_bytes)),
             Err(rejection) if self.retry(rejection).is_some() => return outcome,
             Err(rejection) if rejection.is_failure() => self.record(&Execution {
@@ -513,14 +375,17 @@ impl Dispatch<'_, '_> {
 
     /// Sends a line about a command to the monitors. As in Redis, administrative commands are left out.
     pub(super) fn show_to_monitors(&self, spec: &BorrowedSpec<'_>, args: Args<'_>, sender: &dyn Display) {
-        if self.replica.clients.has_monitors() && !spec.flags.has(Flags::ADMIN) {
+        if self.replica.frontend.clients.has_monitors() && !spec.flags.has(Flags::ADMIN) {
             let line = MonitorLine {
                 at: self.replica.clock().wall(),
                 database: self.session.database,
                 sender,
                 args: Excerpt::MONITORED.of(spec, args),
             };
-            self.replica.clients.push_to_monitors(&line, self.all_bytes_max());
+            self.replica
+                .frontend
+                .clients
+                .push_to_monitors(&line, self.all_bytes_max());
         }
     }
 
@@ -529,10 +394,14 @@ impl Dispatch<'_, '_> {
         self.output.put_error(text);
     }
 
-    fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Then, Rejection> {
+    fn run(&mut self, command: &Registered, args: Args<'_>) -> Result<Next, Rejection> {
         self.turn.image().select(self.session.database);
         let protocol = self.protocol_of_reply(command, args);
-        let mut output_bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let mut output_bytes_max = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         if !self.session.runs_queue {
             // Unread messages may have taken all space.
             output_bytes_max = output_bytes_max.max(self.output.len() + SHORT_REPLY_BYTES);
@@ -548,13 +417,13 @@ impl Dispatch<'_, '_> {
                 let wait = self.turn.run(command, args, &mut reply)?;
                 reply.check_length().map_err(Refusal::Command)?;
                 let Some(wait) = wait.filter(|_| !self.session.runs_queue) else {
-                    return Ok(Then::GoOn);
+                    return Ok(Next::Continue);
                 };
                 let keyspace = self.turn.image().keyspace();
                 let position = |key: &[u8]| keyspace.position(key);
-                let blocked = &self.replica.blocked;
+                let blocked = &self.replica.frontend.blocked;
                 self.session.blocked = Some(blocked.add(self.client, command, args, protocol, wait, position));
-                Ok(Then::Block)
+                Ok(Next::Block)
             }
             Registered::Plugin(command) => {
                 let to = ReplyTo {
@@ -563,7 +432,7 @@ impl Dispatch<'_, '_> {
                     output_bytes_max,
                 };
                 self.turn.run_plugin(command, args, to)?;
-                Ok(Then::GoOn)
+                Ok(Next::Continue)
             }
             Registered::Session(command) => {
                 let mut reply = Writer::new(self.output, protocol, output_bytes_max);
@@ -576,7 +445,7 @@ impl Dispatch<'_, '_> {
                     table: self.table,
                     reply: &mut reply,
                 });
-                let outcome = outcome.and_then(|then| Ok(reply.check_length().map(|()| then)?));
+                let outcome = outcome.and_then(|next| Ok(reply.check_length().map(|()| next)?));
                 self.session.update_info(&mut self.client.info.borrow_mut());
                 Ok(outcome?)
             }
@@ -594,20 +463,24 @@ impl Dispatch<'_, '_> {
 
     /// Whether a command of a transaction may find no space for its reply, after others have written.
     fn may_outgrow_output(&mut self, transaction: &Transaction) -> bool {
-        let bytes_max = self.replica.clients.output_bytes_max(self.client, self.all_bytes_max());
+        let bytes_max = self
+            .replica
+            .frontend
+            .clients
+            .output_bytes_max(self.client, self.all_bytes_max());
         let free_bytes = bytes_max.saturating_sub(self.output.len() + SHORT_REPLY_BYTES);
         transaction.may_write() && transaction.estimated_reply_bytes(self.turn.image().keyspace()) > free_bytes
     }
 
     /// Runs the queued commands after the header that EXEC wrote. An error means that all of them were undone.
-    fn run_queue(&mut self) -> Result<Then, Rejection> {
+    fn run_queue(&mut self) -> Result<Next, Rejection> {
         let Some(transaction) = self.session.transaction.take() else {
-            return Ok(Then::GoOn);
+            return Ok(Next::Continue);
         };
         if !self.turn.is_undoable() && self.may_outgrow_output(&transaction) && !transaction.has_plugins() {
             self.turn.begin_undoable();
         }
-        let mut outcome = Ok(Then::GoOn);
+        let mut outcome = Ok(Next::Continue);
         let database = self.session.database;
         self.session.runs_queue = true;
         for queued in transaction.queue() {
@@ -617,7 +490,7 @@ impl Dispatch<'_, '_> {
             }
             let start = self.output.len();
             match self.run_timed(&queued.command, transaction.args(queued)) {
-                Ok(Then::Close) => outcome = Ok(Then::Close),
+                Ok(Next::Close) => outcome = Ok(Next::Close),
                 Ok(_) => {}
                 Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {
                     outcome = Err(error);
@@ -653,13 +526,13 @@ impl Dispatch<'_, '_> {
     }
 
     /// Replaces the partial reply of a failed command by its error, and drops a reply that the client has turned off.
-    pub(super) fn finish(&mut self, start: usize, outcome: Result<Then, Rejection>) -> Then {
-        let then = outcome.unwrap_or_else(|rejection| {
+    pub(super) fn finish(&mut self, start: usize, outcome: Result<Next, Rejection>) -> Next {
+        let next = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
             self.write_error(&rejection.text());
-            Then::GoOn
+            Next::Continue
         });
-        let runs_again = then.retries() || matches!(then, Then::Block | Then::Pause);
+        let runs_again = next.retries() || matches!(next, Next::Block | Next::Pause);
         match self.session.replies {
             Replies::On | Replies::SkipNext => {}
             Replies::Off => self.output.truncate(start),
@@ -674,12 +547,6 @@ impl Dispatch<'_, '_> {
         } else if self.session.transaction.is_none() {
             self.client.info.borrow_mut().end_caching();
         }
-        then
+        next
     }
-}
-
-/// Whether a word begins an HTTP request or one of its header lines. Like Redis, the server closes such connections: a
-/// web page must not be able to send commands through a browser.
-fn is_http(name: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }

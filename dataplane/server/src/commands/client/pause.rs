@@ -5,8 +5,9 @@ use tenure_engine::command::{Flags, specs};
 use tenure_ownership::Standing;
 
 use crate::commands::argument::{is, timeout, to_text};
-use crate::replica::{Paused, Refusal};
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::frontend::Paused;
+use crate::replica::Refusal;
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PAUSE: SessionCommand = SessionCommand::new(
     specs::CLIENT_PAUSE.doc(
@@ -22,13 +23,13 @@ pub(super) const UNPAUSE: SessionCommand = SessionCommand::new(
         .with(Flags::ALLOW_PAUSED)
         .doc("Ends a pause.", "O(N) for N waiting clients"),
     |call| {
-        call.replica.unpause();
+        call.replica.frontend.unpause();
         call.reply.ok();
-        Ok(Then::GoOn)
+        Ok(Next::Continue)
     },
 );
 
-fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn pause(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let paused = match call.args.get(3) {
         _ if call.args.len() > 4 => {
             let (command, subcommand) = ("CLIENT", to_text(&call.args[1]));
@@ -45,9 +46,9 @@ fn pause(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
     if call.turn.standing() == Standing::Broken {
         return Err(Refusal::Broken.into());
     }
-    call.replica.pause(paused, duration);
+    call.replica.frontend.pause(paused, duration);
     // Once the client has the reply, all earlier writes are committed.
     call.turn.look_at_all();
     call.reply.ok();
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }

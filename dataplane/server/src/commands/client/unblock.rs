@@ -3,8 +3,8 @@
 use tenure_engine::command::specs;
 
 use crate::commands::argument::{integer, is, to_text};
-use crate::replica::Outcome;
-use crate::session::{SessionCall, SessionCommand, SessionError, Then};
+use crate::frontend::Outcome;
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const UNBLOCK: SessionCommand = SessionCommand::new(
     specs::CLIENT_UNBLOCK.doc(
@@ -14,7 +14,7 @@ pub(super) const UNBLOCK: SessionCommand = SessionCommand::new(
     unblock,
 );
 
-fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
+fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let outcome = match call.args.get(3) {
         _ if call.args.len() > 4 => {
             let (command, subcommand) = ("CLIENT", to_text(&call.args[1]));
@@ -26,9 +26,9 @@ fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Then, SessionError> {
         Some(_) => return Err(SessionError::UnblockReason),
     };
     let id = u64::try_from(integer(&call.args[2])?).unwrap_or(0);
-    let was_blocked = call.replica.blocked.finish_client(id, outcome);
+    let was_blocked = call.replica.frontend.blocked.finish_client(id, outcome);
     call.reply.integer(i64::from(was_blocked));
-    Ok(Then::GoOn)
+    Ok(Next::Continue)
 }
 
 #[cfg(test)]
