@@ -572,6 +572,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::caches::a_primary_whose_lease_expires_invalidates_all_caches",
     },
     Mutation {
+        name: "world-gap",
+        file: "controlplane/store/src/cache.rs",
+        text: "known.checked_add(1) == Some(version)",
+        without: "*known < version",
+        target: "--package tenure-control-store --test sqlite",
+        test: "the_world_has_the_changes_of_other_processes",
+    },
+    Mutation {
+        name: "older-copy",
+        file: "controlplane/server/src/reconcile.rs",
+        text: "changes.retain(|change| !change.changes_what_nodes_host());",
+        without: "changes.extend(self.driver.plan(view));",
+        target: "--package tenure-control-server --lib",
+        test: "reconcile::tests::an_older_copy_of_the_database_deletes_no_streams",
+    },
+    Mutation {
         name: "platform",
         file: "controlplane/server/src/snapshots.rs",
         text: "None => (!store.starts_with(&format!(\"{}-\", world.platform))).then(|| {",
