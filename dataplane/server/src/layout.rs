@@ -1,5 +1,5 @@
-//! Layout of clusters: their shards, nodes, users and settings, from a file or from the control plane.
-//! Plain data. Whoever reads it from a file or a message must call [`Layout::check`].
+//! Layout of clusters: their shards, nodes, users and settings, as the control plane has assigned them.
+//! Plain data. A node calls [`ClusterLayout::check`] before it hosts a cluster.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -230,11 +230,6 @@ impl Layout {
         let gateway = GatewayLayout::default();
         Self { clusters, gateway }
     }
-
-    /// Checks all clusters.
-    pub fn check(&self) -> Result<(), LayoutError> {
-        self.clusters.iter().try_for_each(ClusterLayout::check)
-    }
 }
 
 impl GatewayLayout {
@@ -279,7 +274,8 @@ impl ClusterLayout {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), LayoutError> {
+    /// Checks the settings, that each slot is in one shard, and that each primary hosts its shard.
+    pub fn check(&self) -> Result<(), LayoutError> {
         self.spec.check().map_err(|error| LayoutError::Spec {
             cluster: self.name.clone(),
             error,
@@ -423,6 +419,24 @@ mod tests {
             cluster.check(),
             Err(LayoutError::Standalone { shards: 2, .. })
         ));
+    }
+
+    #[test]
+    fn a_cluster_that_no_node_could_host_is_refused_with_the_reason() {
+        type Change = fn(&mut ClusterLayout);
+        let cases: [(Change, &str); 5] = [
+            (|c| c.shards[1].slots[0].first += 1, "slot 8192 is in no shard"),
+            (|c| c.shards[1].slots[0].first -= 1, "slot 8191 is in two shards"),
+            (|c| c.shards[1].slots[0].last += 1, "8192-16384 is not a range of slots"),
+            (|c| c.shards[1].primary = NodeId::new(9), "node-9 does not host it"),
+            (|c| c.spec.memory_bytes = 0, "memory_bytes is 0: it must be at least 1"),
+        ];
+        for (change, reason) in cases {
+            let mut cluster = two_shards();
+            change(&mut cluster);
+            let message = cluster.check().unwrap_err().to_string();
+            assert!(message.contains(reason), "{reason}: {message}");
+        }
     }
 
     #[test]

@@ -61,4 +61,3 @@ pub use plugin::{PluginReport, PluginStats};
 pub use replica::{Loading, Refused, ReplicaReport};
 pub use snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
 pub use tenure_ownership::Standing;
-pub use tls::TlsError;

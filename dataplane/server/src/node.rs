@@ -5,6 +5,7 @@
 //! wait. Leaves to the caller the log, the clock, the compiler of scripts and signals.
 
 mod apply;
+mod host_error;
 mod hosted;
 mod service;
 #[cfg(test)]
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -38,16 +39,13 @@ use crate::cluster_name::ClusterName;
 use crate::engines::Engines;
 use crate::forwarded::{ForwarderId, Forwarders};
 use crate::gateway::Gateway;
-use crate::layout::{Layout, LayoutError};
 use crate::leases::{observe_all, renew_all};
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, PluginReport};
 use crate::replica::ReplicaReport;
 use crate::snapshots::Snapshots;
-use crate::tls::TlsError;
 use crate::worker::{
-    self, DEMOTE_AFTER, NewReplica, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps,
-    watch_all,
+    self, DEMOTE_AFTER, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps, watch_all,
 };
 
 /// Creates the node's client of the log. The first runtime is for data, the second for lease renewals and queries, so
@@ -98,13 +96,11 @@ pub struct DataNodeOptions {
     pub engine_version: EngineVersion,
     /// Random seed for incarnations and samples. Must differ at each start.
     pub seed: u64,
-    /// Initial layout.
-    pub layout: Layout,
 }
 
 impl DataNodeOptions {
     /// Returns options with default values.
-    pub fn new(node: NodeId, seed: u64, layout: Layout) -> Self {
+    pub fn new(node: NodeId, seed: u64) -> Self {
         const LEASE: LeaseLength = LeaseLength::from_millis(3000).unwrap();
         Self {
             node,
@@ -120,47 +116,13 @@ impl DataNodeOptions {
             demote_after: DEMOTE_AFTER,
             engine_version: ENGINE_VERSION,
             seed,
-            layout,
         }
     }
 }
 
-/// Error when a node starts, or when it starts to host a shard.
+/// Error when a node starts.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The layout is invalid.
-    #[error("the layout is invalid")]
-    Layout(#[from] LayoutError),
-    /// A port can't be used.
-    #[error("could not listen on {address} for shard {shard} of cluster {cluster}")]
-    Port {
-        /// Name of the cluster.
-        cluster: String,
-        /// Name of the shard.
-        shard: String,
-        /// Address of the port.
-        address: SocketAddr,
-        /// Cause.
-        source: io::Error,
-    },
-    /// The stream of the shard already belongs to another one.
-    #[error("shard {shard} of cluster {cluster} uses {stream}, which already belongs to another shard")]
-    StreamTaken {
-        /// Name of the cluster.
-        cluster: String,
-        /// Name of the shard.
-        shard: String,
-        /// Stream id.
-        stream: StreamId,
-    },
-    /// The certificate of a cluster can't be used.
-    #[error("the certificate of cluster {cluster} cannot be used")]
-    Tls {
-        /// Name of the cluster.
-        cluster: String,
-        /// Cause.
-        source: TlsError,
-    },
     /// The process can't get more threads or file descriptors.
     #[error("could not start a thread")]
     Thread(#[source] io::Error),
@@ -200,7 +162,7 @@ impl fmt::Debug for DataNode {
 }
 
 impl DataNode {
-    /// Starts the node. Returns when all ports are bound; shards may still be loading. Without snapshots they load everything from the log.
+    /// Starts a node that hosts nothing until a layout is [applied](Self::apply). Without snapshots, shards load everything from the log.
     pub fn start(
         options: DataNodeOptions,
         clock: Arc<dyn Clock>,
@@ -208,10 +170,6 @@ impl DataNode {
         snapshots: Option<Arc<dyn Snapshots>>,
         compiler: Arc<dyn Compiler>,
     ) -> Result<Self, StartError> {
-        let mut layout = options.layout;
-        let stable_addresses = std::mem::take(&mut layout.gateway);
-        let mut hosted = Inventory::new(options.workers);
-        let replicas = hosted.bind_all(options.node, layout)?;
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let shared = Arc::new(Shared {
@@ -250,37 +208,27 @@ impl DataNode {
         let gateway = Arc::new(Gateway::new(runtime, options.host, id, &shared.watchers, &shared.pools));
         let observing = Arc::clone(&gateway);
         for_clients.run(move || observing.observe());
-        let mut node = Self {
+        Ok(Self {
             shared,
             stop: watch::Sender::new(false),
             workers,
             streams: watch::Sender::default(),
-            plugins: watch::Sender::new(hosted.plugins()),
+            plugins: watch::Sender::default(),
             hosted: Mutex::new(Inventory::new(options.workers)),
             supervisor: for_leases.runtime().clone(),
             workers_alive: mpsc::channel(1),
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             _services: [for_data, for_leases, for_clients],
-        };
-        for (id, replicas) in replicas {
-            let tenant_name = replicas.first().map(|first| first.cluster.tenant_name.clone());
-            node.start_worker(&mut hosted, id, &tenant_name.unwrap_or_default(), replicas)?;
-        }
-        node.publish(&hosted);
-        node.hosted = Mutex::new(hosted);
-        // An error was logged. The next call of `apply` tries again.
-        let _ = node.forward(stable_addresses);
-        Ok(node)
+        })
     }
 
-    /// Starts a worker with these replicas. Returns the channel for its orders.
+    /// Starts a worker without replicas. Returns the channel for its orders.
     fn start_worker(
         &self,
         inventory: &mut Inventory,
         id: WorkerId,
         tenant_name: &str,
-        hosted: Vec<NewReplica>,
     ) -> Result<mpsc::Sender<Order>, StartError> {
         let ((orders, received), watched) = (mpsc::channel(ORDERS_MAX), Watched::new(tenant_name));
         let parts = WorkerParts {
@@ -292,7 +240,7 @@ impl DataNode {
             orders: received,
             alive: self.workers_alive.0.clone(),
         };
-        worker::start(parts, hosted).map_err(StartError::Thread)?;
+        worker::start(parts).map_err(StartError::Thread)?;
         let handle = WorkerHandle {
             orders: orders.downgrade(),
             watched,

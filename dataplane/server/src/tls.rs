@@ -16,7 +16,7 @@ use crate::layout::ServerCertificate;
 
 /// Error of a certificate or key.
 #[derive(Debug, thiserror::Error)]
-pub enum TlsError {
+pub(crate) enum TlsError {
     /// The text isn't in PEM format, or contains something else.
     #[error("there is no {expected} in PEM form")]
     NotPem {
@@ -40,13 +40,6 @@ pub enum TlsError {
         #[source]
         source: rustls::Error,
     },
-}
-
-impl ServerCertificate {
-    /// Checks that the certificate can be used with its key.
-    pub fn check(&self) -> Result<(), TlsError> {
-        server_config(self).map(drop)
-    }
 }
 
 /// Creates the TLS configuration from a cluster's certificate and key.
@@ -193,7 +186,7 @@ mod tests {
                 certificate_pem: certificate.to_owned(),
                 key_pem: key.to_owned(),
             };
-            assert_eq!(shown.check().unwrap_err().to_string(), expected);
+            assert_eq!(server_config(&shown).unwrap_err().to_string(), expected);
             assert_eq!(format!("{shown:?}"), "ServerCertificate { .. }");
         }
     }

@@ -142,8 +142,8 @@ struct Worker {
     hosted: Vec<NewReplica>,
 }
 
-/// Starts a worker with these replicas.
-pub(crate) fn start(parts: WorkerParts, hosted: Vec<NewReplica>) -> io::Result<()> {
+/// Starts a worker without replicas.
+pub(crate) fn start(parts: WorkerParts) -> io::Result<()> {
     let (parks, wakes) = (Arc::clone(&parts.watched.pulse), Arc::clone(&parts.watched.pulse));
     let watched = Arc::clone(&parts.watched);
     let runtime = Builder::new_current_thread()
@@ -153,6 +153,7 @@ pub(crate) fn start(parts: WorkerParts, hosted: Vec<NewReplica>) -> io::Result<(
         .on_thread_park(move || parks.set_awake(false))
         .on_thread_unpark(move || wakes.set_awake(true))
         .build()?;
+    let hosted = Vec::new();
     // The thread waits for this.
     let _ = start_thread()?.send(Worker { parts, runtime, hosted });
     Ok(())

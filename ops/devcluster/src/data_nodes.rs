@@ -1,13 +1,11 @@
-//! Data nodes on loopback: processes `tenure server data`, each with its own folder, and a common layout.
+//! Data nodes on loopback: processes `tenure server data`, each with its own folder.
 //! Folders and ports stay the same after a restart, and when an existing folder is used again with the same numbers of
-//! nodes and shards. Nothing is shared with other clusters on the machine. `placement` assigns shards to nodes; `fleet`
-//! manages the processes. The caller provides the log, and creates and removes the folder.
+//! nodes and ports. Nothing is shared with other clusters on the machine. A control plane assigns shards to the nodes,
+//! or `fixed_clusters` does; `fleet` manages the processes. The caller provides the log, and creates and removes the folder.
 //!
 //! ```text
-//! <folder>/layout.toml
-//! <folder>/cluster-demo/authority.pem, certificate.pem, key.pem        server certificate for clients
 //! <folder>/data-1/config.toml, output.log, authority.pem, certificate.pem, key.pem
-//! <folder>/data-1/data/desired                                       instead of a layout, with a control plane
+//! <folder>/data-1/data/desired
 //! ```
 
 use std::collections::BTreeMap;
@@ -17,15 +15,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::Serialize;
-use sha2::{Digest, Sha256};
-use tenure_server::{ClusterLayout, Layout};
-use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec, User};
+use tenure_server::ClusterLayout;
+use tenure_types::NodeId;
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
+use crate::fixed_clusters::{self, ClusterOptions};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
-use crate::layout_file::certificate_folder;
 use crate::snapshot_node::SnapshotsSection;
-use crate::{Authority, CredentialFiles, Fleet, LogNodes, LogRoutes, Placement, Port, Ports, Profile, write_layout};
+use crate::{CredentialFiles, Fleet, LogNodes, LogRoutes, Port, Ports, Profile};
 
 /// Options of data nodes.
 #[derive(Debug, Clone)]
@@ -36,7 +33,7 @@ pub struct DataNodesOptions {
     pub folder: PathBuf,
     /// Number of nodes. Default 3.
     pub count: u16,
-    /// One port for each replica of each shard. Default: any free ports.
+    /// Ports for shards. Default: any free ports.
     pub ports: Ports,
     /// Ports for `/metrics`. Default: none.
     pub metrics: Option<Ports>,
@@ -48,15 +45,15 @@ pub struct DataNodesOptions {
     pub workers: NonZeroUsize,
     /// Maximum time that a reply waits for the log. Default: that of `tenure server data`.
     pub reply_deadline_millis: Option<u64>,
-    /// Clusters in the layout file. Default none.
+    /// Clusters that the nodes host if there is no `control`. Default none.
     pub clusters: Vec<ClusterOptions>,
-    /// Port of the control plane that assigns replicas to the nodes, instead of a layout file. Default none.
+    /// Port of the control plane that assigns replicas to the nodes. Default: a port on which nobody listens.
     pub control: Option<SocketAddr>,
-    /// With a control plane, number of ports that each node offers for shards. Ports are assigned to the nodes in rotation: with three
+    /// Number of ports that each node offers for shards. Ports are assigned to the nodes in rotation: with three
     /// nodes, the first node has the first port and every third one after it. Default 6.
     pub ports_per_node: u16,
-    /// Folder for snapshots. Default none: each replica reads its whole stream.
-    pub snapshots: Option<PathBuf>,
+    /// Folder for snapshots. Default `snapshots` in `folder`.
+    pub snapshots: PathBuf,
     /// Log filter, in the syntax of `TENURE_LOG`. Default: that of this process.
     pub log_filter: Option<String>,
 }
@@ -64,9 +61,9 @@ pub struct DataNodesOptions {
 impl DataNodesOptions {
     /// Creates default options.
     pub fn new(binary: impl Into<PathBuf>, folder: impl Into<PathBuf>) -> Self {
+        let folder = folder.into();
         Self {
             binary: binary.into(),
-            folder: folder.into(),
             count: 3,
             ports: Ports::default(),
             metrics: None,
@@ -77,45 +74,9 @@ impl DataNodesOptions {
             clusters: Vec::new(),
             control: None,
             ports_per_node: 6,
-            snapshots: None,
+            snapshots: folder.join("snapshots"),
+            folder,
             log_filter: None,
-        }
-    }
-}
-
-/// Options of a cluster in a layout file.
-#[derive(Debug, Clone)]
-pub struct ClusterOptions {
-    /// Unique name, also used in a folder's name. Default `demo`.
-    pub name: String,
-    /// Tenant that owns the cluster. Default 1.
-    pub tenant: TenantId,
-    /// Seed for hashing keys.
-    pub seed: u64,
-    /// Password of the only user, `default`. `None` if clients need none.
-    pub password: Option<String>,
-    /// Settings. Default: those of [`ClusterSpec`].
-    pub spec: ClusterSpec,
-    /// Whether clients use TLS. Default true.
-    pub tls: bool,
-    /// Number of shards. Default 1.
-    pub shards: u16,
-    /// Number of replicas per shard, besides the primary. Default 1.
-    pub replicas: u16,
-}
-
-impl ClusterOptions {
-    /// Creates default options.
-    pub fn new(seed: u64, password: Option<String>) -> Self {
-        Self {
-            name: "demo".to_owned(),
-            tenant: TenantId::new(1),
-            seed,
-            password,
-            spec: ClusterSpec::default(),
-            tls: true,
-            shards: 1,
-            replicas: 1,
         }
     }
 }
@@ -124,7 +85,7 @@ impl ClusterOptions {
 #[derive(Debug)]
 pub struct DataNodes {
     fleet: Fleet,
-    layout: Layout,
+    clusters: Vec<ClusterLayout>,
     /// `None` if the nodes connect to the log directly.
     log_routes: Option<LogRoutes>,
     /// Claims on the ports, also while their nodes are down.
@@ -146,19 +107,22 @@ impl DataNodes {
     pub async fn prepare(mut options: DataNodesOptions, log: &LogNodes) -> Result<Self> {
         // Relative paths in a configuration are relative to its own folder.
         options.folder = std::path::absolute(&options.folder)?;
-        let snapshots = options.snapshots.as_ref().map(std::path::absolute).transpose()?;
-        if let Some(folder) = &snapshots {
-            make_folder(folder)?;
-        }
+        let snapshots = std::path::absolute(&options.snapshots)?;
+        make_folder(&snapshots)?;
         let (binary, log_filter) = (options.binary.clone(), options.log_filter.clone());
         let mut fleet = Fleet::new(binary, "data", log_filter, &options.folder, u64::from(options.count));
-        let ports = options.ports.claim(port_names(&options)?).await?;
+        let ports = options.ports.claim(port_names(&options)).await?;
         fleet.claim_metrics(options.metrics).await?;
-        let layout = layout(&options, log.authority(), &ports)?;
-        let layout_path = options.folder.join("layout.toml");
-        if options.control.is_none() {
-            write_layout(&layout, &layout_path)?;
-        }
+        let (control, unused) = match options.control {
+            Some(control) => (control, None),
+            None => Port::claim().map(|unused| (unused.address(), Some(unused)))?,
+        };
+        let clusters = {
+            let of_node = |node| (node, ports_of(node, options.count, &ports));
+            let mut free: BTreeMap<_, _> = fleet.nodes().into_iter().map(of_node).collect();
+            let next_port = |node| free.get_mut(&node)?.next().map(Port::address);
+            fixed_clusters::place(&options.clusters, options.count, log.authority(), next_port)?
+        };
         let log_addresses = log.addresses();
         let log_routes = if options.log_routes {
             Some(LogRoutes::start(&fleet.nodes(), &log_addresses).await?)
@@ -173,37 +137,38 @@ impl DataNodes {
             let dial = log_routes.as_ref().map(|routes| routes.addresses_for(node));
             let dial = dial.as_ref().unwrap_or(&log_addresses);
             let data_dir = folder.join("data");
+            if options.control.is_none() {
+                fixed_clusters::write_desired(&clusters, &data_dir)?;
+            }
             let config = Config {
                 node: node.get(),
-                layout: options.control.is_none().then_some(layout_path.as_path()),
-                data_dir: options.control.is_some().then_some(data_dir.as_path()),
+                data_dir: &data_dir,
                 workers: options.workers,
                 profile: options.profile,
                 reply_deadline_millis: options.reply_deadline_millis,
                 log: log_section(dial),
                 tls,
                 metrics: fleet.metrics_section(node),
-                snapshots: snapshots.clone().map(|folder| SnapshotsSection { folder }),
-                control: options.control.map(|control| Control {
+                snapshots: SnapshotsSection {
+                    folder: snapshots.clone(),
+                },
+                control: Control {
                     addresses: [control],
                     host: IpAddr::V4(Ipv4Addr::LOCALHOST),
                     zone: format!("zone-{}", node.get()),
-                    ports: ports_of(node, options.count, &ports),
-                }),
+                    ports: ports_of(node, options.count, &ports)
+                        .map(|port| port.number().to_string())
+                        .collect(),
+                },
             };
             replace(&config_file(folder), &toml::to_string(&config)?, PRIVATE)?;
         }
         Ok(Self {
             fleet,
-            layout,
+            clusters,
             log_routes,
-            _ports: ports,
+            _ports: ports.into_iter().chain(unused).collect(),
         })
-    }
-
-    /// Clusters of the nodes, with the addresses of their replicas.
-    pub fn layout(&self) -> &Layout {
-        &self.layout
     }
 
     /// Proxies between the data nodes and the log.
@@ -212,107 +177,37 @@ impl DataNodes {
         routes.context("the data nodes connect to the log directly\nhint: set DataNodesOptions::log_routes")
     }
 
-    /// Returns a cluster by name.
+    /// Returns one of [`DataNodesOptions::clusters`] by name, with the addresses of its replicas.
     pub fn cluster(&self, name: &str) -> Result<&ClusterLayout> {
-        let cluster = self.layout.clusters.iter().find(|cluster| cluster.name == name);
+        let cluster = self.clusters.iter().find(|cluster| cluster.name == name);
         cluster.with_context(|| format!("there is no cluster {name}"))
     }
 }
 
-impl ClusterOptions {
-    fn placement(&self, data_nodes: u16) -> Placement {
-        Placement {
-            shards: self.shards,
-            replicas: self.replicas,
-            data_nodes,
-        }
-    }
-}
-
-fn port_names(options: &DataNodesOptions) -> Result<Vec<String>> {
-    if options.control.is_some() {
-        let round = 1..=options.count;
-        let rounds = (0..options.ports_per_node).flat_map(|_| round.clone());
-        return Ok(rounds.map(|node| format!("data-{node}")).collect());
-    }
-    let mut names = Vec::new();
-    for cluster in &options.clusters {
-        let placement = cluster.placement(options.count);
-        placement.check()?;
-        names.extend(placement.ports());
-    }
-    Ok(names)
+fn port_names(options: &DataNodesOptions) -> Vec<String> {
+    let rounds = (0..options.ports_per_node).flat_map(|_| 1..=options.count);
+    rounds.map(|node| format!("data-{node}")).collect()
 }
 
 /// Returns every `count`-th port, starting with the node's first one.
-fn ports_of(node: NodeId, count: u16, ports: &[Port]) -> Vec<String> {
+fn ports_of(node: NodeId, count: u16, ports: &[Port]) -> impl Iterator<Item = &Port> {
     let first = usize::try_from(node.get() - 1).unwrap_or(usize::MAX);
-    let its_own = ports.iter().skip(first).step_by(count.max(1).into());
-    its_own.map(|port| port.number().to_string()).collect()
-}
-
-/// Assigns ports and streams to the clusters, one after another.
-fn layout(options: &DataNodesOptions, authority: &Authority, ports: &[Port]) -> Result<Layout> {
-    let mut addresses = ports.iter().map(Port::address);
-    let mut first_stream = 1;
-    let mut clusters = Vec::new();
-    for cluster in &options.clusters {
-        let placement = cluster.placement(options.count);
-        let addresses: Vec<_> = addresses.by_ref().take(placement.ports().len()).collect();
-        clusters.push(ClusterLayout {
-            name: cluster.name.clone(),
-            tenant: cluster.tenant,
-            tenant_name: cluster.tenant.get().to_string(),
-            tenant_spec: TenantSpec::default(),
-            seed: cluster.seed,
-            users: vec![default_user(cluster.password.as_deref())],
-            spec: cluster.spec,
-            tls: if cluster.tls {
-                Some(server_certificate(options, authority, cluster)?)
-            } else {
-                None
-            },
-            shards: placement.plan(first_stream, &addresses)?,
-            plugins: Vec::new(),
-        });
-        first_stream += u32::from(cluster.shards);
-    }
-    let layout = Layout::of(clusters);
-    layout.check()?;
-    Ok(layout)
-}
-
-fn default_user(password: Option<&str>) -> User {
-    User {
-        name: "default".to_owned(),
-        password_sha256: password.map(|password| Sha256::digest(password).into()),
-    }
-}
-
-fn server_certificate(
-    options: &DataNodesOptions,
-    authority: &Authority,
-    cluster: &ClusterOptions,
-) -> Result<tenure_server::ServerCertificate> {
-    let folder = certificate_folder(&options.folder, &cluster.name);
-    make_folder(&folder)?;
-    CredentialFiles::keep(&folder, authority, || authority.loopback_server())?.server()
+    ports.iter().skip(first).step_by(count.max(1).into())
 }
 
 /// Configuration of `tenure server data`, limited to the settings used here. `ops/tenure` defines their meaning.
 #[derive(Serialize)]
 struct Config<'a> {
     node: u64,
-    layout: Option<&'a Path>,
-    data_dir: Option<&'a Path>,
+    data_dir: &'a Path,
     workers: NonZeroUsize,
     profile: Profile,
     reply_deadline_millis: Option<u64>,
     log: BTreeMap<String, SocketAddr>,
     tls: CredentialFiles,
     metrics: Option<MetricsSection>,
-    snapshots: Option<SnapshotsSection>,
-    control: Option<Control>,
+    snapshots: SnapshotsSection,
+    control: Control,
 }
 
 #[derive(Serialize)]

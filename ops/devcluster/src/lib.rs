@@ -6,8 +6,8 @@
 mod atomic_file;
 mod control_node;
 mod data_nodes;
+mod fixed_clusters;
 mod fleet;
-mod layout_file;
 mod links;
 mod log_nodes;
 mod log_routes;
@@ -21,9 +21,9 @@ mod snapshot_node;
 
 pub use atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
 pub use control_node::{CLIENT_PORTS, ControlNode, ControlNodeOptions};
-pub use data_nodes::{ClusterOptions, DataNodes, DataNodesOptions};
+pub use data_nodes::{DataNodes, DataNodesOptions};
+pub use fixed_clusters::ClusterOptions;
 pub use fleet::Fleet;
-pub use layout_file::write_layout;
 pub use links::Links;
 pub use log_nodes::{LogNodes, LogNodesOptions, Profile};
 pub use log_routes::LogRoutes;

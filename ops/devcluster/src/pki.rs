@@ -14,7 +14,6 @@ use rcgen::{
 };
 use serde::Serialize;
 use tenure_log_node::transport::{Credentials, server_name};
-use tenure_server::ServerCertificate;
 use tenure_types::NodeId;
 
 use crate::atomic_file::{PRIVATE, PUBLIC, replace};
@@ -205,15 +204,6 @@ impl CredentialFiles {
         replace(&files.certificate, &credentials.certificate_pem, PUBLIC)?;
         replace(&files.authority, &credentials.authority_pem, PUBLIC)?;
         Ok(files)
-    }
-
-    /// Reads the certificate and key for clients, without the CA.
-    pub fn server(&self) -> Result<ServerCertificate> {
-        let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()));
-        Ok(ServerCertificate {
-            certificate_pem: read(&self.certificate)?,
-            key_pem: read(&self.key)?,
-        })
     }
 }
 

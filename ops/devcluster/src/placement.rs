@@ -49,31 +49,25 @@ impl Placement {
     }
 
     /// Returns the nodes of a shard, the primary first. `shard` counts from 0; names of shards count from 1.
-    pub fn nodes_of(&self, shard: u16) -> impl Iterator<Item = NodeId> + use<> {
+    fn nodes_of(&self, shard: u16) -> impl Iterator<Item = NodeId> + use<> {
         let (shard, data_nodes) = (u64::from(shard), u64::from(self.data_nodes.max(1)));
         (0..=u64::from(self.replicas)).map(move |rank| NodeId::new((shard + rank) % data_nodes + 1))
     }
 
-    /// Returns a name for each port, in the order in which [`plan`](Self::plan) uses them: by shard, the primary first.
-    pub fn ports(&self) -> Vec<String> {
-        let ports = |shard| {
-            let name = move |node: NodeId| format!("data-{} (shard {})", node.get(), shard_name(shard));
-            self.nodes_of(shard).map(name)
-        };
-        (0..self.shards).flat_map(ports).collect()
-    }
-
-    /// Assigns all shards. Their streams are in group 0, numbered from `first_stream`. Their replicas use `addresses`
-    /// in order.
-    pub fn plan(&self, first_stream: u32, addresses: &[SocketAddr]) -> Result<Vec<ShardLayout>> {
+    /// Assigns all shards. Their streams are in group 0, numbered from `first_stream`. `next_port` returns an unused port
+    /// of a node. It is called by shard, for the primary first.
+    pub fn plan(
+        &self,
+        first_stream: u32,
+        mut next_port: impl FnMut(NodeId) -> Option<SocketAddr>,
+    ) -> Result<Vec<ShardLayout>> {
         self.check()?;
-        let mut addresses = addresses.iter();
         let plan = |shard| {
             let stream = first_stream
                 .checked_add(u32::from(shard))
                 .context("the number of streams is too large")?;
             let replica = |node| {
-                let address = *addresses.next().context("a replica has no port")?;
+                let address = next_port(node).with_context(|| format!("{node} has no port left"))?;
                 Ok(ReplicaLayout { node, address })
             };
             let replicas = self.nodes_of(shard).map(replica).collect::<Result<Vec<_>>>()?;
@@ -109,7 +103,7 @@ fn shard_name(shard: u16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tenure_server::{ClusterLayout, Layout};
+    use tenure_server::ClusterLayout;
     use tenure_types::{ClusterSpec, TenantId, TenantSpec};
 
     use super::*;
@@ -123,11 +117,8 @@ mod tests {
     }
 
     fn planned(placement: Placement) -> Vec<ShardLayout> {
-        let count = u16::try_from(placement.ports().len()).unwrap();
-        let addresses: Vec<_> = (0..count)
-            .map(|port| SocketAddr::from(([127, 0, 0, 1], 7501 + port)))
-            .collect();
-        placement.plan(1, &addresses).unwrap()
+        let mut addresses = (7501..).map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        placement.plan(1, |_| addresses.next()).unwrap()
     }
 
     #[test]
@@ -174,7 +165,7 @@ mod tests {
                 shards,
                 plugins: Vec::new(),
             };
-            Layout::of(vec![cluster]).check().unwrap();
+            cluster.check().unwrap();
         }
     }
 
@@ -195,8 +186,8 @@ mod tests {
         ];
         for (placement, reason) in cases {
             assert_eq!(placement.check().unwrap_err().to_string(), reason);
-            assert!(placement.plan(1, &[]).is_err());
+            assert!(placement.plan(1, |_| None).is_err());
         }
-        assert!(placement(1, 1, 3).plan(1, &[]).is_err(), "without ports");
+        assert!(placement(1, 1, 3).plan(1, |_| None).is_err(), "without ports");
     }
 }

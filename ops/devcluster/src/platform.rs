@@ -26,18 +26,15 @@ pub struct PlatformOptions {
 impl PlatformOptions {
     /// Creates default options. `binary` is the path of `tenure`.
     pub fn new(binary: &Path, folder: &Path) -> Self {
-        let snapshots = folder.join("snapshots");
+        let data = DataNodesOptions::new(binary, folder);
         Self {
             log: LogNodesOptions {
                 links: false,
                 ..LogNodesOptions::new(binary, folder)
             },
             control: ControlNodeOptions::new(binary, folder),
-            data: DataNodesOptions {
-                snapshots: Some(snapshots.clone()),
-                ..DataNodesOptions::new(binary, folder)
-            },
-            snapshot: SnapshotNodeOptions::new(binary, folder, snapshots),
+            snapshot: SnapshotNodeOptions::new(binary, folder, data.snapshots.clone()),
+            data,
         }
     }
 }

@@ -116,8 +116,8 @@ impl DesiredFile {
         self.is_of_other_version
     }
 
-    /// Replaces the stored state. After an error the previous one is returned by [`DesiredFile::desired`], but either may be on disk.
-    pub(super) fn replace(&mut self, desired: Arc<Desired>) -> Result<(), DesiredFileError> {
+    /// Replaces the stored state. After an error this value keeps the previous one, but either may be on disk.
+    pub fn replace(&mut self, desired: Arc<Desired>) -> Result<(), DesiredFileError> {
         let (new, path) = (self.folder.join("desired.new"), self.folder.join("desired"));
         // 1. Write and sync a new file. 2. Rename it over the old one. 3. Sync the folder.
         // A crash before 3 leaves either file under this name, and both are complete.

@@ -17,7 +17,6 @@ use tokio::sync::mpsc;
 use super::desired::valid_cluster;
 use super::session::{Ended, run_sessions};
 use super::*;
-use crate::layout::Layout;
 use crate::node::{DataNodeOptions, LogFactory};
 use crate::testing::Peer;
 
@@ -44,7 +43,7 @@ impl World {
     fn node(&self, seed: u64) -> DataNode {
         let log = self.log.clone();
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-        let options = DataNodeOptions::new(NodeId::new(1), seed, Layout::default());
+        let options = DataNodeOptions::new(NodeId::new(1), seed);
         DataNode::start(
             options,
             Arc::clone(&self.clock) as Arc<dyn Clock>,

@@ -12,31 +12,15 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::DataNode;
+use super::host_error::HostError;
 use super::hosted::{HostedCluster, HostedReplica, Identity, Inventory};
-use super::{DataNode, StartError};
 use crate::cluster_name::ClusterName;
 use crate::gateway::ClosedPorts;
 use crate::layout::{GatewayLayout, Layout, ShardLayout};
 use crate::listener;
 use crate::replica::{Refused, error_chain};
-use crate::worker::{Order, Removing, Stuck};
-
-/// Reason why a replica isn't hosted.
-#[derive(Debug, thiserror::Error)]
-enum HostError {
-    /// The removal of an earlier replica of the shard isn't complete yet.
-    #[error("shard {shard} of cluster {cluster} waits for the removal of its earlier replica, retrying")]
-    Blocked { cluster: String, shard: String },
-    /// The tenant's thread is stuck.
-    #[error(transparent)]
-    Stuck(#[from] Stuck),
-    /// The queue of the tenant's thread is full.
-    #[error("the tenant's thread is busy with a command, retrying")]
-    Busy,
-    /// The replica could not be started, as described by [`StartError`].
-    #[error(transparent)]
-    Start(#[from] StartError),
-}
+use crate::worker::{Order, Removing};
 
 /// Sends an order without waiting, because the thread may be busy for long, and other tenants have orders, too.
 fn order(orders: &mpsc::Sender<Order>, order: Order) -> Result<(), HostError> {
@@ -78,7 +62,7 @@ impl DataNode {
     }
 
     /// Accepts clients at these stable addresses, and nowhere else.
-    pub(super) fn forward(&self, layout: GatewayLayout) -> Result<(), ClosedPorts> {
+    fn forward(&self, layout: GatewayLayout) -> Result<(), ClosedPorts> {
         self.shared.forwarders.set(&layout);
         self.gateway.apply(layout)
     }
@@ -100,7 +84,7 @@ impl DataNode {
                         free.insert((identity, cluster.clone(), shard.clone()));
                     }
                     Entry::Occupied(_) => {
-                        let error = StartError::StreamTaken {
+                        let error = HostError::StreamTaken {
                             cluster: cluster.layout.name.clone(),
                             shard: shard.name.clone(),
                             stream: shard.stream,
@@ -228,7 +212,7 @@ impl DataNode {
             .and_then(|handle| handle.orders.upgrade());
         let orders = match running {
             Some(orders) => orders,
-            None => self.start_worker(inventory, worker, &cluster.layout.tenant_name, Vec::new())?,
+            None => self.start_worker(inventory, worker, &cluster.layout.tenant_name)?,
         };
         order(&orders, Order::Host(Box::new(hosted)))?;
         inventory.workers.insert(worker, orders);
@@ -264,7 +248,7 @@ fn check_clusters(
         let follows = |before: &HostedCluster| cluster.check_after(&before.layout);
         let checked = cluster.check().and_then(|()| before.map_or(Ok(()), follows));
         match checked
-            .map_err(StartError::from)
+            .map_err(HostError::from)
             .and_then(|()| HostedCluster::of(cluster, before))
         {
             Ok(cluster) => {

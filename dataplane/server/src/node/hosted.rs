@@ -11,9 +11,9 @@ use rustls::ServerConfig;
 use tenure_types::{NodeId, StreamId, TenantId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::StartError;
+use super::host_error::HostError;
 use crate::cluster_name::ClusterName;
-use crate::layout::{ClusterLayout, Layout, ShardLayout};
+use crate::layout::{ClusterLayout, ShardLayout};
 use crate::plugin::Attached;
 use crate::worker::{NewReplica, Order, Stuck, WorkerHandle, WorkerId};
 use crate::{listener, tls};
@@ -72,53 +72,21 @@ impl Inventory {
         }
     }
 
-    /// Adds the first layout, and binds the ports of its shards. Returns the replicas of each worker.
-    pub(super) fn bind_all(
-        &mut self,
-        node: NodeId,
-        layout: Layout,
-    ) -> Result<BTreeMap<WorkerId, Vec<NewReplica>>, StartError> {
-        let mut all = BTreeMap::<_, Vec<_>>::new();
-        layout.check()?;
-        for cluster in layout.clusters {
-            let cluster = HostedCluster::of(cluster, None)?;
-            for shard in &cluster.layout.shards {
-                let Some(identity) = Identity::of(&cluster.layout, shard, node) else {
-                    continue;
-                };
-                let hosted = self.bind(&cluster, shard, &identity)?;
-                let worker = self.least_loaded_worker(identity.cluster.tenant);
-                let listener = Arc::downgrade(&hosted.listener);
-                self.replicas.insert(
-                    shard.stream,
-                    HostedReplica {
-                        worker,
-                        listener,
-                        identity,
-                    },
-                );
-                all.entry(worker).or_default().push(hosted);
-            }
-            self.clusters.insert(ClusterName::of(&cluster.layout), cluster);
-        }
-        Ok(all)
-    }
-
     /// Binds the port of a replica.
     pub(super) fn bind(
         &self,
         cluster: &HostedCluster,
         shard: &ShardLayout,
         identity: &Identity,
-    ) -> Result<NewReplica, StartError> {
+    ) -> Result<NewReplica, HostError> {
         if self.replicas.contains_key(&shard.stream) {
-            return Err(StartError::StreamTaken {
+            return Err(HostError::StreamTaken {
                 cluster: cluster.layout.name.clone(),
                 shard: shard.name.clone(),
                 stream: shard.stream,
             });
         }
-        let listener = listener::open(identity.address).map_err(|source| StartError::Port {
+        let listener = listener::open(identity.address).map_err(|source| HostError::Port {
             cluster: cluster.layout.name.clone(),
             shard: shard.name.clone(),
             address: identity.address,
@@ -191,7 +159,7 @@ impl HostedCluster {
 
     /// Creates a cluster from a valid layout. Keeps the TLS configuration if the certificate is the same, so that TLS sessions can be
     /// resumed.
-    pub(super) fn of(mut layout: ClusterLayout, before: Option<&Self>) -> Result<Self, StartError> {
+    pub(super) fn of(mut layout: ClusterLayout, before: Option<&Self>) -> Result<Self, HostError> {
         let attached = before.map(|before| before.plugins.as_slice()).unwrap_or_default();
         let plugins = Attached::all(&layout, attached);
         layout.plugins = Vec::new();
@@ -200,7 +168,7 @@ impl HostedCluster {
             (Some(reusable), _) => reusable.tls.clone(),
             (None, shown) => {
                 let config = shown.as_ref().map(tls::server_config).transpose();
-                config.map_err(|source| StartError::Tls {
+                config.map_err(|source| HostError::Tls {
                     cluster: layout.name.clone(),
                     source,
                 })?

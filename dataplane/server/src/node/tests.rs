@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, ready as ready_now};
+use futures::future::{BoxFuture, join_all, ready as ready_now};
 use futures::{FutureExt, StreamExt};
 use prometheus::Registry;
 use rustls::{ClientConfig, RootCertStore};
@@ -20,19 +20,20 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tenure_engine::{Effect, Image, ImageOptions};
 use tenure_log::{Chain, Log, ManualClock, MemoryLog, MemoryOptions, Ownership};
 use tenure_ownership::{ENGINE_VERSION, Standing};
+use tenure_scripts::Compiler;
 use tenure_types::{Clock, Epoch, GroupId, NodeId, StreamId, TenantId, WallTime};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
-use super::{DataNode, DataNodeOptions, LogFactory, StartError};
+use super::{DataNode, DataNodeOptions, LogFactory};
 use crate::Measurer;
 use crate::cluster_name::ClusterName;
 use crate::layout::{ClusterLayout, Layout, ReplicaLayout, ServerCertificate, SlotRange};
 use crate::replica::{Refused, ReplicaReport};
 use crate::snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
 use crate::testing::faulty_log::FaultyLog;
-use crate::testing::{Peer, cluster, request, two_shards};
+use crate::testing::{Peer, cluster, compiler, request, two_shards};
 use crate::worker::{NewReplica, Order};
 
 const NODE: NodeId = NodeId::new(1);
@@ -53,30 +54,43 @@ impl World {
         Self { log, clock }
     }
 
-    fn start(&self, node: NodeId, clusters: Vec<ClusterLayout>) -> Result<DataNode, StartError> {
-        self.start_with(self.log.clone(), node, clusters)
+    async fn start(&self, node: NodeId, clusters: Vec<ClusterLayout>) -> DataNode {
+        self.start_with(self.log.clone(), node, clusters).await
     }
 
     /// Starts a node with its own client of the log.
-    fn start_with(
+    async fn start_with(
         &self,
         log: impl Log + Clone + 'static,
         node: NodeId,
         clusters: Vec<ClusterLayout>,
-    ) -> Result<DataNode, StartError> {
-        let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
+    ) -> DataNode {
         let options = DataNodeOptions {
             workers: 2.try_into().unwrap(),
-            ..DataNodeOptions::new(node, node.get() * 1000, Layout::of(clusters))
+            ..DataNodeOptions::new(node, node.get() * 1000)
         };
-        let clock = Arc::clone(&self.clock) as Arc<dyn Clock>;
-        DataNode::start(
-            options,
-            clock,
-            factory,
-            Some(Arc::new(Origins)),
-            crate::testing::compiler(),
-        )
+        self.start_from(options, log, compiler(), clusters).await
+    }
+
+    /// Starts a node, and applies its first layout.
+    async fn start_from(
+        &self,
+        options: DataNodeOptions,
+        log: impl Log + Clone + 'static,
+        compiler: Arc<dyn Compiler>,
+        clusters: Vec<ClusterLayout>,
+    ) -> DataNode {
+        let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
+        let clock = Arc::clone(&self.clock);
+        let node = DataNode::start(options, clock, factory, Some(Arc::new(Origins)), compiler).unwrap();
+        assert_eq!(apply(&node, clusters).await, []);
+        node
+    }
+
+    /// Starts these nodes with the same clusters.
+    async fn start_all<const N: usize>(&self, nodes: [NodeId; N], clusters: &[ClusterLayout]) -> [DataNode; N] {
+        let started = join_all(nodes.map(|node| self.start(node, clusters.to_vec()))).await;
+        started.try_into().unwrap()
     }
 
     async fn ownership(&self, cluster: &ClusterLayout) -> Ownership {
@@ -180,7 +194,7 @@ async fn reported(node: &DataNode, is_so: impl Fn(&[ReplicaReport]) -> bool) -> 
 async fn replicas_can_be_added_and_removed_while_others_serve() {
     let world = World::new();
     let (stays, goes) = (named("stays", 1), named("goes", 2));
-    let node = world.start(NODE, vec![stays.clone()]).unwrap();
+    let node = world.start(NODE, vec![stays.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&stays)).await;
     peer.ask("SET k v", "+OK\r\n").await;
@@ -214,7 +228,7 @@ async fn shards_with_initial_data_serve_it() {
     let world = World::new();
     let mut clusters = [named("restored", RESTORED), named("new", 1)];
     clusters[0].shards[0].begins_with_snapshot = true;
-    let node = world.start(NODE, clusters.to_vec()).unwrap();
+    let node = world.start(NODE, clusters.to_vec()).await;
     ready(&node).await;
     connect(address(&clusters[0]))
         .await
@@ -248,7 +262,7 @@ async fn shown(measurer: &Measurer, registry: &Registry) -> (BTreeSet<String>, f
 async fn a_shard_has_metrics_while_it_is_hosted_and_its_worker_answers() {
     let world = World::new();
     let (stays, goes) = (named("stays", 1), named("goes", 2));
-    let node = world.start(NODE, vec![stays.clone(), goes.clone()]).unwrap();
+    let node = world.start(NODE, vec![stays.clone(), goes.clone()]).await;
     ready(&node).await;
     let registry = Registry::new();
     let measurer = node.register_metrics(&registry).unwrap();
@@ -269,7 +283,7 @@ async fn a_shard_has_metrics_while_it_is_hosted_and_its_worker_answers() {
 #[tokio::test]
 async fn a_node_can_start_empty_and_distributes_new_replicas_among_its_workers() {
     let world = World::new();
-    let node = world.start(NODE, Vec::new()).unwrap();
+    let node = world.start(NODE, Vec::new()).await;
     ready(&node).await;
     assert_eq!(node.report(), []);
     let clusters: Vec<_> = (1..=4).map(|number| named(&format!("c{number}"), number)).collect();
@@ -294,7 +308,7 @@ async fn a_node_can_start_empty_and_distributes_new_replicas_among_its_workers()
 #[tokio::test]
 async fn a_shard_whose_port_is_in_use_is_refused_and_hosted_once_the_port_is_free() {
     let world = World::new();
-    let node = world.start(NODE, Vec::new()).unwrap();
+    let node = world.start(NODE, Vec::new()).await;
     let (good, blocked) = (named("good", 1), named("blocked", 2));
     let taken = TcpListener::bind(address(&blocked)).unwrap();
     let clusters = vec![blocked.clone(), good.clone()];
@@ -326,7 +340,7 @@ async fn a_shard_whose_port_is_in_use_is_refused_and_hosted_once_the_port_is_fre
 async fn an_invalid_cluster_is_refused_and_keeps_its_current_configuration() {
     let world = World::new();
     let (before, other) = (named("c", 1), named("other", 2));
-    let node = world.start(NODE, vec![before.clone()]).unwrap();
+    let node = world.start(NODE, vec![before.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&before)).await;
     let mut gap = before.clone();
@@ -362,7 +376,7 @@ async fn an_invalid_cluster_is_refused_and_keeps_its_current_configuration() {
 #[tokio::test]
 async fn a_stream_is_hosted_only_once() {
     let world = World::new();
-    let node = world.start(NODE, Vec::new()).unwrap();
+    let node = world.start(NODE, Vec::new()).await;
     let refused = apply(&node, vec![named("a", 1), named("b", 1)]).await;
     assert_eq!((refused.len(), &*refused[0].cluster.name), (1, "b"));
     assert!(
@@ -370,12 +384,8 @@ async fn a_stream_is_hosted_only_once() {
         "{}",
         refused[0].reason
     );
-    assert!(
-        world.start(OTHER, vec![named("a", 1), named("b", 1)]).is_ok(),
-        "the node hosts none of them"
-    );
-    let error = world.start(NODE, vec![named("a", 1), named("b", 1)]).unwrap_err();
-    assert!(matches!(error, StartError::StreamTaken { .. }), "{error}");
+    let other = world.start(OTHER, vec![named("a", 1), named("b", 1)]).await;
+    assert_eq!(other.report(), [], "the node hosts none of them");
     node.stop().await;
 }
 
@@ -383,7 +393,7 @@ async fn a_stream_is_hosted_only_once() {
 async fn a_replica_with_another_address_replaces_the_old_one() {
     let world = World::new();
     let before = named("c", 1);
-    let node = world.start(NODE, vec![before.clone()]).unwrap();
+    let node = world.start(NODE, vec![before.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&before)).await;
     peer.ask("SET k v", "+OK\r\n").await;
@@ -408,7 +418,7 @@ async fn a_new_layout_takes_effect_for_existing_connections() {
     let world = World::new();
     let mut layout = two_shards();
     layout.shards[0].replicas[0].address = free_address();
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
     // `a` is in slot 15495.
@@ -435,7 +445,7 @@ async fn a_layout_that_moves_slots_between_shards_is_refused() {
     let world = World::new();
     let mut layout = two_shards();
     layout.shards[0].replicas[0].address = free_address();
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
     let mut all_here = layout.clone();
@@ -460,7 +470,7 @@ async fn a_new_certificate_is_used_for_new_connections() {
     let (first, second) = (certificate(), certificate());
     let mut layout = named("c", 1);
     layout.tls = Some(first.0.clone());
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect_tls(address(&layout), &first.1).await.unwrap();
     peer.ask("SET k v", "+OK\r\n").await;
@@ -525,7 +535,7 @@ fn shared() -> ClusterLayout {
 async fn a_layout_can_hand_a_shard_over_to_another_node() {
     let world = World::new();
     let mut layout = shared();
-    let nodes = [NODE, OTHER].map(|node| world.start(node, vec![layout.clone()]).unwrap());
+    let nodes = world.start_all([NODE, OTHER], std::slice::from_ref(&layout)).await;
     ready(&nodes[0]).await;
     ready(&nodes[1]).await;
     let mut peer = connect(layout.shards[0].replicas[0].address).await;
@@ -566,7 +576,7 @@ async fn a_node_is_ready_although_a_replica_is_being_removed() {
     // The first choice never starts, so the replica never settles.
     let mut layout = shared();
     layout.shards[0].primary = OTHER;
-    let node = world.start(NODE, vec![layout]).unwrap();
+    let node = world.start(NODE, vec![layout]).await;
     reported(&node, |report| {
         report.iter().any(|replica| replica.standing == Standing::Replica)
     })
@@ -586,7 +596,7 @@ async fn a_node_is_ready_although_a_replica_is_being_removed() {
 async fn applying_a_layout_again_or_cancelling_that_disturbs_nothing() {
     let world = World::new();
     let (a, b) = (named("a", 1), named("b", 2));
-    let node = world.start(NODE, vec![a.clone()]).unwrap();
+    let node = world.start(NODE, vec![a.clone()]).await;
     ready(&node).await;
     for polls in 0..6 {
         let clusters = if polls % 2 == 0 {
@@ -616,7 +626,7 @@ async fn applying_a_layout_again_or_cancelling_that_disturbs_nothing() {
 /// Starts a node whose removals wait for the log until the gate opens.
 async fn with_a_gate(world: &World, clusters: Vec<ClusterLayout>) -> (DataNode, FaultyLog) {
     let log = FaultyLog::new(world.log.clone());
-    let mut node = world.start_with(log.clone(), NODE, clusters).unwrap();
+    let mut node = world.start_with(log.clone(), NODE, clusters).await;
     node.removal_timeout = Duration::from_millis(20);
     ready(&node).await;
     (node, log)
@@ -676,7 +686,7 @@ async fn two_replicas_can_exchange_their_ports_even_if_one_removal_is_slow() {
     first.shards[0].primary = OTHER;
     let mut node = world
         .start_with(log.clone(), NODE, vec![first.clone(), second.clone()])
-        .unwrap();
+        .await;
     node.removal_timeout = Duration::from_millis(200);
     let is_primary = |replica: &ReplicaReport| replica.standing == Standing::Primary;
     reported(&node, |report| report.iter().any(is_primary)).await;
@@ -728,7 +738,7 @@ async fn a_new_replica_waits_for_the_removal_of_another_one_of_the_same_stream()
 async fn a_worker_refuses_a_second_replica_of_a_stream() {
     let world = World::new();
     let layout = named("c", 1);
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
     let second = NewReplica {

@@ -1,16 +1,13 @@
 //! `tenure server data`: runs a data node, from reading its configuration to a clean stop.
-//! The line `ready` is printed to stdout when every port is bound, and each shard of this node is served by this or
-//! another node. With a control plane, that refers to the newest desired state. SIGINT and SIGTERM stop the node in
-//! bounded time, also if the log does not respond; a second signal stops it at once. Everything else is done by
-//! `tenure_server` and the log's client.
+//! The line `ready` is printed to stdout when the newest desired state is applied, and each shard of this node is served
+//! by this or another node. SIGINT and SIGTERM stop the node in bounded time, also if the log does not respond; a second
+//! signal stops it at once. Everything else is done by `tenure_server` and the log's client.
 
 mod compilers;
 mod config;
 mod control;
-mod layout_file;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,16 +19,14 @@ use futures::FutureExt;
 use tenure_log::Log;
 use tenure_log_node::transport::{Patience, TcpDial, Transport};
 use tenure_log_node::{ClientError, ClientOptions, NodeAddress, QuorumLog};
-use tenure_server::{Control, DataNode, DataNodeOptions, Layout, LogFactory, Snapshots, StartError};
+use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
 use tenure_types::{LeaseLength, NodeId};
 use tokio::runtime::Handle;
-use tracing::{info, warn};
-
-use tonic::transport::Channel;
+use tracing::info;
 
 use self::compilers::Compilers;
 pub(super) use self::config::LogNode;
-use self::config::{Config, Profile, Source};
+use self::config::{Config, Profile};
 pub(super) use self::control::PortsText;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
@@ -68,19 +63,19 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.die_with_parent.apply()?;
-    let (config, source) = Config::read(&arguments.config)?;
+    let config = Config::read(&arguments.config)?;
     logging::start(config.log_format)?;
     let open_files_max = open_files::raise_limit();
     // This thread only waits for signals. The shards have their own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_node(config, source, open_files_max));
+    let outcome = runtime.block_on(run_node(&config, open_files_max));
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the node, and runs it.
-async fn run_node(config: Config, source: Source, open_files_max: usize) -> Result<(), Failure> {
+async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     let node = NodeId::new(config.node.get());
     let credentials = config.tls.read()?;
@@ -90,31 +85,14 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         &format!("data-{}", node.get()),
         &credentials,
     )?;
-    let (zone, host): (Arc<str>, _) = match &source {
-        Source::Layout(_) => (Arc::default(), None),
-        Source::Control(plane) => (Arc::from(plane.zone.as_str()), Some(plane.host)),
-    };
-    let offered_bytes = match &source {
-        Source::Layout(_) => usize::MAX,
-        Source::Control(plane) => usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX),
-    };
-    let (layout, control, _fault_handler) = match source {
-        Source::Layout(layout) => {
-            let hosted = layout.clusters.iter().flat_map(|cluster| &cluster.shards);
-            if !hosted.into_iter().any(|shard| shard.address_on(node).is_some()) {
-                warn!(%node, "the layout has no shard for this node");
-            }
-            (layout, None, None)
-        }
-        Source::Control(plane) => {
-            let channels = plane.channels(&credentials)?;
-            let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
-            let (control, fault_handler) = plane.open(node, metrics)?;
-            (Layout::default(), Some((control, channels)), Some(fault_handler))
-        }
-    };
-    let log = log_factory(&config, Arc::clone(&zone))?;
-    let defaults = DataNodeOptions::new(node, rand::random(), layout);
+    let plane = &config.control;
+    let channels = plane.channels(&credentials)?;
+    let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
+    let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
+    let zone: Arc<str> = Arc::from(plane.zone.as_str());
+    let offered_bytes = usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX);
+    let log = log_factory(config, Arc::clone(&zone))?;
+    let defaults = DataNodeOptions::new(node, rand::random());
     let options = DataNodeOptions {
         workers: config.workers,
         lease: lease(config.profile),
@@ -124,20 +102,31 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
         clients_memory_bytes_max: memory_bytes() / 8,
         // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
         tenants_memory_bytes_max: offered_bytes.min(memory_bytes() / 16 * 13) + memory_bytes() / 8,
-        host: host.unwrap_or(defaults.host),
+        host: plane.host,
         zone,
         reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
         engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
         ..defaults
     };
     info!(%node, profile = ?config.profile, "starting");
-    let snapshots = snapshots(&config, &metrics_port)?;
+    let store = config.snapshots.open_to_read()?;
+    store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
+    let snapshots = Arc::new(StoredSnapshots(store));
     let compiler = Arc::new(Compilers::new(metrics_port.registry()).or_hint(DEFECT)?);
-    let data_node = DataNode::start(options, Arc::new(MachineClock), log, snapshots, compiler).map_err(not_started)?;
-    register_metrics(&metrics_port, &data_node, control.as_ref().map(|(control, _)| control)).or_hint(DEFECT)?;
+    let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), compiler);
+    let data_node = data_node.map_err(not_started)?;
+    register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
+    let report_ready = async {
+        control.ready(&data_node).await;
+        info!(%node, "serving");
+        metrics_port.ready();
+        ready_line::print();
+        future::pending().await
+    };
     tokio::select! {
         () = stop.next() => metrics_port.stopping(),
-        never = serve(node, &data_node, control, &metrics_port) => match never {},
+        never = control.run(&data_node, channels) => match never {},
+        () = report_ready => {}
     }
     info!(%node, "stopping");
     tokio::select! {
@@ -154,54 +143,18 @@ async fn run_node(config: Config, source: Source, open_files_max: usize) -> Resu
     Ok(())
 }
 
-/// Opens the snapshot store, if one is configured.
-fn snapshots(config: &Config, metrics_port: &MetricsPort) -> Result<Option<Arc<dyn Snapshots>>, Failure> {
-    let Some(text) = &config.snapshots else {
-        return Ok(None);
-    };
-    let store = text.open_to_read()?;
-    store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
-    Ok(Some(Arc::new(StoredSnapshots(store))))
-}
-
 /// Registers the metrics of the node.
 fn register_metrics(
     metrics_port: &MetricsPort,
     data_node: &DataNode,
-    control: Option<&Control>,
+    control: &Control,
 ) -> Result<(), prometheus::Error> {
     let measurer = data_node.register_metrics(metrics_port.registry())?;
     metrics_port.set_measure(Box::new(move || {
         let measurer = measurer.clone();
         async move { measurer.measure().await }.boxed()
     }));
-    control.map_or(Ok(()), |control| control.register_metrics(metrics_port.registry()))
-}
-
-/// Reports when the node serves. With a control plane, also applies its desired state.
-async fn serve(
-    node: NodeId,
-    data_node: &DataNode,
-    control: Option<(Control, Vec<Channel>)>,
-    metrics_port: &MetricsPort,
-) -> Infallible {
-    let ready = async |control: Option<&Control>| {
-        match control {
-            None => data_node.ready().await,
-            Some(control) => control.ready(data_node).await,
-        }
-        info!(%node, "serving");
-        metrics_port.ready();
-        ready_line::print();
-        future::pending::<Infallible>().await
-    };
-    match control {
-        None => ready(None).await,
-        Some((control, channels)) => tokio::select! {
-            never = control.run(data_node, channels) => never,
-            never = ready(Some(&control)) => never,
-        },
-    }
+    control.register_metrics(metrics_port.registry())
 }
 
 /// Returns a factory for clients of the log. One client is created at once, so that an invalid configuration is
@@ -271,12 +224,6 @@ pub(super) fn no_client(error: ClientError) -> Failure {
 
 fn not_started(error: StartError) -> Failure {
     let hint = match &error {
-        StartError::Layout(_) => {
-            "every slot from 0 to 16383 must belong to one shard, and a primary must be one of its replicas"
-        }
-        StartError::Port { .. } => "stop the process that uses the port, or configure another address for the replica",
-        StartError::StreamTaken { .. } => "configure a different stream for every shard",
-        StartError::Tls { .. } => "check the paths under [cluster.tls], and that the key belongs to the certificate",
         StartError::Log(_) => "check [log]: the addresses of its nodes, and the files under [tls]",
         StartError::Thread(_) => "check the limits for threads and open files of this machine",
     };

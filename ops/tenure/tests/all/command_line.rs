@@ -102,24 +102,6 @@ fn a_missing_configuration_is_exit_code_1_and_a_hint() {
 }
 
 #[test]
-fn an_error_in_the_layout_names_the_layout_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("config.toml");
-    let text = "node = 1\nlayout = \"layout.toml\"\nlog.1 = \"a:1\"\n\
-        tls = { authority = \"a\", certificate = \"c\", key = \"k\" }\n";
-    fs::write(&config, text).unwrap();
-    let message = refused(&["server", "data", "--config", text_of(&config)], 1);
-    assert!(message.contains("layout.toml: No such file"), "{message}");
-    fs::write(folder.path().join("layout.toml"), "[[cluster]]\nnam = \"demo\"\n").unwrap();
-    let message = refused(&["server", "data", "--config", text_of(&config)], 1);
-    assert!(
-        message.contains("layout.toml, line 2: unknown field `nam`"),
-        "{message}"
-    );
-    assert!(message.ends_with("hint: did you mean name?\n"), "{message}");
-}
-
-#[test]
 fn an_unknown_key_is_refused_with_a_suggestion() {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config.toml");

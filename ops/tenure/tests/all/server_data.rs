@@ -87,7 +87,7 @@ async fn an_invalid_key_is_refused_before_anything_is_started() {
     fs::write(nodes.folder(NODE).unwrap().join("key.pem"), "no key").unwrap();
     let message = nodes.restart(NODE).await.unwrap_err().to_string();
     assert!(
-        message.contains("exit status: 1") && message.contains("hint: check the address under [log]"),
+        message.contains("exit status: 1") && message.contains("hint: check the files under [tls]"),
         "{message}"
     );
 }

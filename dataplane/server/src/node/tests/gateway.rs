@@ -62,8 +62,8 @@ async fn a_client_reaches_the_primary_through_a_node_without_a_replica() {
     let cluster = named("c", 1);
     let (address, gateway) = stable(&[&cluster]);
     let (node, empty) = (
-        world.start(NODE, Vec::new()).unwrap(),
-        world.start(EMPTY, Vec::new()).unwrap(),
+        world.start(NODE, Vec::new()).await,
+        world.start(EMPTY, Vec::new()).await,
     );
     apply_all(&node, vec![cluster.clone()], &without_routes(&gateway)).await;
     apply_all(&empty, Vec::new(), &gateway).await;
@@ -100,7 +100,7 @@ async fn clients_are_told_apart_by_server_name_or_by_port() {
     });
     let (of_red, gateway) = stable(&[&clusters[0], &clusters[1]]);
     let shared = SocketAddr::new(of_red.ip(), gateway.shared_port.unwrap());
-    let node = world.start(NODE, Vec::new()).unwrap();
+    let node = world.start(NODE, Vec::new()).await;
     apply_all(&node, clusters.to_vec(), &gateway).await;
     for name in ["red.test", "blue.test"] {
         let mut peer = connect_tls_to(name, shared, &trusted).await.unwrap();
@@ -126,7 +126,7 @@ async fn clients_follow_the_primary_of_a_shard_and_see_only_closed_connections()
         ..shared()
     };
     let (address, gateway) = stable(&[&cluster]);
-    let nodes = [NODE, OTHER, EMPTY].map(|node| world.start(node, Vec::new()).unwrap());
+    let nodes = world.start_all([NODE, OTHER, EMPTY], &[]).await;
     let no_routes = without_routes(&gateway);
     for node in &nodes[..2] {
         apply_all(node, vec![cluster.clone()], &no_routes).await;
@@ -160,7 +160,7 @@ async fn several_nodes_of_a_host_share_a_port_and_one_that_is_taken_is_reported(
     let world = World::new();
     let cluster = named("c", 1);
     let (address, gateway) = stable(&[&cluster]);
-    let nodes = [NODE, OTHER].map(|node| world.start(node, Vec::new()).unwrap());
+    let nodes = world.start_all([NODE, OTHER], &[]).await;
     let taken = TcpListener::bind(address).unwrap();
     let layout = || Layout {
         clusters: vec![cluster.clone()],

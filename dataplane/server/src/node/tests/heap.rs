@@ -17,15 +17,12 @@ fn of_tenant(name: &str, number: u32, memory_bytes: u64) -> ClusterLayout {
     cluster
 }
 
-fn start(world: &World, clusters: Vec<ClusterLayout>, tenants_memory_bytes_max: usize) -> DataNode {
-    let log = world.log.clone();
-    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
+async fn start(world: &World, clusters: Vec<ClusterLayout>, tenants_memory_bytes_max: usize) -> DataNode {
     let options = DataNodeOptions {
         tenants_memory_bytes_max,
-        ..DataNodeOptions::new(NODE, 1, Layout::of(clusters))
+        ..DataNodeOptions::new(NODE, 1)
     };
-    let clock = Arc::clone(&world.clock);
-    DataNode::start(options, clock, factory, None, crate::testing::compiler()).unwrap()
+    world.start_from(options, world.log.clone(), compiler(), clusters).await
 }
 
 /// Fills a shard of 8 MiB with one size of values after the other, and keeps one value in each slab of the allocator.
@@ -60,7 +57,7 @@ async fn measured(node: &DataNode, is_so: impl Fn(&[(usize, u64)]) -> bool) {
 async fn a_node_that_lacks_memory_reloads_only_the_tenant_that_is_furthest_beyond_its_reservation() {
     let (red, blue) = (of_tenant("red", 1, 8 << 20), of_tenant("blue", 2, 1 << 30));
     let world = World::new();
-    let node = start(&world, vec![red.clone(), blue.clone()], 64 << 20);
+    let node = start(&world, vec![red.clone(), blue.clone()], 64 << 20).await;
     ready(&node).await;
     let (mut wasteful, mut large) = (connect(address(&red)).await, connect(address(&blue)).await);
     fragment(&mut wasteful).await;

@@ -14,19 +14,11 @@ fn neighbours() -> [ClusterLayout; 2] {
 }
 
 async fn start(world: &World, clusters: &[ClusterLayout; 2], limits: impl Fn(&mut DataNodeOptions)) -> DataNode {
-    let log = world.log.clone();
-    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-    let clusters = clusters.to_vec();
-    let mut options = DataNodeOptions::new(NODE, 1, Layout::of(clusters));
+    let mut options = DataNodeOptions::new(NODE, 1);
     limits(&mut options);
-    let node = DataNode::start(
-        options,
-        Arc::clone(&world.clock) as _,
-        factory,
-        None,
-        crate::testing::compiler(),
-    )
-    .unwrap();
+    let node = world
+        .start_from(options, world.log.clone(), compiler(), clusters.to_vec())
+        .await;
     ready(&node).await;
     node
 }

@@ -21,7 +21,7 @@ fn addresses(layout: &ClusterLayout) -> Vec<SocketAddr> {
 }
 
 async fn start_both(world: &World, layout: &ClusterLayout) -> [DataNode; 2] {
-    let nodes = [NODE, OTHER].map(|node| world.start(node, vec![layout.clone()]).unwrap());
+    let nodes = world.start_all([NODE, OTHER], std::slice::from_ref(layout)).await;
     for node in &nodes {
         ready(node).await;
     }
@@ -106,7 +106,7 @@ async fn shard_channels_and_keyspace_events_stay_within_their_shard() {
 async fn the_first_subscriber_is_confirmed_after_its_links_were_tried() {
     let (world, layout) = (World::new(), shared());
     let other = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let (mut subscriber, mut bystander) = (connect(address(&layout)).await, connect(address(&layout)).await);
     let requested_at = std::time::Instant::now();
@@ -129,20 +129,13 @@ async fn the_first_subscriber_is_confirmed_after_its_links_were_tried() {
 async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
     let (world, layout) = (World::new(), shared());
     let other = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
-    let log = world.log.clone();
-    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
     let options = DataNodeOptions {
         clients_memory_bytes_max: 16 << 20,
-        ..DataNodeOptions::new(NODE, 1, Layout::of(vec![layout.clone()]))
+        ..DataNodeOptions::new(NODE, 1)
     };
-    let node = DataNode::start(
-        options,
-        Arc::clone(&world.clock) as _,
-        factory,
-        None,
-        crate::testing::compiler(),
-    )
-    .unwrap();
+    let node = world
+        .start_from(options, world.log.clone(), compiler(), vec![layout.clone()])
+        .await;
     ready(&node).await;
     let mut subscriber = connect(address(&layout)).await;
     subscriber.request("SUBSCRIBE news").await;
@@ -158,7 +151,7 @@ async fn a_link_reads_no_message_beyond_its_tenants_share_of_the_memory() {
 #[tokio::test]
 async fn links_follow_restarts_and_moves_of_replicas() {
     let (world, mut layout) = (World::new(), shared());
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut subscriber = connect(address(&layout)).await;
     // The other node is down, which delays nobody for long.
@@ -168,7 +161,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
             layout.shards[0].replicas[1].address = free_address();
             apply(&node, vec![layout.clone()]).await;
         }
-        let other = world.start(OTHER, vec![layout.clone()]).unwrap();
+        let other = world.start(OTHER, vec![layout.clone()]).await;
         ready(&other).await;
         let mut publisher = connect(addresses(&layout)[1]).await;
         until_linked(&mut publisher, 1).await;
@@ -183,7 +176,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
 async fn a_link_needs_the_secret_of_its_shard_and_gets_nothing_but_messages() {
     let (world, mut layout) = (World::new(), named("private", 1));
     layout.users[0].password_sha256 = Some([7; 32]);
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let stream = layout.shards[0].stream;
     let with = |secret: [u8; 32]| {
@@ -221,7 +214,7 @@ async fn a_link_is_not_opened_to_a_server_with_another_certificate() {
     layout.tls = Some(shown);
     let impostor = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(crate::tls::server_config(&certificate().0).unwrap());
-    let node = world.start(NODE, vec![layout.clone()]).unwrap();
+    let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut subscriber = connect_tls(address(&layout), &trusted).await.unwrap();
     subscriber.request("SUBSCRIBE news").await;

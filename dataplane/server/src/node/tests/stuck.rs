@@ -40,13 +40,13 @@ impl Spinning {
 /// Starts a node with a cluster that has the key `k`, and whose thread is busy.
 async fn busy(world: &World, red: &ClusterLayout, demote_after: Duration) -> (DataNode, Arc<Spinning>) {
     let (log, compiler) = (world.log.clone(), Arc::<Spinning>::default());
-    let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
     let options = DataNodeOptions {
         demote_after,
-        ..DataNodeOptions::new(NODE, 1, Layout::of(vec![red.clone()]))
+        ..DataNodeOptions::new(NODE, 1)
     };
-    let (clock, spinning) = (Arc::clone(&world.clock), Arc::clone(&compiler));
-    let node = DataNode::start(options, clock, factory, None, spinning).unwrap();
+    let node = world
+        .start_from(options, log, compiler.clone(), vec![red.clone()])
+        .await;
     ready(&node).await;
     let mut peer = connect(address(red)).await;
     peer.ask("SET k v", "+OK\r\n").await;

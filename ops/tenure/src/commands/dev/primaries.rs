@@ -168,7 +168,7 @@ mod tests {
             replicas: 1,
             data_nodes: 3,
         };
-        let addresses: Vec<_> = (7501..7505).map(|port| ([127, 0, 0, 1], port).into()).collect();
+        let mut addresses = (7501..7505).map(|port| ([127, 0, 0, 1], port).into());
         let cluster = ClusterLayout {
             name: "demo".to_owned(),
             tenant: TenantId::new(1),
@@ -178,7 +178,7 @@ mod tests {
             users: Vec::new(),
             spec: ClusterSpec::default(),
             tls: None,
-            shards: placement.plan(1, &addresses).unwrap(),
+            shards: placement.plan(1, |_| addresses.next()).unwrap(),
             plugins: Vec::new(),
         };
         Layout::of(vec![cluster])

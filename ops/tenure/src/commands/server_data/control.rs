@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -24,27 +24,6 @@ use crate::failure::{Failure, OrHint};
 use crate::fault_handler;
 use crate::private_folder::close_to_others;
 
-pub(super) const EXAMPLE: &str = r#"Example with a control plane instead of a layout:
-
-  node = 1
-  data_dir = "data"                   # stores what the control plane assigned to the node
-
-  [control]
-  addresses = ["127.0.0.1:7401"]      # all control planes
-  zone = "default"                    # replicas of one shard are placed in different zones
-  host = "127.0.0.1"                  # IP address at which clients reach this node
-  ports = ["7501-7516", "7520"]       # ports for shards
-  # memory_bytes = 1073741824         # for all shards together; default: three quarters of the machine's memory
-
-  [log]                               # every log node, as above
-  1 = "127.0.0.1:7411"
-
-  [tls]                               # identity of this node, for mutual TLS
-  authority = "authority.pem"
-  certificate = "certificate.pem"
-  key = "key.pem"
-"#;
-
 /// Folder for plugin modules, in `data_dir`.
 const MODULES: &str = "modules";
 
@@ -53,7 +32,7 @@ const CHECK_DATA_DIR: &str = "check data_dir, and that this user may read and wr
 /// Section `[control]`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ControlText {
+struct ControlText {
     /// Addresses of all control planes, as host:port. The node uses one connection at a time. No default. Since 0.1.
     addresses: Vec<String>,
     /// Zone of the node. Replicas of one shard are placed in different zones. If log nodes have zones, too, a log group
@@ -90,50 +69,51 @@ fn default_zone() -> String {
 }
 
 /// Section `[control]` after its check.
-#[derive(Debug)]
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "ControlText")]
 pub(super) struct ControlPlane {
     addresses: Vec<String>,
     pub(super) zone: String,
     pub(super) host: IpAddr,
     ports: Vec<RangeInclusive<u16>>,
     pub(super) memory_bytes: u64,
-    pub(super) data_dir: PathBuf,
 }
 
-impl ControlText {
+impl TryFrom<ControlText> for ControlPlane {
+    type Error = String;
+
     /// Checks the values. Returns the reason if one is invalid.
-    pub(super) fn check(self, data_dir: PathBuf) -> Result<ControlPlane, String> {
+    fn try_from(text: ControlText) -> Result<Self, String> {
         let wrong = |message: &str| Err(message.to_owned());
-        if self.addresses.is_empty() {
+        if text.addresses.is_empty() {
             return wrong("the list of control planes is empty");
         }
-        if self.zone.is_empty() {
+        if text.zone.is_empty() {
             return wrong("the zone has no name");
         }
-        if self.zone.len() > ZONE_BYTES_MAX {
+        if text.zone.len() > ZONE_BYTES_MAX {
             return Err(format!("the name of the zone has more than {ZONE_BYTES_MAX} bytes"));
         }
-        let Some(host) = self.host else {
+        let Some(host) = text.host else {
             return wrong("host is missing: set it to the IP address at which clients reach this node");
         };
         if host.is_unspecified() {
             return wrong("host must be the address at which clients reach this node, not a wildcard");
         }
-        if self.ports.is_empty() {
+        if text.ports.is_empty() {
             return wrong("the list of ports is empty");
         }
-        let mut ports: Vec<_> = self.ports.into_iter().map(|ports| ports.0).collect();
+        let mut ports: Vec<_> = text.ports.into_iter().map(|ports| ports.0).collect();
         ports.sort_by_key(|ports| *ports.start());
         if ports.windows(2).any(|two| two[0].end() >= two[1].start()) {
             return wrong("a port is listed twice");
         }
-        Ok(ControlPlane {
-            addresses: self.addresses,
-            zone: self.zone,
+        Ok(Self {
+            addresses: text.addresses,
+            zone: text.zone,
             host,
             ports,
-            memory_bytes: self.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get),
-            data_dir,
+            memory_bytes: text.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get),
         })
     }
 }
@@ -150,34 +130,39 @@ impl ControlPlane {
     }
 
     /// Opens the folder of plugin modules. They are compiled on this node.
-    fn modules(&self) -> Result<Modules, Failure> {
+    fn modules(data_dir: &Path) -> Result<Modules, Failure> {
         let host = PluginHost::new(Options::default());
         let host = host.or_hint("check the limit for address space: ulimit -v")?;
-        let modules = Modules::open(&self.data_dir.join(MODULES), Arc::new(host));
+        let modules = Modules::open(&data_dir.join(MODULES), Arc::new(host));
         let modules = modules.context("could not open the folder for plugin modules");
         modules.or_hint(CHECK_DATA_DIR)
     }
 
     /// Reads what the control plane assigned to this node before, and the node's crashes. Further ones are recorded while the handle exists.
-    pub(super) fn open(self, node: NodeId, metrics: Option<SocketAddr>) -> Result<(Control, ClientHandle), Failure> {
-        close_to_others(&self.data_dir)?;
-        let desired = DesiredFile::open(&self.data_dir).context("could not open the stored desired state");
+    pub(super) fn open(
+        &self,
+        node: NodeId,
+        data_dir: &Path,
+        metrics: Option<SocketAddr>,
+    ) -> Result<(Control, ClientHandle), Failure> {
+        close_to_others(data_dir)?;
+        let desired = DesiredFile::open(data_dir).context("could not open the stored desired state");
         let desired = desired.or_hint(CHECK_DATA_DIR)?;
         let crashes = || {
-            let file = CrashFile::open(&self.data_dir);
+            let file = CrashFile::open(data_dir);
             file.context("could not open the file of crashes")
                 .or_hint(CHECK_DATA_DIR)
         };
         let handler = fault_handler::install(crashes()?).context("could not install the handler of faults");
         let handler = handler.or_hint("check the limits for processes and open files of this machine")?;
-        let (crashes, modules) = (crashes()?, self.modules()?);
+        let (crashes, modules) = (crashes()?, Self::modules(data_dir)?);
         let introduction = Introduction {
             node,
             process: rand::random(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            zone: self.zone,
+            zone: self.zone.clone(),
             host: self.host,
-            ports: self.ports,
+            ports: self.ports.clone(),
             memory_bytes: self.memory_bytes,
             metrics,
         };
@@ -194,22 +179,15 @@ mod tests {
     use super::*;
 
     fn check(text: &str) -> Result<ControlPlane, String> {
-        let control: ControlText = toml::from_str(text).map_err(|error| error.message().to_owned())?;
-        control.check(PathBuf::from("data"))
+        toml::from_str(text).map_err(|error| error.message().to_owned())
     }
 
     const SHORTEST: &str = "addresses = [\"127.0.0.1:7401\"]\nhost = \"127.0.0.1\"\nports = [\"7501-7516\"]";
 
     #[test]
-    fn the_example_is_valid_and_has_the_default_values() {
-        let (_, example) = EXAMPLE.split_once("\n\n").unwrap();
-        let example: toml::Table = toml::from_str(example).unwrap();
-        let example: ControlText = example["control"].clone().try_into().unwrap();
-        let (example, shortest) = (example.check("data".into()).unwrap(), check(SHORTEST).unwrap());
-        assert_eq!(example.zone, shortest.zone);
-        assert_eq!(example.ports, [7501..=7516, 7520..=7520]);
-        assert_eq!(example.memory_bytes, shortest.memory_bytes);
-        assert!(shortest.memory_bytes > 64 << 20, "{}", shortest.memory_bytes);
+    fn ports_are_ranges_or_single_ones() {
+        let plane = check(&SHORTEST.replace("\"7501-7516\"", "\"7520\", \"7501-7516\"")).unwrap();
+        assert_eq!(plane.ports, [7501..=7516, 7520..=7520]);
     }
 
     #[test]
