@@ -1,32 +1,19 @@
-//! Subcommands, one file each.
+//! List of all subcommands. Each is run by `dev`, `server` or `cli`.
 
-mod api_key;
-mod cluster;
-mod completion;
-mod confirm;
-mod dev;
-mod event;
-mod lease;
-mod log;
-mod log_bootstrap;
-mod node;
-mod operation;
-mod plugin;
-mod plugin_check;
-mod script_compiler;
-mod server_control;
-mod server_data;
-mod server_log;
-mod server_snapshot;
-mod snapshot;
-mod tenant;
-mod top;
+use clap::{CommandFactory, Parser, Subcommand};
 
-use clap::Subcommand;
+use crate::cli::{api_key, cluster, completion, event, lease, log, node, operation, plugin, snapshot, tenant, top};
+use crate::dev;
+use crate::failure::Failure;
+use crate::server::{Child, Server};
 
-use crate::failure::{Failure, OrHint};
-use crate::fault_handler;
-use crate::parent::DieWithParent;
+/// A self-hosted, multi-tenant, durable platform that speaks the Redis protocol.
+#[derive(Parser)]
+#[command(name = "tenure", version, disable_help_subcommand = true)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -68,48 +55,20 @@ pub(crate) enum Command {
     Lease(lease::Lease),
     /// Watch the whole platform: clusters, nodes, log groups and current problems.
     Top(top::Arguments),
-    /// Check the module on stdin. Run by the control plane.
-    #[command(hide = true)]
-    PluginCheck(plugin_check::Arguments),
-    /// Compile the scripts that a data node sends. Run by data nodes.
-    #[command(hide = true)]
-    ScriptCompiler,
-    /// Help a data node to install its handler of faults. Run by data nodes.
-    #[command(hide = true)]
-    FaultHelper(DieWithParent),
+    #[command(flatten)]
+    Child(Child),
     /// Print the completion script for a shell.
     Completion(completion::Arguments),
-}
-
-#[derive(Subcommand)]
-pub(crate) enum Server {
-    /// Run a log node until SIGINT or SIGTERM. Prints the line `ready` on stdout when it serves; logs go to stderr.
-    Log(server_log::Arguments),
-    /// Run a data node until SIGINT or SIGTERM. Prints the line `ready` on stdout when each of its shards is served, by
-    /// this or another node; logs go to stderr.
-    Data(server_data::Arguments),
-    /// Run a control plane until SIGINT or SIGTERM. Prints the line `ready` on stdout when it serves; logs go to stderr.
-    Control(server_control::Arguments),
-    /// Run a snapshotter until SIGINT or SIGTERM. Prints the line `ready` on stdout when it accepts jobs; logs go to stderr.
-    Snapshot(server_snapshot::Arguments),
 }
 
 impl Command {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Dev(arguments) => dev::run(&arguments),
-            Self::Server(Server::Log(arguments)) => server_log::run(&arguments),
-            Self::Server(Server::Data(arguments)) => server_data::run(&arguments),
-            Self::Server(Server::Control(arguments)) => server_control::run(&arguments),
-            Self::Server(Server::Snapshot(arguments)) => server_snapshot::run(&arguments),
+            Self::Server(server) => server.run(),
             Self::Cluster(command) => command.run(),
             Self::Snapshot(command) => command.run(),
             Self::Plugin(command) => command.run(),
-            Self::PluginCheck(arguments) => plugin_check::run(&arguments),
-            Self::ScriptCompiler => script_compiler::run(),
-            Self::FaultHelper(parent) => parent
-                .apply()
-                .and_then(|()| fault_handler::run_helper().or_hint("see tenure server data --help")),
             Self::Tenant(command) => command.run(),
             Self::ApiKey(command) => command.run(),
             Self::Operation(command) => command.run(),
@@ -118,7 +77,8 @@ impl Command {
             Self::Log(command) => command.run(),
             Self::Lease(command) => command.run(),
             Self::Top(arguments) => top::run(&arguments),
-            Self::Completion(arguments) => completion::run(&arguments),
+            Self::Child(child) => child.run(),
+            Self::Completion(arguments) => completion::run(&arguments, Cli::command()),
         }
     }
 }

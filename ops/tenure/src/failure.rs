@@ -5,7 +5,7 @@
 use std::fmt;
 use std::process::ExitCode;
 
-use crate::output::printable_lines;
+use crate::printable::printable_lines;
 
 /// Hint for an error that no operator can fix.
 pub(crate) const DEFECT: &str = "this is a bug in tenure: please report it with the log of this process";

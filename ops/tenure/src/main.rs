@@ -1,29 +1,21 @@
 //! Program `tenure`: every process of the platform, and the commands for operators.
 //! The exit code is 0 if the command succeeded, and 2 if the command line was invalid; `failure` lists the others. An
-//! error goes to stderr, with its causes and a hint. Everything else is in `commands`.
+//! error goes to stderr, with its causes and a hint.
+//!
+//! Imports point one way: `commands` → `dev` → `cli` → `server` → the other files here, which several of these use.
 
-mod api_client;
-mod bootstrap_file;
+mod cli;
 mod commands;
-mod confine;
-mod control_channels;
+mod dev;
 mod failure;
-mod fault_handler;
-mod join_file;
-mod logging;
 mod machine_clock;
-mod metrics_port;
-mod open_files;
-mod output;
 mod parent;
-mod private_folder;
+mod printable;
 mod ready_line;
-mod reroute;
+mod server;
 mod settings;
-mod snapshot_source;
-mod snapshot_store;
 mod stop_signals;
-mod tls_files;
+mod timestamp;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -31,19 +23,11 @@ use std::process::ExitCode;
 use clap::Parser;
 use rustix::fs::Mode;
 
-use crate::commands::Command;
+use crate::commands::Cli;
 
 /// Memory allocator. The engine arranges and counts keys by the size classes of jemalloc (see `keyspace::memory` there).
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// A self-hosted, multi-tenant, durable platform that speaks the Redis protocol.
-#[derive(Parser)]
-#[command(name = "tenure", version, disable_help_subcommand = true)]
-pub(crate) struct Cli {
-    #[command(subcommand)]
-    command: Command,
-}
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {

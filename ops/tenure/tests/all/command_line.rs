@@ -94,6 +94,14 @@ fn help_is_no_error() {
 }
 
 #[test]
+fn each_completion_script_contains_the_commands() {
+    for shell in ["bash", "zsh", "fish"] {
+        let script = String::from_utf8(tenure(&["completion", shell]).stdout).unwrap();
+        assert!(script.contains("failover") && script.contains("token-file"), "{shell}");
+    }
+}
+
+#[test]
 fn a_missing_configuration_is_exit_code_1_and_a_hint() {
     for role in ["log", "data"] {
         let message = refused(&["server", role, "--config", "/no/such.toml"], 1);

@@ -389,7 +389,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "compiler-process",
-        file: "ops/tenure/src/commands/server_data/compilers.rs",
+        file: "ops/tenure/src/server/data/compilers.rs",
         text: "self.compile_uncounted(code, deadline);",
         without: "tenure_scripts::CompileInProcess.compile(code, deadline);",
         target: "--package tenure --test all",

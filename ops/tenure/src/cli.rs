@@ -1,0 +1,19 @@
+//! Command line for operators and tenants: one file for each command, and one folder for each kind of resource.
+//! The commands are clients of the REST API (`api_client`) and print its answers (`output`). Only `log` uses `server`,
+//! for the configuration and the files of a log node. Nothing here uses `dev`.
+
+pub(crate) mod api_client;
+pub(crate) mod api_key;
+pub(crate) mod cluster;
+pub(crate) mod completion;
+mod confirm;
+pub(crate) mod event;
+pub(crate) mod lease;
+pub(crate) mod log;
+pub(crate) mod node;
+pub(crate) mod operation;
+mod output;
+pub(crate) mod plugin;
+pub(crate) mod snapshot;
+pub(crate) mod tenant;
+pub(crate) mod top;

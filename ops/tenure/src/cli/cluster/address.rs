@@ -1,0 +1,75 @@
+//! What an application needs to connect to a cluster: the URL, the password, and the authority to trust.
+
+use tenure_admin::Cluster;
+
+use crate::cli::output::Table;
+
+/// Formats the address of a cluster. The password is shown if it is known; the URL has the word PASSWORD otherwise.
+pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
+    let mut table = Table::bare();
+    let shared = cluster.sni_url.as_ref().filter(|url| cluster.url.as_ref() != Some(url));
+    for (label, url) in [("url", cluster.url.as_ref()), ("sni url", shared)] {
+        if let Some(url) = url {
+            table.push(&[label, &with_password(url, password.unwrap_or("PASSWORD"))]);
+        }
+    }
+    if let Some(password) = password {
+        table.push(&["password", &format!("{password} (shown only once)")]);
+    }
+    if cluster.ca_pem.is_some() {
+        let command = format!(
+            "tenure cluster ca {} --tenant {} > ca.pem",
+            cluster.name, cluster.tenant
+        );
+        table.push(&["ca", &command]);
+    }
+    format!("{table}\n")
+}
+
+/// Adds the user `default` and a password to the URL of a cluster. The password must consist of letters and digits.
+pub(crate) fn with_password(url: &str, password: &str) -> String {
+    url.replacen("://", &format!("://default:{password}@"), 1)
+}
+
+/// Returns the host, without brackets, and the port of a cluster's URL, such as `rediss://redis.example.com:20000/0`.
+pub(crate) fn host_and_port(url: &str) -> Option<(&str, &str)> {
+    let (_, rest) = url.split_once("://")?;
+    let (host, port) = rest.split('/').next()?.rsplit_once(':')?;
+    Some((host.trim_start_matches('[').trim_end_matches(']'), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::details::samples;
+    use super::*;
+
+    #[test]
+    fn the_url_is_the_first_line_and_can_be_used_as_it_is() {
+        let mut cluster = samples::cluster();
+        assert_eq!(
+            text(&cluster, Some("secret")),
+            "\
+url       rediss://default:secret@redis.example.com:20000/0
+password  secret (shown only once)
+ca        tenure cluster ca shop --tenant demo > ca.pem
+
+"
+        );
+        let of_shop = Some("rediss://shop.demo.redis.example.com:6379/0".to_owned());
+        cluster.sni_url = of_shop.clone();
+        assert_eq!(
+            text(&cluster, None),
+            "\
+url      rediss://default:PASSWORD@redis.example.com:20000/0
+sni url  rediss://default:PASSWORD@shop.demo.redis.example.com:6379/0
+ca       tenure cluster ca shop --tenant demo > ca.pem
+
+"
+        );
+        (cluster.url, cluster.ca_pem) = (of_shop, None);
+        assert_eq!(
+            text(&cluster, None),
+            "url  rediss://default:PASSWORD@shop.demo.redis.example.com:6379/0\n\n"
+        );
+    }
+}

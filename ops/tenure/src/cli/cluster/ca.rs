@@ -1,0 +1,34 @@
+//! `tenure cluster ca`
+
+use anyhow::anyhow;
+use clap::Args;
+use tenure_admin::calls;
+
+use crate::cli::api_client::{ApiArguments, TenantArgument};
+use crate::failure::Failure;
+use crate::printable::printable_lines;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Name of the cluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    tenant: TenantArgument,
+    #[command(flatten)]
+    api: ApiArguments,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments.api.connect()?;
+    let tenant = arguments.tenant.resolve(&client)?;
+    let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    let Some(pem) = &cluster.ca_pem else {
+        let error = anyhow!(
+            "{tenant}/{} has no TLS, so there is no certificate to trust",
+            cluster.name
+        );
+        return Err(Failure::new(error, "connect without a CA file, by redis://"));
+    };
+    client.output.show(&cluster, || printable_lines(pem))
+}

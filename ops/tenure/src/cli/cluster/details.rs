@@ -1,0 +1,366 @@
+//! Description of a cluster and its shards, printed by `show` and by the commands that change a cluster.
+//! The JSON output is always a [`ClusterChange`].
+
+use tenure_admin::{Cluster, ClusterChange, Operation, Shard, calls};
+use tenure_types::ClusterMode;
+
+use crate::cli::api_client::ApiClient;
+use crate::cli::output::{Table, or_dash, say, size, word};
+use crate::cli::plugin;
+use crate::failure::Failure;
+use crate::printable::printable;
+
+/// A cluster after an operation on it.
+pub(super) struct After {
+    /// Current state of the cluster. If it could not be read: the state when the change was requested, without shards,
+    /// because it is unknown where they are now.
+    pub(super) change: ClusterChange,
+    is_current: bool,
+}
+
+/// Reads the cluster again after its operation. If this fails, the error goes to stderr and the command does not fail,
+/// because the outcome of the operation is known.
+pub(super) fn after(client: &ApiClient, change: ClusterChange, operation: Operation) -> After {
+    let (tenant, name) = (&change.cluster.tenant, &change.cluster.name);
+    match read(client, tenant, name, Some(operation.clone())) {
+        Ok(change) => After {
+            change,
+            is_current: true,
+        },
+        Err(failure) => {
+            let why = failure.message();
+            say(&format!("could not read the current state of {tenant}/{name}: {why}"));
+            let change = ClusterChange {
+                operation: Some(operation),
+                shards: Vec::new(),
+                ..change
+            };
+            After {
+                change,
+                is_current: false,
+            }
+        }
+    }
+}
+
+impl After {
+    /// Returns the description, or an empty text if it would be out of date.
+    pub(super) fn text(&self) -> String {
+        if self.is_current {
+            text(&self.change.cluster, &self.change.shards)
+        } else {
+            String::new()
+        }
+    }
+}
+
+/// Reads the current state of a cluster.
+pub(super) fn read(
+    client: &ApiClient,
+    tenant: &str,
+    name: &str,
+    operation: Option<Operation>,
+) -> Result<ClusterChange, Failure> {
+    let cluster = client.send(calls::get_cluster(tenant, name))?;
+    let shards = client.all(usize::MAX, |page| calls::list_shards(tenant, name, page))?;
+    Ok(ClusterChange {
+        cluster,
+        operation,
+        shards: shards.items,
+    })
+}
+
+/// Formats a cluster and its shards.
+pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
+    let mut text = head(cluster).to_string();
+    if let (Some(at), ClusterMode::Standalone) = (&cluster.slots_crossed_at, cluster.spec.mode()) {
+        let consequence = "the application would need changes for cluster mode";
+        text += &format!(
+            "\nkeys of different slots were last used together at {}: {consequence}\n",
+            printable(at)
+        );
+    }
+    text += &format!("\n{}", conditions(cluster));
+    if !cluster.plugins.is_empty() {
+        text += &format!("\n{}", plugin::table(&cluster.plugins));
+    }
+    for shard in shards {
+        text += &format!("\n{}", shard_text(shard));
+    }
+    text
+}
+
+fn head(cluster: &Cluster) -> Table {
+    let spec = &cluster.spec;
+    let mut table = Table::bare();
+    table.push(&["cluster", &format!("{}/{}", cluster.tenant, cluster.name)]);
+    table.push(&["id", &cluster.id]);
+    table.push(&["state", &word(&cluster.state)]);
+    if let Some(operation) = &cluster.operation {
+        table.push(&["operation", operation]);
+    }
+    table.push(&["created", &cluster.created_at]);
+    table.push(&["mode", spec.mode().name()]);
+    table.push(&[
+        "shards",
+        &format!("{}, replicas per shard: {}", spec.shards, spec.replicas),
+    ]);
+    let memory = size::text(spec.memory_bytes);
+    table.push(&["memory", &format!("{memory} per shard")]);
+    let mut eviction = spec.eviction_policy.to_string();
+    if let Some(plugin) = cluster.plugins.iter().find(|plugin| plugin.evicts) {
+        eviction = format!("plugin:{}; {eviction} while the plugin does not run", plugin.name);
+    }
+    table.push(&["eviction", &eviction]);
+    table.push(&["tls", if spec.tls { "yes" } else { "NO" }]);
+    let archive = size::text(spec.archive_bytes());
+    table.push(&["archive", &format!("up to {archive} per shard")]);
+    table.push(&["users", &cluster.users.join(" ")]);
+    for (at, endpoint) in cluster.endpoints.iter().enumerate() {
+        table.push(&[if at == 0 { "endpoints" } else { "" }, endpoint]);
+    }
+    table
+}
+
+fn conditions(cluster: &Cluster) -> Table {
+    let mut table = Table::new(&["CONDITION", "STATUS", "REASON", "MESSAGE"]);
+    for condition in &cluster.conditions {
+        table.push(&[
+            &word(&condition.kind),
+            &word(&condition.status),
+            &condition.reason,
+            &condition.message,
+        ]);
+    }
+    table
+}
+
+fn shard_text(shard: &Shard) -> String {
+    let last_contact = shard
+        .silent_millis
+        .map_or("unknown".to_owned(), |millis| format!("{millis} ms ago"));
+    let mut head = Table::bare();
+    head.push(&[format!(
+        "shard {}, slots {}: epoch {}, owner {}, last contact {last_contact}, preferred {}, tail {}",
+        shard.name,
+        shard.slots.join(" "),
+        shard.epoch,
+        or_dash(shard.owner.as_deref()),
+        shard.preferred,
+        shard.tail
+    )]);
+    let mut replicas = Table::new(&[
+        "NODE",
+        "ZONE",
+        "ADDRESS",
+        "ROLE",
+        "LSN",
+        "LAG",
+        "KEYS",
+        "MEMORY",
+        "CLIENTS",
+        "PLACEMENT REASON",
+    ])
+    .indented();
+    let mut notes = Table::bare().indented();
+    for replica in &shard.replicas {
+        replicas.push(&[
+            replica.node.as_str(),
+            &replica.zone,
+            &replica.address,
+            &word(&replica.role),
+            &replica.lsn.to_string(),
+            &replica.lag_records.to_string(),
+            &replica.keys.to_string(),
+            &size::text(replica.memory_bytes),
+            &replica.clients.to_string(),
+            &replica.why,
+        ]);
+        if let Some(loading) = &replica.loading {
+            let (loaded, all) = (size::text(loading.loaded_bytes), size::text(loading.total_bytes));
+            notes.push(&[format!("{} has loaded {loaded} of {all}", replica.node)]);
+        }
+        if let Some(problem) = &replica.problem {
+            notes.push(&[format!("problem on {}: {problem}", replica.node)]);
+        }
+    }
+    format!("{head}{replicas}{notes}")
+}
+
+#[cfg(test)]
+pub(super) mod samples {
+    //! A cluster with one shard on two nodes.
+
+    use tenure_admin::{
+        Cluster, ClusterSpec, ClusterState, Condition, ConditionStatus, ConditionType, Replica, ReplicaRole, Shard,
+    };
+
+    pub(in crate::cli::cluster) fn cluster() -> Cluster {
+        Cluster {
+            id: "clu_1".to_owned(),
+            tenant: "demo".to_owned(),
+            name: "shop".to_owned(),
+            state: ClusterState::Active,
+            conditions: vec![
+                Condition {
+                    kind: ConditionType::Available,
+                    status: ConditionStatus::True,
+                    reason: "OwnersAnswer".to_owned(),
+                    message: "every shard has an owner that answers".to_owned(),
+                },
+                Condition {
+                    kind: ConditionType::ZoneRedundant,
+                    status: ConditionStatus::False,
+                    reason: "FewerZonesThanReplicas".to_owned(),
+                    message: "there is 1 zone".to_owned(),
+                },
+            ],
+            spec: ClusterSpec::default(),
+            url: Some("rediss://redis.example.com:20000/0".to_owned()),
+            sni_url: None,
+            endpoints: vec!["127.0.0.1:7501".to_owned(), "127.0.0.1:7502".to_owned()],
+            users: vec!["default".to_owned()],
+            plugins: Vec::new(),
+            restorable: None,
+            ca_pem: Some("-----BEGIN CERTIFICATE-----\n".to_owned()),
+            slots_crossed_at: None,
+            operation: None,
+            created_at: "2026-11-28T21:00:00.000Z".to_owned(),
+            etag: "\"1\"".to_owned(),
+        }
+    }
+
+    pub(in crate::cli::cluster) fn shard() -> Shard {
+        let replica = |node: &str, address: &str, role| Replica {
+            node: node.to_owned(),
+            zone: "a".to_owned(),
+            address: address.to_owned(),
+            role,
+            lsn: 812,
+            lag_records: 0,
+            loading: None,
+            keys: 1000,
+            memory_bytes: 3 << 19,
+            clients: 2,
+            why: "least promised in zone a".to_owned(),
+            problem: None,
+        };
+        Shard {
+            id: "shd_1".to_owned(),
+            name: "0001".to_owned(),
+            slots: vec!["0-16383".to_owned()],
+            stream: "0/1".to_owned(),
+            epoch: 3,
+            owner: Some("data-1".to_owned()),
+            preferred: "data-1".to_owned(),
+            silent_millis: Some(120),
+            tail: 812,
+            replicas: vec![
+                replica("data-1", "127.0.0.1:7501", ReplicaRole::Primary),
+                replica("data-2", "127.0.0.1:7502", ReplicaRole::Replica),
+            ],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_admin::{ClusterPlugin, Loading, PluginState};
+
+    use super::*;
+
+    #[test]
+    fn it_shows_conditions_replicas_and_placement_reasons() {
+        let (cluster, mut shard) = (samples::cluster(), samples::shard());
+        shard.replicas[1].problem = Some("port 7502 is taken".to_owned());
+        shard.replicas[1].lag_records = 12;
+        assert_eq!(
+            text(&cluster, &[shard]),
+            "\
+cluster    demo/shop
+id         clu_1
+state      ACTIVE
+created    2026-11-28T21:00:00.000Z
+mode       standalone
+shards     1, replicas per shard: 1
+memory     256MiB per shard
+eviction   noeviction
+tls        yes
+archive    up to 25GiB per shard
+users      default
+endpoints  127.0.0.1:7501
+           127.0.0.1:7502
+
+CONDITION      STATUS  REASON                  MESSAGE
+Available      True    OwnersAnswer            every shard has an owner that answers
+ZoneRedundant  False   FewerZonesThanReplicas  there is 1 zone
+
+shard 0001, slots 0-16383: epoch 3, owner data-1, last contact 120 ms ago, preferred data-1, tail 812
+  NODE    ZONE  ADDRESS         ROLE     LSN  LAG  KEYS  MEMORY  CLIENTS  PLACEMENT REASON
+  data-1  a     127.0.0.1:7501  PRIMARY  812  0    1000  1.5MiB  2        least promised in zone a
+  data-2  a     127.0.0.1:7502  REPLICA  812  12   1000  1.5MiB  2        least promised in zone a
+  problem on data-2: port 7502 is taken
+"
+        );
+    }
+
+    #[test]
+    fn it_says_what_would_keep_an_application_from_more_shards() {
+        let mut cluster = samples::cluster();
+        cluster.slots_crossed_at = Some("2026-11-28T22:00:00.000Z".to_owned());
+        let shown = text(&cluster, &[]);
+        let line = "\n\nkeys of different slots were last used together at 2026-11-28T22:00:00.000Z: the application would need \
+                    changes for cluster mode\n\nCONDITION ";
+        assert!(shown.contains(line), "{shown}");
+    }
+
+    #[test]
+    fn it_shows_the_progress_of_a_loading_replica() {
+        let mut shard = samples::shard();
+        shard.replicas[1].loading = Some(Loading {
+            loaded_bytes: 3 << 29,
+            total_bytes: 4 << 30,
+        });
+        let shown = shard_text(&shard);
+        assert!(shown.ends_with("\n  data-2 has loaded 1.5GiB of 4GiB\n"), "{shown}");
+    }
+
+    #[test]
+    fn it_lists_the_plugins_of_the_cluster() {
+        let mut cluster = samples::cluster();
+        assert!(!text(&cluster, &[]).contains("PLUGIN"));
+        cluster.plugins.push(ClusterPlugin {
+            name: "ratelimit".to_owned(),
+            version: "1.0.0".to_owned(),
+            sha256: String::new(),
+            evicts: false,
+            state: PluginState::Attaching,
+            problems: Vec::new(),
+        });
+        let shown = text(&cluster, &[]);
+        assert!(shown.contains("\neviction   noeviction\n"), "{shown}");
+        assert!(
+            shown.ends_with("\n\nPLUGIN     VERSION  STATE\nratelimit  1.0.0    ATTACHING\n"),
+            "{shown}"
+        );
+        cluster.plugins[0].evicts = true;
+        let shown = text(&cluster, &[]);
+        assert!(
+            shown.contains("\neviction   plugin:ratelimit; noeviction while the plugin does not run\n"),
+            "{shown}"
+        );
+    }
+
+    #[test]
+    fn unknown_values_are_shown_as_unknown() {
+        let mut shard = samples::shard();
+        (shard.owner, shard.silent_millis, shard.epoch, shard.tail) = (None, None, 0, 0);
+        shard.replicas.clear();
+        let shown = shard_text(&shard);
+        let first = shown.lines().next().unwrap();
+        assert_eq!(
+            first,
+            "shard 0001, slots 0-16383: epoch 0, owner -, last contact unknown, preferred data-1, tail 0"
+        );
+    }
+}

@@ -1,0 +1,66 @@
+//! `tenure cluster failover`
+
+use anyhow::anyhow;
+use clap::Args;
+use tenure_admin::{Failover, calls};
+
+use super::details;
+use crate::cli::api_client::{ApiArguments, ApiClient, TenantArgument};
+use crate::cli::operation::follow::{self, Waiting};
+use crate::cli::operation::say_how_to_wait;
+use crate::failure::Failure;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Name of the cluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Name of the shard, such as 0001. Not needed if the cluster has one shard.
+    #[arg(long, value_name = "SHARD")]
+    shard: Option<String>,
+    /// Node whose replica becomes the primary, such as data-2. Default: the replica with the smallest lag.
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    #[command(flatten)]
+    waiting: Waiting,
+    #[command(flatten)]
+    tenant: TenantArgument,
+    #[command(flatten)]
+    api: ApiArguments,
+}
+
+pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
+    let client = arguments.api.connect()?;
+    let tenant = arguments.tenant.resolve(&client)?;
+    let body = Failover { to: arguments.to };
+    let shard = match arguments.shard {
+        Some(shard) => shard,
+        None => only_shard(&client, &tenant, &arguments.name)?,
+    };
+    let change = client.send(calls::failover(&tenant, &arguments.name, &shard, &body))?;
+    let first = change.operation.clone().filter(|_| arguments.waiting.wait);
+    let Some(first) = first else {
+        if let Some(operation) = &change.operation {
+            say_how_to_wait(operation);
+        }
+        return client
+            .output
+            .show(&change, || details::text(&change.cluster, &change.shards));
+    };
+    let operation = follow::wait_for_end(&client, first, arguments.waiting.timeout.timeout)?;
+    let outcome = follow::outcome(&operation);
+    let after = details::after(&client, change, operation);
+    let shown = client.output.show(&after.change, || after.text());
+    outcome.and(shown)
+}
+
+fn only_shard(client: &ApiClient, tenant: &str, cluster: &str) -> Result<String, Failure> {
+    let shards = client.all(usize::MAX, |page| calls::list_shards(tenant, cluster, page))?;
+    match &shards.items[..] {
+        [shard] => Ok(shard.name.clone()),
+        several => {
+            let error = anyhow!("the cluster {tenant}/{cluster} has {} shards", several.len());
+            Err(Failure::usage(error, "choose one with --shard, such as --shard 0001"))
+        }
+    }
+}

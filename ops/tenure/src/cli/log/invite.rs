@@ -1,0 +1,32 @@
+//! `tenure log invite`
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::quorum::QuorumArguments;
+use crate::cli::output::say;
+use crate::failure::Failure;
+use crate::server::log::join_file::{self, Invitation};
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    quorum: QuorumArguments,
+    /// File to write.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let view = arguments.quorum.open()?.view()?;
+    let invitation = Invitation {
+        quorum: view.quorum,
+        groups: view.groups,
+        lease_max: view.lease_max,
+    };
+    join_file::write(&invitation, &arguments.out)?;
+    let next = view.newest_member.get() + 1;
+    say(&format!("a new log node needs an unused node number: {next} or higher"));
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! `tenure operation`: long-running operations of the control plane.
+
+pub(crate) mod follow;
+mod list;
+mod show;
+mod wait;
+
+use clap::Subcommand;
+use tenure_admin::Operation as Body;
+
+use self::follow::Waiting;
+use crate::cli::api_client::ApiClient;
+use crate::cli::output::say;
+use crate::failure::Failure;
+
+#[derive(Subcommand)]
+pub(crate) enum Operation {
+    /// List operations.
+    List(list::Arguments),
+    /// Show an operation and its steps.
+    Show(show::Arguments),
+    /// Wait until an operation has ended. The exit code is 1 if it fails, and 6 if the timeout is over before.
+    Wait(wait::Arguments),
+}
+
+impl Operation {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::List(arguments) => list::run(&arguments),
+            Self::Show(arguments) => show::run(&arguments),
+            Self::Wait(arguments) => wait::run(&arguments),
+        }
+    }
+}
+
+/// Shows an operation that a command has started: at once, or with `--wait` when it has ended.
+pub(crate) fn show_started(client: &ApiClient, operation: Body, waiting: &Waiting) -> Result<(), Failure> {
+    if !waiting.wait {
+        say_how_to_wait(&operation);
+        return client.output.show(&operation, || show::text(&operation));
+    }
+    let operation = follow::wait_for_end(client, operation, waiting.timeout.timeout)?;
+    let shown = client.output.show(&operation, || show::text(&operation));
+    follow::outcome(&operation).and(shown)
+}
+
+/// Prints the command that waits for the operation.
+pub(crate) fn say_how_to_wait(operation: &Body) {
+    say(&format!(
+        "the operation continues; to wait for it: tenure operation wait {}",
+        operation.id
+    ));
+}

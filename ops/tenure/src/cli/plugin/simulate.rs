@@ -1,0 +1,189 @@
+//! `tenure plugin simulate`
+
+mod guest;
+
+use std::fs;
+use std::io::{IsTerminal, stderr};
+use std::path::PathBuf;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use serde::Serialize;
+use tenure_simulator::{Format, GuestPolicy, Report, Trace, TraceError, simulate};
+use tenure_types::EvictionPolicy;
+
+use self::guest::{Plugin, no_guest};
+use crate::cli::output::{Output, Table, say, size};
+use crate::failure::{DEFECT, Failure, OrHint};
+
+/// Default cache sizes, in percent of the size of all objects.
+const PERCENTS: [u64; 7] = [1, 2, 5, 10, 20, 40, 60];
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Eviction policy, such as allkeys-s3fifo, or the file of an eviction plugin, .wasm or .wat. It is marked in the table and the plot.
+    #[arg(value_name = "POLICY")]
+    policy: String,
+    /// Trace of requests: lines of time,object,size, or another format. A .zst file is decompressed; - reads standard input.
+    #[arg(long, value_name = "FILE")]
+    trace: PathBuf,
+    /// Format of the trace: csv, oracle-general (libCacheSim), keys32 or keys64 (big-endian numbers). Default: detected from the file name.
+    #[arg(long, value_parser = format)]
+    format: Option<Format>,
+    /// Size of a cache, such as 256MiB. Can be repeated. Default: 1 to 60 percent of the size of all objects.
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
+    memory: Vec<u64>,
+    /// Use the sizes of objects in the trace, as publications do. By default, each object has the size that it would take in a cluster.
+    #[arg(long)]
+    traced_sizes: bool,
+    /// SVG file for a plot of the misses.
+    #[arg(long, value_name = "FILE")]
+    svg: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, short, value_enum, default_value_t)]
+    output: Output,
+}
+
+/// Report as JSON.
+#[derive(Serialize)]
+struct Document<'a> {
+    requests: u64,
+    objects: usize,
+    memory_bytes: &'a [u64],
+    policies: Vec<PolicyDocument<'a>>,
+}
+
+#[derive(Serialize)]
+struct PolicyDocument<'a> {
+    policy: &'a str,
+    /// Number of misses for each size in `memory_bytes`.
+    misses: &'a [u64],
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let plugin = match is_file(&arguments.policy) {
+        true => Some(Plugin::load(&arguments.policy)?),
+        false => None,
+    };
+    let name = match &plugin {
+        Some(plugin) => plugin.name(),
+        None => built_in(&arguments.policy)?.name(),
+    };
+    let trace = Trace::read(&arguments.trace, arguments.format).map_err(|error| {
+        let hint = match &error {
+            TraceError::UnknownFormat { .. } => "set --format to one of csv, oracle-general, keys32 or keys64",
+            TraceError::Unreadable { .. } => "check the path, and that the file is complete",
+            TraceError::BadLine { .. } | TraceError::CutOff | TraceError::Empty | TraceError::TooManyObjects => {
+                "check the format: --format csv, oracle-general, keys32 or keys64"
+            }
+        };
+        Failure::usage(error, hint)
+    })?;
+    let trace = if arguments.traced_sizes { trace } else { trace.stored() };
+    let memory = memory(&arguments.memory, trace.footprint_bytes());
+    let start = || plugin.as_ref().map_or_else(no_guest, Plugin::start);
+    let guest = plugin.as_ref().map(|plugin| GuestPolicy {
+        name: plugin.name(),
+        start: &start,
+    });
+    let report = simulate(&trace, &memory, guest, progress);
+    if let Some(path) = &arguments.svg {
+        let svg = report.svg(name);
+        let svg = svg
+            .map_err(|error| anyhow!(error))
+            .context("could not draw the plot")
+            .or_hint(DEFECT)?;
+        fs::write(path, svg)
+            .with_context(|| format!("could not write {}", path.display()))
+            .or_hint("check the folder and its permissions")?;
+    }
+    arguments
+        .output
+        .show(&document(&report, &trace), || text(&report, &trace, name))?;
+    plugin.as_ref().map_or(Ok(()), Plugin::check_faults)
+}
+
+/// Returns the cache sizes in ascending order, without duplicates.
+fn memory(named: &[u64], footprint_bytes: u64) -> Vec<u64> {
+    let mut memory = if named.is_empty() {
+        PERCENTS
+            .map(|percent| (footprint_bytes / 100 * percent).max(1))
+            .to_vec()
+    } else {
+        named.to_vec()
+    };
+    memory.sort_unstable();
+    memory.dedup();
+    memory
+}
+
+/// Prints the progress to stderr.
+fn progress(done: usize, all: usize) {
+    if stderr().is_terminal() {
+        let end = if done == all { "\r\x1b[K" } else { "" };
+        eprint!("\r{done} of {all} simulations{end}");
+    } else if done * 4 / all > (done - 1) * 4 / all {
+        say(&format!("{done} of {all} simulations"));
+    }
+}
+
+fn document<'a>(report: &'a Report, trace: &Trace) -> Document<'a> {
+    let policy = |row: &'a tenure_simulator::Row| PolicyDocument {
+        policy: &row.policy,
+        misses: &row.misses,
+    };
+    Document {
+        requests: report.requests,
+        objects: trace.sizes.len(),
+        memory_bytes: &report.cache_bytes,
+        policies: report.rows.iter().map(policy).collect(),
+    }
+}
+
+/// Formats the misses in percent, with a column for each cache size.
+fn text(report: &Report, trace: &Trace, marked: &str) -> String {
+    let footprint = trace.footprint_bytes();
+    let mut head = vec!["MISSES IN %".to_owned()];
+    head.extend(report.cache_bytes.iter().map(|bytes| size::text(*bytes)));
+    let mut table = Table::bare();
+    table.push(&head);
+    for row in &report.rows {
+        let mark = if row.policy == marked { "* " } else { "  " };
+        let mut cells = vec![format!("{mark}{}", row.policy)];
+        cells.extend(report.miss_percents(row).iter().map(|percent| format!("{percent:.2}")));
+        table.push(&cells);
+    }
+    format!(
+        "{} requests for {} objects with a total size of {}\n\n{table}",
+        report.requests,
+        trace.sizes.len(),
+        size::text(footprint),
+    )
+}
+
+fn built_in(text: &str) -> Result<EvictionPolicy, Failure> {
+    let hint = "use a policy that evicts any key, such as allkeys-lru, or the file of a plugin";
+    let policy: EvictionPolicy = text.parse().map_err(|error| Failure::usage(error, hint))?;
+    if policy == EvictionPolicy::NoEviction {
+        return Err(Failure::usage(anyhow!("noeviction evicts nothing"), hint));
+    }
+    if policy.is_volatile() {
+        return Err(Failure::usage(
+            anyhow!("{policy} needs expiries, which traces don't have"),
+            hint,
+        ));
+    }
+    Ok(policy)
+}
+
+fn is_file(policy: &str) -> bool {
+    [".wasm", ".wat"].iter().any(|end| policy.ends_with(end))
+}
+
+fn format(text: &str) -> Result<Format, String> {
+    let found = Format::ALL.into_iter().find(|(name, _)| *name == text);
+    let names = Format::ALL.map(|(name, _)| name).join(", ");
+    found
+        .map(|(_, format)| format)
+        .ok_or_else(|| format!("unknown format {text:?}: expected one of {names}"))
+}

@@ -1,0 +1,252 @@
+//! Configuration of a control plane. The comments here are the manual.
+//! An unknown key is an error. Relative paths start at the folder of the configuration file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::num::{NonZeroU32, NonZeroU64};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use serde::Deserialize;
+use tenure_control_server::Options;
+
+use super::clients::ClientsText;
+use crate::failure::Failure;
+use crate::server::log_client::LogNode;
+use crate::server::logging::LogFormat;
+use crate::server::metrics_port::MetricsPortText;
+use crate::settings;
+
+const EXAMPLE_HINT: &str = "tenure server control --help shows an example";
+
+/// Example configuration, shown by `--help`.
+pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
+
+  data_dir = "/var/lib/tenure/control"  # database, authority and operator.token
+  listen_api = "127.0.0.1:7400"         # REST API, with TLS
+  listen_nodes = "127.0.0.1:7401"       # connections from data nodes
+  hosts = ["127.0.0.1"]                 # IP addresses in its certificate, if not those above
+  log_format = "text"                   # or "json"
+
+  [authority]                           # signs all certificates of the platform. Default: created in data_dir
+  certificate = "ca.pem"
+  key = "ca.key"
+
+  [log]                                 # number and address of each log node
+  1 = "127.0.0.1:7411"
+  2 = "127.0.0.1:7412"
+  3 = "127.0.0.1:7413"
+
+  [clients]                             # addresses of clusters: every data node accepts clients of every cluster
+  ports = ["20000-29999"]               # one for each cluster. Data nodes cannot use them for anything else
+  # host = "redis.example.com"          # name that leads to all data nodes. Default: IP address of the first one
+  # shared_port = 6379                  # one for all clusters: clients name theirs by SNI, as CLUSTER.TENANT.HOST
+
+  [metrics]                             # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  listen = "0.0.0.0:7402"
+  # token_file = "metrics.token"        # token that Prometheus must send
+
+  [limits]
+  node_lease_millis = 3000              # a node counts as lost after this time without a report
+  replace_after_seconds = 300           # time until the replicas of a lost node are replaced
+  rescue_after_seconds = 10             # the same for shards that have no other live replica
+  brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
+  requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
+"#;
+
+/// Configuration of a control plane.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Config {
+    /// Folder of the database, the authority and the operator's token. It is created if it does not exist. No default. Since 0.1.
+    pub(super) data_dir: PathBuf,
+    /// Address of the REST API. No default. Since 0.1.
+    pub(super) listen_api: SocketAddr,
+    /// Address for connections from data nodes. No default. Since 0.1.
+    pub(super) listen_nodes: SocketAddr,
+    /// IP addresses in its certificate. Default: those that it listens on. Since 0.1.
+    #[serde(default)]
+    hosts: BTreeSet<IpAddr>,
+    /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
+    #[serde(default)]
+    pub(super) log_format: LogFormat,
+    /// Certificate and key of the authority, which the log nodes must trust. Default `ca.pem` and `ca.key` in
+    /// `data_dir`, which the first start creates. Since 0.1.
+    pub(super) authority: Option<AuthorityFiles>,
+    /// Number and address of each log node. No default. Since 0.1.
+    pub(super) log: BTreeMap<LogNode, String>,
+    /// Addresses at which applications connect to clusters.
+    #[serde(default)]
+    clients: ClientsText,
+    /// Port for metrics. Default: no metrics. Since 0.1.
+    pub(super) metrics: Option<MetricsPortText>,
+    /// Timers and limits.
+    #[serde(default)]
+    limits: Limits,
+}
+
+/// Certificate and key of an authority, as PEM files.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AuthorityFiles {
+    /// Certificate of the authority. Since 0.1.
+    pub(super) certificate: PathBuf,
+    /// Private key of the authority. Other users should not be able to read it. Since 0.1.
+    pub(super) key: PathBuf,
+}
+
+/// Timers and limits, described at [`Options`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Limits {
+    /// Default 3000. Since 0.1.
+    node_lease_millis: Option<NonZeroU64>,
+    /// Default 300. Since 0.1.
+    replace_after_seconds: Option<NonZeroU64>,
+    /// Default 10. Since 0.1.
+    rescue_after_seconds: Option<NonZeroU64>,
+    /// 1 to 100. Default 50. Since 0.1.
+    brake_percent: Option<u8>,
+    /// Default 50. Since 0.1.
+    requests_per_second: Option<NonZeroU32>,
+}
+
+impl Config {
+    /// Reads and checks the file.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let config: Self = settings::read(path, EXAMPLE_HINT)?;
+        config.checked(path)
+    }
+
+    fn checked(mut self, path: &Path) -> Result<Self, Failure> {
+        let refused = |problem: &str, hint: &str| Failure::new(anyhow!("{}: {problem}", path.display()), hint);
+        if self.log.is_empty() {
+            return Err(refused(
+                "the list of log nodes is empty",
+                "list the log nodes under [log]",
+            ));
+        }
+        if self
+            .limits
+            .brake_percent
+            .is_some_and(|percent| !(1..=100).contains(&percent))
+        {
+            return Err(refused("brake_percent is out of range", "use a number from 1 to 100"));
+        }
+        if let Some((problem, hint)) = self.clients.problem() {
+            return Err(refused(&problem, hint));
+        }
+        if self.hosts().is_empty() {
+            let hint = "add hosts = [\"<address>\"]: clients cannot connect to 0.0.0.0";
+            return Err(refused("there is no address for the certificate", hint));
+        }
+        let folder = path.parent().unwrap_or(Path::new(""));
+        self.data_dir = folder.join(&self.data_dir);
+        if let Some(metrics) = &mut self.metrics {
+            metrics.start_at(folder);
+        }
+        if let Some(files) = &mut self.authority {
+            for path in [&mut files.certificate, &mut files.key] {
+                *path = folder.join(&*path);
+            }
+        }
+        Ok(self)
+    }
+
+    /// Returns the IP addresses for the certificate.
+    pub(super) fn hosts(&self) -> BTreeSet<IpAddr> {
+        if !self.hosts.is_empty() {
+            return self.hosts.clone();
+        }
+        let listens = [self.listen_api, self.listen_nodes].into_iter();
+        let listens = listens.chain(self.metrics.as_ref().map(|metrics| metrics.listen));
+        listens
+            .map(|address| address.ip())
+            .filter(|host| !host.is_unspecified())
+            .collect()
+    }
+
+    /// Returns the options of the control plane.
+    pub(super) fn options(&self) -> Options {
+        let default = Options::default();
+        let seconds = |set: Option<NonZeroU64>, default| set.map_or(default, |set| Duration::from_secs(set.get()));
+        let limits = &self.limits;
+        Options {
+            node_lease: limits
+                .node_lease_millis
+                .map_or(default.node_lease, |set| Duration::from_millis(set.get())),
+            replace_after: seconds(limits.replace_after_seconds, default.replace_after),
+            rescue_after: seconds(limits.rescue_after_seconds, default.rescue_after),
+            brake_percent: limits.brake_percent.unwrap_or(default.brake_percent),
+            requests_per_second: limits
+                .requests_per_second
+                .map_or(default.requests_per_second, NonZeroU32::get),
+            clients: self.clients.settings(),
+            metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHORTEST: &str = r#"
+        data_dir = "data"
+        listen_api = "127.0.0.1:7400"
+        listen_nodes = "127.0.0.1:7401"
+        [log]
+        1 = "127.0.0.1:7411"
+    "#;
+
+    fn parse(text: &str) -> Result<Config, String> {
+        let path = Path::new("/etc/tenure/control.toml");
+        let config = settings::parse::<Config>(text, path, EXAMPLE_HINT);
+        let config = config.and_then(|config| config.checked(path));
+        config.map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn the_example_is_valid_and_has_the_default_values() {
+        let (_, example) = EXAMPLE.split_once("\n\n").unwrap();
+        let (example, shortest) = (parse(example).unwrap(), parse(SHORTEST).unwrap());
+        assert_eq!(shortest.options(), Options::default());
+        let metrics = Some("0.0.0.0:7402".parse().unwrap());
+        let with_metrics = Options {
+            metrics,
+            ..Options::default()
+        };
+        assert_eq!(example.options(), with_metrics);
+        assert_eq!(example.hosts(), shortest.hosts());
+        assert_eq!(shortest.data_dir, Path::new("/etc/tenure/data"));
+        assert_eq!(example.authority.unwrap().key, Path::new("/etc/tenure/ca.key"));
+    }
+
+    #[test]
+    fn an_invalid_configuration_is_refused_with_a_hint() {
+        let cases = [
+            ("data_dir", "datadir", "did you mean data_dir?"),
+            ("1 = \"127.0.0.1:7411\"", "", "list the log nodes under [log]"),
+            (
+                "127.0.0.1:740",
+                "0.0.0.0:740",
+                "add hosts = [\"<address>\"]: clients cannot connect to 0.0.0.0",
+            ),
+            (
+                "[log]",
+                "[limits]\nbrake_percent = 0\n[log]",
+                "use a number from 1 to 100",
+            ),
+            (
+                "[log]",
+                "[clients]\nshared_port = 6379\n[log]",
+                "set host to a DNS name: on a shared port, clients name their cluster as CLUSTER.TENANT.HOST",
+            ),
+        ];
+        for (from, to, hint) in cases {
+            let message = parse(&SHORTEST.replace(from, to)).unwrap_err();
+            assert!(message.ends_with(&format!("\nhint: {hint}\n")), "{message}");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! `tenure server data`: runs a data node, from reading its configuration to a clean stop.
+//! The line `ready` is printed to stdout when the newest desired state is applied, and each shard of this node is served
+//! by this or another node. SIGINT and SIGTERM stop the node in bounded time, also if the log does not respond; a second
+//! signal stops it at once. Everything else is done by `tenure_server` and the log's client.
+
+mod compilers;
+mod config;
+mod control;
+pub(super) mod fault_handler;
+pub(super) mod script_compiler;
+mod snapshot_source;
+
+use std::future;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use futures::FutureExt;
+use tenure_log::Log;
+use tenure_log_node::transport::{TcpDial, Transport};
+use tenure_log_node::{ClientOptions, QuorumLog};
+use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
+use tenure_types::{LeaseLength, NodeId};
+use tokio::runtime::Handle;
+use tracing::info;
+
+use self::compilers::Compilers;
+use self::config::{Config, Profile};
+use self::snapshot_source::StoredSnapshots;
+use crate::failure::{DEFECT, Failure, OrHint};
+use crate::machine_clock::MachineClock;
+use crate::parent::DieWithParent;
+use crate::ready_line;
+use crate::server::log_client::{PATIENCE, addresses, no_client};
+use crate::server::metrics_port::MetricsPort;
+use crate::server::{logging, open_files};
+use crate::stop_signals::StopSignals;
+
+/// Lease of the fast profile. A dead primary is detected in less than two seconds, and machines must never stall for as
+/// long. `tenure dev` creates its quorum with this as the maximum.
+pub(crate) const LEASE_FAST: LeaseLength = LeaseLength::from_millis(1200).unwrap();
+
+/// Minimum and maximum number of file descriptors reserved for the process itself: ports of shards, and connections to
+/// the log and for metrics. The reserve is an eighth of the limit, within these bounds.
+const RESERVED_FILES_MIN: usize = 256;
+const RESERVED_FILES_MAX: usize = 16_384;
+
+#[derive(Args)]
+#[command(after_long_help = config::example())]
+pub(crate) struct Arguments {
+    /// Configuration file, in TOML. `--help` shows an example.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    #[command(flatten)]
+    die_with_parent: DieWithParent,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    arguments.die_with_parent.apply()?;
+    let config = Config::read(&arguments.config)?;
+    logging::start(config.log_format)?;
+    let open_files_max = open_files::raise_limit();
+    // This thread only waits for signals. The shards have their own threads.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
+    let outcome = runtime.block_on(run_node(&config, open_files_max));
+    runtime.shutdown_background();
+    outcome
+}
+
+/// Opens the files and ports of the node, and runs it.
+async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure> {
+    let mut stop = StopSignals::listen()?;
+    let node = NodeId::new(config.node.get());
+    let credentials = config.tls.read()?;
+    let metrics_port = MetricsPort::open(
+        config.metrics.as_ref(),
+        "data",
+        &format!("data-{}", node.get()),
+        &credentials,
+    )?;
+    let plane = &config.control;
+    let channels = plane.channels(&credentials)?;
+    let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
+    let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
+    let zone: Arc<str> = Arc::from(plane.zone.as_str());
+    let offered_bytes = usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX);
+    let log = log_factory(config, Arc::clone(&zone))?;
+    let defaults = DataNodeOptions::new(node, rand::random());
+    let options = DataNodeOptions {
+        workers: config.workers,
+        lease: lease(config.profile),
+        durable_copies: config.log.len() / 2 + 1,
+        connections_max: open_files_max
+            - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
+        clients_memory_bytes_max: memory_bytes() / 8,
+        // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
+        tenants_memory_bytes_max: offered_bytes.min(memory_bytes() / 16 * 13) + memory_bytes() / 8,
+        host: plane.host,
+        zone,
+        reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
+        engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
+        ..defaults
+    };
+    info!(%node, profile = ?config.profile, "starting");
+    let store = config.snapshots.open_to_read()?;
+    store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
+    let snapshots = Arc::new(StoredSnapshots(store));
+    let compiler = Arc::new(Compilers::new(metrics_port.registry()).or_hint(DEFECT)?);
+    let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), compiler);
+    let data_node = data_node.map_err(not_started)?;
+    register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
+    let report_ready = async {
+        control.ready(&data_node).await;
+        info!(%node, "serving");
+        metrics_port.ready();
+        ready_line::print();
+        future::pending().await
+    };
+    tokio::select! {
+        () = stop.next() => metrics_port.stopping(),
+        never = control.run(&data_node, channels) => match never {},
+        () = report_ready => {}
+    }
+    info!(%node, "stopping");
+    tokio::select! {
+        // Has its own timeout, because without a log the epochs cannot be released.
+        () = async {
+            data_node.stop().await;
+            metrics_port.close().await;
+        } => info!(%node, "stopped"),
+        () = stop.next() => {
+            let error = anyhow!("stopped by a second signal before it had stopped cleanly");
+            return Err(Failure::new(error, "no data is lost: the next owner waits until the leases have expired"));
+        }
+    }
+    Ok(())
+}
+
+/// Registers the metrics of the node.
+fn register_metrics(
+    metrics_port: &MetricsPort,
+    data_node: &DataNode,
+    control: &Control,
+) -> Result<(), prometheus::Error> {
+    let measurer = data_node.register_metrics(metrics_port.registry())?;
+    metrics_port.set_measure(Box::new(move || {
+        let measurer = measurer.clone();
+        async move { measurer.measure().await }.boxed()
+    }));
+    control.register_metrics(metrics_port.registry())
+}
+
+/// Returns a factory for clients of the log. One client is created at once, so that an invalid configuration is
+/// reported before anything is started.
+fn log_factory(config: &Config, zone: Arc<str>) -> Result<LogFactory, Failure> {
+    let transport = Transport::new(Arc::new(TcpDial), Some(config.tls.read()?), PATIENCE);
+    let nodes = addresses(&config.log);
+    let options = ClientOptions {
+        zone,
+        ..client_options(config.profile)
+    };
+    let client = move |runtime: &Handle, leases: &Handle| {
+        QuorumLog::on(transport.clone(), nodes.clone(), options.clone(), runtime, leases)
+    };
+    client(&Handle::current(), &Handle::current()).map_err(no_client)?;
+    Ok(Arc::new(move |runtime, leases| {
+        let log: Arc<dyn Log> = Arc::new(client(runtime, leases)?);
+        Ok(log)
+    }))
+}
+
+/// Returns the size of this machine's memory.
+fn memory_bytes() -> usize {
+    let machine = rustix::system::sysinfo();
+    let bytes = machine.totalram.saturating_mul(u64::from(machine.mem_unit));
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}
+
+fn lease(profile: Profile) -> LeaseLength {
+    const CONSERVATIVE: LeaseLength = LeaseLength::from_millis(3000).unwrap();
+    match profile {
+        Profile::Fast => LEASE_FAST,
+        Profile::Conservative => CONSERVATIVE,
+    }
+}
+
+/// Returns the options of the log client. The timers depend on the length of the lease; the defaults are those of the fast profile.
+fn client_options(profile: Profile) -> ClientOptions {
+    match profile {
+        Profile::Fast => ClientOptions::default(),
+        Profile::Conservative => ClientOptions {
+            renew_deadline: Duration::from_millis(2500),
+            lease_claim_max: Duration::from_millis(500),
+            ..ClientOptions::default()
+        },
+    }
+}
+
+fn not_started(error: StartError) -> Failure {
+    let hint = match &error {
+        StartError::Log(_) => "check [log]: the addresses of its nodes, and the files under [tls]",
+        StartError::Thread(_) => "check the limits for threads and open files of this machine",
+    };
+    Failure::new(error, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An owner renews its lease six times in its length. A request that waited longer than that must not make the owner look alive.
+    #[test]
+    fn the_clients_timers_follow_the_lease() {
+        for profile in [Profile::Fast, Profile::Conservative] {
+            let (lease_millis, client) = (u128::from(lease(profile).as_millis()), client_options(profile));
+            assert_eq!(client.lease_claim_max.as_millis(), lease_millis / 6, "{profile:?}");
+            assert_eq!(client.renew_deadline.as_millis(), lease_millis * 5 / 6, "{profile:?}");
+        }
+    }
+}

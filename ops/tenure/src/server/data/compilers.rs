@@ -1,0 +1,306 @@
+//! Compiles scripts in processes of their own: `tenure script-compiler`, which is this same program.
+//! Guarantees that whatever code contains, its compilation ends by its deadline and harms no other. A thread never waits for the code of
+//! another one: it takes an idle process, or starts one. A process inherits no environment, and no file that the node has opened.
+
+use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use rustix::process::Signal;
+use tenure_scripts::{CompileError, Compiler};
+use tracing::warn;
+
+use crate::server::confine::THIS_PROGRAM;
+use crate::server::data::script_compiler::Frame;
+
+/// Maximum number of idle processes.
+const IDLE_MAX: usize = 8;
+
+/// Maximum length of code, and of its result, after which a process is used again, in bytes. It keeps much of the memory that it has used.
+const REUSE_BYTES_MAX: usize = 128 << 10;
+
+/// Minimum interval between two warnings that no compiler runs.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Values of the label `result`.
+const RESULTS: [&str; 5] = ["compiled", "invalid", "too-complex", "timeout", "unavailable"];
+
+/// Compiler processes of a data node.
+#[derive(Debug)]
+pub(super) struct Compilers {
+    program: PathBuf,
+    idle: Mutex<Vec<Process>>,
+    warned_at: Mutex<Option<Instant>>,
+    compilations: IntCounterVec,
+    starts: IntCounter,
+}
+
+impl Compilers {
+    /// Registers the metrics. The first process starts with the first script.
+    pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let help = "Scripts, libraries and strings of loadstring that were given to a compiler, by result.";
+        let compilations = IntCounterVec::new(Opts::new("tenure_script_compilations_total", help), &["result"])?;
+        for result in RESULTS {
+            compilations.with_label_values(&[result]);
+        }
+        let help = "Processes that were started to compile scripts.";
+        let starts = IntCounter::new("tenure_script_compiler_starts_total", help)?;
+        registry.register(Box::new(compilations.clone()))?;
+        registry.register(Box::new(starts.clone()))?;
+        Ok(Self {
+            program: THIS_PROGRAM.into(),
+            idle: Mutex::default(),
+            warned_at: Mutex::default(),
+            compilations,
+            starts,
+        })
+    }
+
+    fn compile_uncounted(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError> {
+        let idle = lock(&self.idle).pop();
+        match idle.map(|process| self.ask(process, code, deadline)) {
+            // Only the end of a new process is a verdict. A used one may have been killed while it was idle, or have less memory left.
+            None | Some(Err(Lost::Crashed | Lost::Failed(_))) => {
+                let started = self.start().map_err(Lost::Failed);
+                started.and_then(|process| self.ask(process, code, deadline))
+            }
+            Some(answered) => answered,
+        }
+        .unwrap_or_else(|lost| Err(self.error_of(lost)))
+    }
+
+    fn start(&self) -> io::Result<Process> {
+        let (socket, of_child) = UnixStream::pair()?;
+        // With a working directory or a hook, `spawn` could copy the page tables of the whole node.
+        let child = Command::new(&self.program)
+            .arg0("tenure")
+            .arg("script-compiler")
+            .env_clear()
+            .stdin(Stdio::piped())
+            .stdout(OwnedFd::from(of_child))
+            // A tenant could fill the node's log with crashes.
+            .stderr(Stdio::null())
+            .spawn()?;
+        self.starts.inc();
+        Ok(Process { child, socket })
+    }
+
+    /// Has a process compile code, and keeps it for later code if it is fit for that.
+    fn ask(&self, mut process: Process, code: &[u8], deadline: Instant) -> Result<Compiled, Lost> {
+        let compiled = process.compile(code, deadline)?;
+        let bytes = match &compiled {
+            Ok(bytecode) => code.len().max(bytecode.len()),
+            Err(CompileError::Invalid { .. }) => code.len(),
+            Err(_) => usize::MAX,
+        };
+        let mut idle = lock(&self.idle);
+        if bytes <= REUSE_BYTES_MAX && idle.len() < IDLE_MAX {
+            idle.push(process);
+        }
+        Ok(compiled)
+    }
+
+    fn error_of(&self, lost: Lost) -> CompileError {
+        match lost {
+            Lost::Crashed => CompileError::TooComplex,
+            Lost::Late => CompileError::Timeout,
+            Lost::Failed(error) => {
+                let mut warned_at = lock(&self.warned_at);
+                if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                    *warned_at = Some(Instant::now());
+                    warn!(%error, "could not run the compiler of scripts");
+                }
+                CompileError::Unavailable
+            }
+        }
+    }
+}
+
+impl Compiler for Compilers {
+    fn compile(&self, code: &[u8], deadline: Instant) -> Compiled {
+        let compiled = self.compile_uncounted(code, deadline);
+        let [valid, invalid, too_complex, timeout, unavailable] = RESULTS;
+        let result = match compiled {
+            Ok(_) => valid,
+            Err(CompileError::Invalid { .. }) => invalid,
+            Err(CompileError::TooComplex) => too_complex,
+            Err(CompileError::Timeout) => timeout,
+            Err(CompileError::Unavailable) => unavailable,
+        };
+        self.compilations.with_label_values(&[result]).inc();
+        compiled
+    }
+}
+
+type Compiled = Result<Vec<u8>, CompileError>;
+
+/// Reason why a process has given no result.
+enum Lost {
+    /// The process has ended by a fault or a panic. Limits on stack and memory cause those.
+    Crashed,
+    /// The deadline has passed.
+    Late,
+    /// The process could not start, was killed, or has sent an invalid frame.
+    Failed(io::Error),
+}
+
+/// Compiler process. Is killed when it is dropped, and ends by itself if the node dies: that closes its stdin.
+#[derive(Debug)]
+struct Process {
+    child: Child,
+    socket: UnixStream,
+}
+
+impl Process {
+    fn compile(&mut self, code: &[u8], deadline: Instant) -> Result<Compiled, Lost> {
+        const PANICKED: i32 = 101;
+        const FAULTS: [Signal; 5] = [Signal::ABORT, Signal::SEGV, Signal::BUS, Signal::ILL, Signal::FPE];
+        let mut socket = WithDeadline(&self.socket, deadline);
+        let sent = Frame::Code(code.to_vec()).write(&mut socket);
+        match sent.and_then(|()| Frame::read(&mut socket)) {
+            Ok(Frame::Bytecode(bytecode)) => Ok(Ok(bytecode)),
+            Ok(Frame::Invalid(message)) => Ok(Err(CompileError::Invalid { message })),
+            Ok(Frame::TooComplex) => Ok(Err(CompileError::TooComplex)),
+            Ok(Frame::Code(_)) => Err(Lost::Failed(io::Error::other("the process has sent a request"))),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(Lost::Late),
+            Err(error) => {
+                let status = self.end().map_err(Lost::Failed)?;
+                let is_fault = FAULTS.iter().any(|fault| status.signal() == Some(fault.as_raw()));
+                Err(match is_fault || status.code() == Some(PANICKED) {
+                    true => Lost::Crashed,
+                    false => Lost::Failed(io::Error::other(format!(
+                        "{error}, and the process ended with {status}"
+                    ))),
+                })
+            }
+        }
+    }
+
+    /// Kills the process unless it has ended, and returns its status.
+    fn end(&mut self) -> io::Result<ExitStatus> {
+        self.child.kill()?;
+        self.child.wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Fails only if the process is gone.
+        let _ = self.end();
+    }
+}
+
+/// Socket whose reads and writes fail with `WouldBlock` at a deadline.
+struct WithDeadline<'s>(&'s UnixStream, Instant);
+
+impl WithDeadline<'_> {
+    fn time_left(&self) -> io::Result<Duration> {
+        let left = self.1.checked_duration_since(Instant::now());
+        left.filter(|left| !left.is_zero())
+            .ok_or(io::ErrorKind::WouldBlock.into())
+    }
+}
+
+impl Read for WithDeadline<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.set_read_timeout(Some(self.time_left()?))?;
+        self.0.read(buffer)
+    }
+}
+
+impl Write for WithDeadline<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.set_write_timeout(Some(self.time_left()?))?;
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    /// Commands of the shell that read the code `x`, and that answer with the bytecode `ok`.
+    const READ: &str = "head -c 6 <&1 >/dev/null";
+    const ANSWER: &str = r"printf 'b\002\000\000\000ok'";
+
+    /// Returns compilers with a shell script in place of this program.
+    fn compilers(script: &str) -> (Compilers, tempfile::TempDir) {
+        let folder = tempfile::tempdir().unwrap();
+        let program = folder.path().join("tenure");
+        std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let compilers = Compilers::new(&Registry::new()).unwrap();
+        (Compilers { program, ..compilers }, folder)
+    }
+
+    fn compile(compilers: &Compilers) -> Compiled {
+        compilers.compile(b"x", Instant::now() + Duration::from_secs(60))
+    }
+
+    #[test]
+    fn only_a_crash_is_the_fault_of_the_code() {
+        for (script, expected) in [
+            ("kill -SEGV $$", CompileError::TooComplex),
+            ("kill -ABRT $$", CompileError::TooComplex),
+            ("exit 101", CompileError::TooComplex),
+            ("kill -KILL $$", CompileError::Unavailable),
+            ("exit 1", CompileError::Unavailable),
+            ("exec yes", CompileError::Unavailable),
+            (r"printf 'b\377\377\377\377'; exec cat", CompileError::Unavailable),
+            (r"printf 'b\011\000\000\000half'", CompileError::Unavailable),
+        ] {
+            let (compilers, _folder) = compilers(&format!("ulimit -c 0; {script}"));
+            assert_eq!(compile(&compilers), Err(expected), "{script}");
+        }
+        let (compilers, folder) = compilers("");
+        drop(folder);
+        assert_eq!(compile(&compilers), Err(CompileError::Unavailable));
+    }
+
+    #[test]
+    fn a_process_is_used_again() {
+        let (compilers, _folder) = compilers(&format!("for _ in 1 2 3; do {READ}; {ANSWER}; done"));
+        for _ in 0..3 {
+            assert_eq!(compile(&compilers).unwrap(), b"ok");
+        }
+        assert_eq!(compilers.starts.get(), 1);
+    }
+
+    #[test]
+    fn the_end_of_a_used_process_is_no_verdict() {
+        for end in ["kill -KILL $$", &format!("{READ}; exit 101")] {
+            let (compilers, _folder) = compilers(&format!("{READ}; {ANSWER}; {end}"));
+            for starts in 1..=2 {
+                assert_eq!(compile(&compilers).unwrap(), b"ok", "{end}");
+                assert_eq!(compilers.starts.get(), starts, "{end}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_process_that_neither_reads_nor_answers_is_given_up_at_the_deadline() {
+        let (compilers, _folder) = compilers("exec sleep 1000");
+        // The longer code doesn't fit into the buffer of the socket.
+        for code in [vec![b'x'], vec![b'x'; 1 << 20]] {
+            let deadline = Instant::now() + Duration::from_millis(50);
+            assert_eq!(compilers.compile(&code, deadline), Err(CompileError::Timeout));
+            assert!(lock(&compilers.idle).is_empty());
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Configuration of a data node. The comments here are the manual.
+//! An unknown key is an error. Relative paths start at the folder of the file. `control` defines the section `[control]`.
+
+use std::collections::BTreeMap;
+use std::num::{NonZeroU64, NonZeroUsize};
+use std::path::{Path, PathBuf};
+
+use anyhow::anyhow;
+use serde::Deserialize;
+use tenure_log::EngineVersion;
+
+use super::control::ControlPlane;
+use crate::failure::Failure;
+use crate::server::log_client::LogNode;
+use crate::server::logging::LogFormat;
+use crate::server::metrics_port::MetricsPortText;
+use crate::server::snapshot_store::{self, SnapshotStoreText};
+use crate::server::tls_files::TlsFiles;
+use crate::settings;
+
+const EXAMPLE_HINT: &str = "tenure server data --help shows an example";
+
+const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
+
+  node = 1                            # unique among data nodes
+  data_dir = "data"                   # stores what the control plane assigned to the node
+  workers = 1                         # maximum number of threads per tenant; each shard runs on one
+  profile = "conservative"            # or "fast": quicker failover, for machines that never stall
+  reply_deadline_millis = 10000       # a reply that waits longer for the log closes its connection
+  log_format = "text"                 # or "json"
+
+  [control]
+  addresses = ["127.0.0.1:7401"]      # all control planes
+  zone = "default"                    # replicas of one shard are placed in different zones
+  host = "127.0.0.1"                  # IP address at which clients reach this node
+  ports = ["7501-7516", "7520"]       # ports for shards
+  # memory_bytes = 1073741824         # for all shards together; default: three quarters of the machine's memory
+
+  [log]                               # number and address of each log node
+  1 = "127.0.0.1:7411"
+  2 = "127.0.0.1:7412"
+  3 = "127.0.0.1:7413"
+
+  [tls]                               # identity of this node, for mutual TLS
+  authority = "authority.pem"
+  certificate = "certificate.pem"
+  key = "key.pem"
+
+  [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  listen = "0.0.0.0:7431"
+  # token_file = "metrics.token"      # token that Prometheus must send
+"#;
+
+/// Returns the example for `--help`.
+pub(super) fn example() -> String {
+    format!("{EXAMPLE}\n{}", snapshot_store::EXAMPLE)
+}
+
+/// Configuration of a data node.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Config {
+    /// Number of this data node. No default: two nodes with the same number would conflict. Since 0.1.
+    pub(super) node: NonZeroU64,
+    /// Folder in which the node stores what the control plane assigned to it. It is created if it does not exist. No default. Since 0.1.
+    pub(super) data_dir: PathBuf,
+    /// Connection to the control plane, which assigns shards to this node. No default. Since 0.1.
+    pub(super) control: ControlPlane,
+    /// Maximum number of threads per tenant. Each shard runs on one. Default 1. Since 0.1.
+    #[serde(default = "one_worker")]
+    pub(super) workers: NonZeroUsize,
+    /// Length of the leases, and the timers that depend on it. `fast` (1.2 s) lets a replica take over within two
+    /// seconds and needs machines that never stall; `conservative` (3 s) survives longer stalls. The log quorum's
+    /// `lease_max_millis` must allow it. Default conservative. Since 0.1.
+    #[serde(default)]
+    pub(super) profile: Profile,
+    /// Maximum time that a reply waits for the log. After that its connection is closed, and the outcome of the write
+    /// is unknown to the client. Default 10,000. Since 0.1.
+    #[serde(default = "ten_seconds")]
+    pub(super) reply_deadline_millis: NonZeroU64,
+    /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
+    #[serde(default)]
+    pub(super) log_format: LogFormat,
+    /// Number and address of each log node. The list must be complete, because the number of copies of a write depends
+    /// on its length. No default. Since 0.1.
+    pub(super) log: BTreeMap<LogNode, String>,
+    /// Identity of this node, for mutual TLS with the log nodes. No default. Since 0.1.
+    pub(super) tls: TlsFiles,
+    /// Port for metrics. Default: no metrics. Since 0.1.
+    pub(super) metrics: Option<MetricsPortText>,
+    /// Object store with the snapshots. No default: without it, the node cannot start a shard once the log has dropped
+    /// the shard's first records. Since 0.1.
+    pub(super) snapshots: SnapshotStoreText,
+    /// Engine version that the node pretends to have, for tests of upgrades. The key exists only in debug builds.
+    #[cfg(debug_assertions)]
+    pretended_engine: Option<u16>,
+}
+
+/// Profile of the timers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Profile {
+    /// Short timers.
+    Fast,
+    /// Long timers.
+    #[default]
+    Conservative,
+}
+
+fn one_worker() -> NonZeroUsize {
+    NonZeroUsize::MIN
+}
+
+fn ten_seconds() -> NonZeroU64 {
+    const TEN_SECONDS: NonZeroU64 = NonZeroU64::new(10_000).unwrap();
+    TEN_SECONDS
+}
+
+impl Config {
+    /// Reads and checks the file.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
+        if config.log.is_empty() {
+            let error = anyhow!("{}: the list of log nodes is empty", path.display());
+            return Err(Failure::new(error, "list every log node under [log]"));
+        }
+        let folder = path.parent().unwrap_or(Path::new(""));
+        config.data_dir = folder.join(&config.data_dir);
+        config.tls.start_at(folder);
+        config.snapshots.start_at(folder);
+        if let Some(metrics) = &mut config.metrics {
+            metrics.start_at(folder);
+        }
+        Ok(config)
+    }
+
+    /// Returns the pretended engine version, or `None` for the node's own.
+    #[cfg(debug_assertions)]
+    pub(super) fn pretended_engine(&self) -> Option<EngineVersion> {
+        self.pretended_engine.map(EngineVersion::new)
+    }
+
+    /// Returns `None`: a release build always has its own engine version.
+    #[cfg(not(debug_assertions))]
+    pub(super) fn pretended_engine(&self) -> Option<EngineVersion> {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    const SHORTEST: &str = r#"
+        node = 1
+        data_dir = "data"
+        control = { addresses = ["127.0.0.1:7401"], host = "127.0.0.1", ports = ["7501-7516"] }
+        snapshots = { folder = "snapshots" }
+        [log]
+        1 = "127.0.0.1:7411"
+        [tls]
+        authority = "a.pem"
+        certificate = "/etc/c.pem"
+        key = "k.pem"
+    "#;
+
+    fn read_in(folder: &Path, text: &str) -> Result<Config, String> {
+        let path = folder.join("config.toml");
+        fs::write(&path, text).unwrap();
+        Config::read(&path).map_err(|failure| failure.to_string())
+    }
+
+    fn parse(text: &str) -> Result<Config, String> {
+        read_in(tempfile::tempdir().unwrap().path(), text)
+    }
+
+    #[test]
+    fn the_example_is_valid_and_has_the_default_values() {
+        let example = example();
+        let (_, example) = example.split_once("\n\n").unwrap();
+        let (config, shortest) = (parse(example).unwrap(), parse(SHORTEST).unwrap());
+        assert_eq!(config.log.len(), 3);
+        assert_eq!(config.workers, shortest.workers);
+        assert_eq!(config.profile, shortest.profile);
+        assert_eq!(config.reply_deadline_millis, shortest.reply_deadline_millis);
+        assert_eq!(config.log_format, shortest.log_format);
+        assert_eq!(config.control.zone, shortest.control.zone);
+        assert_eq!(config.control.memory_bytes, shortest.control.memory_bytes);
+        assert!(shortest.control.memory_bytes > 64 << 20, "{shortest:?}");
+    }
+
+    #[test]
+    fn the_documented_configuration_is_valid() {
+        let documentation = include_str!("../../../../docs/data-nodes.md");
+        let (_, example) = documentation.split_once("```toml\n").unwrap();
+        parse(example.split("```").next().unwrap()).unwrap();
+    }
+
+    #[test]
+    fn an_unknown_key_is_refused_with_a_suggestion() {
+        let cases = [
+            ("data_dir", "datadir", "did you mean data_dir?"),
+            ("[log]", "profil = 'fast'\n[log]", "did you mean profile?"),
+            ("certificate", "cert", "did you mean certificate?"),
+            ("[log]", "profile = 'quick'\n[log]", "use one of: fast, conservative"),
+        ];
+        for (from, to, hint) in cases {
+            let message = parse(&SHORTEST.replace(from, to)).unwrap_err();
+            assert!(message.ends_with(&format!("\nhint: {hint}\n")), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_number_of_a_log_node_has_only_one_spelling() {
+        for key in ["0", "01", "node-1", "-1", "18446744073709551616"] {
+            let message = parse(&SHORTEST.replace("1 = \"127", &format!("{key} = \"127"))).unwrap_err();
+            assert!(
+                message.contains(&format!("\"{key}\" is not the number of a log node")),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_needs_a_control_plane_a_folder_and_snapshots() {
+        for key in ["control", "data_dir", "snapshots"] {
+            let message = parse(&SHORTEST.replace(&format!("{key} ="), "#")).unwrap_err();
+            assert!(message.ends_with(&format!("\nhint: add {key}\n")), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_quorum_without_nodes_is_refused() {
+        let message = parse(&SHORTEST.replace("1 = \"127.0.0.1:7411\"", "")).unwrap_err();
+        assert!(message.contains("the list of log nodes is empty"), "{message}");
+    }
+
+    #[test]
+    fn relative_paths_start_at_the_folder_of_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = read_in(folder.path(), SHORTEST).unwrap();
+        assert_eq!(config.data_dir, folder.path().join("data"));
+        assert_eq!(config.tls.key, folder.path().join("k.pem"));
+        assert_eq!(config.tls.certificate, Path::new("/etc/c.pem"));
+    }
+}

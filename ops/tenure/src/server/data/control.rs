@@ -1,0 +1,225 @@
+//! Section `[control]` of a data node's configuration. The comments here are the manual.
+//! An invalid value is refused with the reason. `control_channels` opens the connections, and `tenure_server::Control`
+//! exchanges the messages.
+
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use minidumper_child::ClientHandle;
+use serde::Deserialize;
+use tenure_log_node::ZONE_BYTES_MAX;
+use tenure_log_node::transport::Credentials;
+use tenure_plugin_host::{Options, PluginHost};
+use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
+use tenure_types::NodeId;
+use tonic::transport::Channel;
+
+use crate::failure::{Failure, OrHint};
+use crate::server::control_channels;
+use crate::server::data::fault_handler;
+use crate::server::ports::PortsText;
+use crate::server::private_folder::close_to_others;
+
+/// Folder for plugin modules, in `data_dir`.
+const MODULES: &str = "modules";
+
+const CHECK_DATA_DIR: &str = "check data_dir, and that this user may read and write there";
+
+/// Section `[control]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ControlText {
+    /// Addresses of all control planes, as host:port. The node uses one connection at a time. No default. Since 0.1.
+    addresses: Vec<String>,
+    /// Zone of the node. Replicas of one shard are placed in different zones. If log nodes have zones, too, a log group
+    /// is led in the zone where most of its primaries are. Default `default`. Since 0.1.
+    #[serde(default = "default_zone")]
+    zone: String,
+    /// IP address on which the node listens, and at which clients reach it. No default, because clients are redirected to it. Since 0.1.
+    host: Option<IpAddr>,
+    /// Ports for shards, one for each shard: ranges such as `7501-7516`, or single ports. No default. Since 0.1.
+    ports: Vec<PortsText>,
+    /// Memory that can be reserved for all shards on this node together. Default three quarters of the machine's memory. Since 0.1.
+    memory_bytes: Option<NonZeroU64>,
+}
+
+fn default_zone() -> String {
+    "default".to_owned()
+}
+
+/// Section `[control]` after its check.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "ControlText")]
+pub(super) struct ControlPlane {
+    addresses: Vec<String>,
+    pub(super) zone: String,
+    pub(super) host: IpAddr,
+    ports: Vec<RangeInclusive<u16>>,
+    pub(super) memory_bytes: u64,
+}
+
+impl TryFrom<ControlText> for ControlPlane {
+    type Error = String;
+
+    /// Checks the values. Returns the reason if one is invalid.
+    fn try_from(text: ControlText) -> Result<Self, String> {
+        let wrong = |message: &str| Err(message.to_owned());
+        if text.addresses.is_empty() {
+            return wrong("the list of control planes is empty");
+        }
+        if text.zone.is_empty() {
+            return wrong("the zone has no name");
+        }
+        if text.zone.len() > ZONE_BYTES_MAX {
+            return Err(format!("the name of the zone has more than {ZONE_BYTES_MAX} bytes"));
+        }
+        let Some(host) = text.host else {
+            return wrong("host is missing: set it to the IP address at which clients reach this node");
+        };
+        if host.is_unspecified() {
+            return wrong("host must be the address at which clients reach this node, not a wildcard");
+        }
+        if text.ports.is_empty() {
+            return wrong("the list of ports is empty");
+        }
+        let mut ports: Vec<_> = text.ports.into_iter().map(|ports| ports.0).collect();
+        ports.sort_by_key(|ports| *ports.start());
+        if ports.windows(2).any(|two| two[0].end() >= two[1].start()) {
+            return wrong("a port is listed twice");
+        }
+        Ok(Self {
+            addresses: text.addresses,
+            zone: text.zone,
+            host,
+            ports,
+            memory_bytes: text.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get),
+        })
+    }
+}
+
+/// Default memory for shards. The rest is for connections, which can use an eighth, and for the process itself.
+fn default_memory_bytes() -> u64 {
+    super::memory_bytes() as u64 / 4 * 3
+}
+
+impl ControlPlane {
+    /// Returns a channel to each control plane. It connects when it is used.
+    pub(super) fn channels(&self, credentials: &Credentials) -> Result<Vec<Channel>, Failure> {
+        control_channels::open(&self.addresses, credentials)
+    }
+
+    /// Opens the folder of plugin modules. They are compiled on this node.
+    fn modules(data_dir: &Path) -> Result<Modules, Failure> {
+        let host = PluginHost::new(Options::default());
+        let host = host.or_hint("check the limit for address space: ulimit -v")?;
+        let modules = Modules::open(&data_dir.join(MODULES), Arc::new(host));
+        let modules = modules.context("could not open the folder for plugin modules");
+        modules.or_hint(CHECK_DATA_DIR)
+    }
+
+    /// Reads what the control plane assigned to this node before, and the node's crashes. Further ones are recorded while the handle exists.
+    pub(super) fn open(
+        &self,
+        node: NodeId,
+        data_dir: &Path,
+        metrics: Option<SocketAddr>,
+    ) -> Result<(Control, ClientHandle), Failure> {
+        close_to_others(data_dir)?;
+        let desired = DesiredFile::open(data_dir).context("could not open the stored desired state");
+        let desired = desired.or_hint(CHECK_DATA_DIR)?;
+        let crashes = || {
+            let file = CrashFile::open(data_dir);
+            file.context("could not open the file of crashes")
+                .or_hint(CHECK_DATA_DIR)
+        };
+        let handler = fault_handler::install(crashes()?).context("could not install the handler of faults");
+        let handler = handler.or_hint("check the limits for processes and open files of this machine")?;
+        let (crashes, modules) = (crashes()?, Self::modules(data_dir)?);
+        let introduction = Introduction {
+            node,
+            process: rand::random(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            zone: self.zone.clone(),
+            host: self.host,
+            ports: self.ports.clone(),
+            memory_bytes: self.memory_bytes,
+            metrics,
+        };
+        let control = Control::new(introduction, desired).with_modules(modules);
+        let control = control
+            .with_crashes(crashes)
+            .context("could not read the file of crashes");
+        Ok((control.or_hint(CHECK_DATA_DIR)?, handler))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &str) -> Result<ControlPlane, String> {
+        toml::from_str(text).map_err(|error| error.message().to_owned())
+    }
+
+    const SHORTEST: &str = "addresses = [\"127.0.0.1:7401\"]\nhost = \"127.0.0.1\"\nports = [\"7501-7516\"]";
+
+    #[test]
+    fn ports_are_ranges_or_single_ones() {
+        let plane = check(&SHORTEST.replace("\"7501-7516\"", "\"7520\", \"7501-7516\"")).unwrap();
+        assert_eq!(plane.ports, [7501..=7516, 7520..=7520]);
+    }
+
+    #[test]
+    fn an_invalid_value_is_refused_with_the_reason() {
+        let long_zone = format!("zone = \"{}\"\nports", "z".repeat(ZONE_BYTES_MAX + 1));
+        let cases = [
+            ("\"127.0.0.1:7401\"", "", "the list of control planes is empty"),
+            ("\"7501-7516\"", "", "the list of ports is empty"),
+            ("7501-7516", "7516-7501", "\"7516-7501\" is not a range of ports"),
+            ("7501-7516", "0-7", "\"0-7\" is not a range of ports"),
+            ("7501-7516", "7501-70000", "\"7501-70000\" is not a range of ports"),
+            ("\"7501-7516\"", "\"7501-7516\", \"7516\"", "a port is listed twice"),
+            ("ports", "zone = \"\"\nports", "the zone has no name"),
+            (
+                "ports",
+                long_zone.as_str(),
+                "the name of the zone has more than 63 bytes",
+            ),
+            ("host = \"127.0.0.1\"", "", "host is missing: set it to the IP address"),
+            (
+                "host = \"127.0.0.1\"",
+                "host = \"0.0.0.0\"",
+                "host must be the address at which clients reach",
+            ),
+            ("ports", "memory_bytes = 0\nports", "invalid value: integer `0`"),
+            ("ports", "prots", "unknown field `prots`"),
+        ];
+        for (from, to, reason) in cases {
+            let message = check(&SHORTEST.replace(from, to)).unwrap_err();
+            assert!(message.starts_with(reason), "{message}, not {reason}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_invalid_address_or_key_is_reported() {
+        let authority = tenure_devcluster::Authority::new().unwrap();
+        let credentials = authority.data_node(NodeId::new(1)).unwrap();
+        assert_eq!(check(SHORTEST).unwrap().channels(&credentials).unwrap().len(), 1);
+        let plane = check(&SHORTEST.replace("127.0.0.1:7401", "no address")).unwrap();
+        let message = plane.channels(&credentials).unwrap_err().to_string();
+        assert!(message.contains("\"no address\" is not an address"), "{message}");
+        let broken = Credentials {
+            key_pem: "none".to_owned(),
+            ..credentials
+        };
+        let message = check(SHORTEST).unwrap().channels(&broken).unwrap_err().to_string();
+        assert!(
+            message.contains("cannot be used") && message.contains("[tls]"),
+            "{message}"
+        );
+    }
+}

@@ -1,0 +1,63 @@
+//! Connections to the log of data nodes, control planes and snapshotters: their section `[log]`, timeouts and errors.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, Error};
+use tenure_log_node::transport::Patience;
+use tenure_log_node::{ClientError, NodeAddress};
+use tenure_types::NodeId;
+
+use crate::failure::Failure;
+
+/// Timeouts of connections to the log, the same as between log nodes. A connection to a killed process is detected at
+/// once, and one to an unreachable machine within two seconds. `tenure dev` uses them, too.
+pub(crate) const PATIENCE: Patience = Patience {
+    connect: Duration::from_secs(1),
+    silence: Duration::from_secs(1),
+};
+
+/// Number of a log node, as the key of its address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogNode(NonZeroU64);
+
+impl fmt::Display for LogNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<'de> Deserialize<'de> for LogNode {
+    /// Parses the number from text, because TOML keys are text. Only one spelling is valid, so that two keys cannot be the same node.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let number = text
+            .parse()
+            .ok()
+            .filter(|number: &NonZeroU64| number.to_string() == text);
+        let wrong = || D::Error::custom(format_args!("{text:?} is not the number of a log node"));
+        number.map(Self).ok_or_else(wrong)
+    }
+}
+
+pub(super) fn addresses(log: &BTreeMap<LogNode, String>) -> Vec<NodeAddress> {
+    let address = |(node, address): (&LogNode, &String)| NodeAddress {
+        id: NodeId::new(node.0.get()),
+        address: address.clone(),
+    };
+    log.iter().map(address).collect()
+}
+
+pub(super) fn no_client(error: ClientError) -> Failure {
+    let hint = match &error {
+        ClientError::NoNodes => "list the log nodes under [log]",
+        ClientError::NamedTwice { .. } => "list each log node once under [log]",
+        ClientError::Transport { .. } => {
+            "check the address under [log], and that the files under [tls] belong to this node"
+        }
+    };
+    Failure::new(error, hint)
+}

@@ -1,0 +1,165 @@
+//! Configuration of a snapshotter. The comments here are the manual.
+//! An unknown key is an error. Relative paths start at the folder of the configuration file.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::path::Path;
+
+use anyhow::anyhow;
+use rand::RngExt;
+use serde::Deserialize;
+use tenure_snapshots::SnapshotterOptions;
+use tenure_types::NodeId;
+
+use crate::failure::Failure;
+use crate::server::log_client::LogNode;
+use crate::server::logging::LogFormat;
+use crate::server::metrics_port::MetricsPortText;
+use crate::server::snapshot_store::{self, SnapshotStoreText};
+use crate::server::tls_files::TlsFiles;
+use crate::settings;
+
+const EXAMPLE_HINT: &str = "tenure server snapshot --help shows an example";
+
+const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
+
+  node = 1                            # unique among snapshotters
+  after_bytes = 67108864              # size of new records after which a shard gets a new snapshot
+  memory_bytes = 4294967296           # memory for the data of shards; a larger shard gets no snapshot
+  log_format = "text"                 # or "json"
+
+  [control]
+  addresses = ["127.0.0.1:7401"]      # all control planes
+
+  [log]                               # number and address of each log node
+  1 = "127.0.0.1:7411"
+  2 = "127.0.0.1:7412"
+  3 = "127.0.0.1:7413"
+
+  [tls]                               # identity of this snapshotter, for mutual TLS
+  authority = "authority.pem"
+  certificate = "certificate.pem"     # for the name node-1.snapshot.tenure.internal
+  key = "key.pem"
+
+  [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  listen = "0.0.0.0:7403"
+
+"#;
+
+/// Returns the examples for `--help`.
+pub(super) fn example() -> String {
+    format!("{EXAMPLE}{}", snapshot_store::EXAMPLE)
+}
+
+/// Configuration of a snapshotter.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Config {
+    /// Number of this snapshotter. If several run, the one with the lowest number works, and the others wait. No default. Since 0.1.
+    pub(super) node: NonZeroU64,
+    /// Size of new records after which a shard gets a new snapshot. A shard that holds more data gets one after as much
+    /// as it holds. Default 64 MiB. Since 0.1.
+    after_bytes: Option<NonZeroU64>,
+    /// Maximum memory for the data of shards. Up to four are loaded at a time, if they fit. A larger shard gets no
+    /// snapshot, and a condition of its cluster says so. Default 4 GiB. Since 0.1.
+    memory_bytes: Option<NonZeroU64>,
+    /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
+    #[serde(default)]
+    pub(super) log_format: LogFormat,
+    /// Connection to the control plane, which sends the jobs.
+    pub(super) control: Control,
+    /// Number and address of each log node. No default. Since 0.1.
+    pub(super) log: BTreeMap<LogNode, String>,
+    /// Identity of this snapshotter, for mutual TLS with the log and the control plane. No default. Since 0.1.
+    pub(super) tls: TlsFiles,
+    /// Object store for the snapshots. No default. Since 0.1.
+    pub(super) snapshots: SnapshotStoreText,
+    /// Port for metrics. Default: no metrics. Since 0.1.
+    pub(super) metrics: Option<MetricsPortText>,
+}
+
+/// Section `[control]`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Control {
+    /// Addresses of all control planes, as host:port. The snapshotter uses one connection at a time. No default. Since 0.1.
+    pub(super) addresses: Vec<String>,
+}
+
+impl Config {
+    /// Reads and checks the file.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
+        let wrong = |what: &str, hint: &str| Err(Failure::new(anyhow!("{}: {what}", path.display()), hint));
+        if config.log.is_empty() {
+            return wrong("the list of log nodes is empty", "list the log nodes under [log]");
+        }
+        if config.control.addresses.is_empty() {
+            return wrong("the list of control planes is empty", "list them under [control]");
+        }
+        let folder = path.parent().unwrap_or(Path::new(""));
+        config.tls.start_at(folder);
+        config.snapshots.start_at(folder);
+        if let Some(metrics) = &mut config.metrics {
+            metrics.start_at(folder);
+        }
+        Ok(config)
+    }
+
+    /// Returns the options of the snapshotter.
+    pub(super) fn options(&self) -> SnapshotterOptions {
+        let process = rand::rng().random_range(1..=u64::MAX);
+        let process = NonZeroU64::new(process).unwrap_or(NonZeroU64::MIN);
+        let mut options = SnapshotterOptions::new(NodeId::new(self.node.get()), process);
+        options.metrics = self.metrics.as_ref().map(|metrics| metrics.listen);
+        if let Some(bytes) = self.after_bytes {
+            options.replay_bytes_min = bytes.get();
+        }
+        if let Some(bytes) = self.memory_bytes {
+            options.memory_bytes_max = bytes.get();
+        }
+        options
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<Config, Failure> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("config.toml");
+        fs::write(&path, text).unwrap();
+        Config::read(&path)
+    }
+
+    fn example_text() -> String {
+        let example = example();
+        let (_, text) = example.split_once("\n\n").unwrap();
+        text.to_owned()
+    }
+
+    #[test]
+    fn the_example_is_valid_and_has_the_default_values() {
+        let config = read(&example_text()).unwrap();
+        let (example, defaults) = (
+            config.options(),
+            SnapshotterOptions::new(NodeId::new(1), NonZeroU64::MIN),
+        );
+        assert_eq!(example.replay_bytes_min, defaults.replay_bytes_min);
+        assert_eq!(example.memory_bytes_max, defaults.memory_bytes_max);
+    }
+
+    #[test]
+    fn an_invalid_configuration_is_refused_with_the_reason() {
+        for (from, to, message) in [
+            ("[\"127.0.0.1:7401\"]", "[]", "the list of control planes is empty"),
+            ("after_bytes", "after_byte", "unknown field `after_byte`"),
+        ] {
+            let refused = read(&example_text().replace(from, to)).unwrap_err().to_string();
+            assert!(refused.contains(message), "{refused}");
+        }
+    }
+}
