@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use serde::de::DeserializeOwned;
+use strsim::levenshtein;
 
 use crate::failure::{Failure, OrHint};
 
@@ -56,25 +57,9 @@ fn nearest<'a>(found: &str, known: &[&'a str]) -> Option<&'a str> {
     let cut_short = known
         .iter()
         .find(|word| found.len() > 1 && word.starts_with(found.as_str()));
-    let fewest = known.iter().min_by_key(|word| distance(found, word));
-    let few = fewest.filter(|word| distance(found, word) <= found.len().max(word.len()) / 2);
+    let fewest = known.iter().min_by_key(|word| levenshtein(found, word));
+    let few = fewest.filter(|word| levenshtein(found, word) <= found.len().max(word.len()) / 2);
     cut_short.or(few).copied()
-}
-
-/// Returns the number of letters to insert, delete or replace to change one word into the other (Levenshtein distance).
-fn distance(one: &str, other: &str) -> usize {
-    let other: Vec<char> = other.chars().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (above, letter) in one.chars().enumerate() {
-        let mut diagonal = above;
-        row[0] = above + 1;
-        for (left, other) in other.iter().enumerate() {
-            let exchanged = diagonal + usize::from(letter != *other);
-            diagonal = row[left + 1];
-            row[left + 1] = exchanged.min(diagonal + 1).min(row[left] + 1);
-        }
-    }
-    row[other.len()]
 }
 
 #[cfg(test)]
@@ -161,20 +146,5 @@ mod tests {
             "{message}"
         );
         assert!(message.ends_with("\nhint: write it first\n"), "{message}");
-    }
-
-    #[test]
-    fn distance_counts_letters() {
-        let cases = [
-            ("", "", 0),
-            ("", "abc", 3),
-            ("listen", "lisen", 1),
-            ("key", "kye", 2),
-            ("tls", "dir", 3),
-        ];
-        for (one, other, letters) in cases {
-            assert_eq!(distance(one, other), letters, "{one} {other}");
-            assert_eq!(distance(other, one), letters, "{other} {one}");
-        }
     }
 }
