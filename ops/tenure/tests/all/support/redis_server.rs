@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::{env, fs};
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
-use redis::{cmd, pipe};
+use redis::{AsyncConnectionConfig, cmd, pipe};
 use tempfile::TempDir;
 use tenure_devcluster::Port;
 
-use super::wait::until;
+use super::wait::{TIMEOUT, until};
 
 /// Keys with their values and expiry times, in a form that is the same for every server.
 pub(crate) type Data = BTreeMap<String, KeyData>;
@@ -87,7 +87,9 @@ impl RedisServer {
 
     async fn try_connect(&self) -> Option<MultiplexedConnection> {
         let client = redis::Client::open(format!("redis://{}", self.port.address())).ok()?;
-        client.get_multiplexed_async_connection().await.ok()
+        // The default of 500 ms is too short for large scripts on a busy machine.
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
+        client.get_multiplexed_async_connection_with_config(&config).await.ok()
     }
 
     pub(crate) async fn connection(&self) -> MultiplexedConnection {
