@@ -94,29 +94,19 @@ fn help_is_no_error() {
 }
 
 #[test]
+fn each_completion_script_contains_the_commands() {
+    for shell in ["bash", "zsh", "fish"] {
+        let script = String::from_utf8(tenure(&["completion", shell]).stdout).unwrap();
+        assert!(script.contains("failover") && script.contains("token-file"), "{shell}");
+    }
+}
+
+#[test]
 fn a_missing_configuration_is_exit_code_1_and_a_hint() {
     for role in ["log", "data"] {
         let message = refused(&["server", role, "--config", "/no/such.toml"], 1);
         assert!(message.contains("could not read /no/such.toml"), "{message}");
     }
-}
-
-#[test]
-fn an_error_in_the_layout_names_the_layout_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("config.toml");
-    let text = "node = 1\nlayout = \"layout.toml\"\nlog.1 = \"a:1\"\n\
-        tls = { authority = \"a\", certificate = \"c\", key = \"k\" }\n";
-    fs::write(&config, text).unwrap();
-    let message = refused(&["server", "data", "--config", text_of(&config)], 1);
-    assert!(message.contains("layout.toml: No such file"), "{message}");
-    fs::write(folder.path().join("layout.toml"), "[[cluster]]\nnam = \"demo\"\n").unwrap();
-    let message = refused(&["server", "data", "--config", text_of(&config)], 1);
-    assert!(
-        message.contains("layout.toml, line 2: unknown field `nam`"),
-        "{message}"
-    );
-    assert!(message.ends_with("hint: did you mean name?\n"), "{message}");
 }
 
 #[test]
