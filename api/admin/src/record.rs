@@ -15,7 +15,7 @@ pub struct Event {
     /// `plugin-attaching`, `plugin-attached`, `plugin-detaching`, `plugin-detached`, `plugin-quarantined`, `plugin-released`,
     /// `node-outdated`, `log-node-lost`, `log-node-back`, `log-group-stopped`, `log-group-back`, `certificate-expiring`,
     /// `tenant-updated`, `node-crashed`, `tenant-code-blocked`, `snapshots-stale`, `snapshots-fresh`,
-    /// `restore-window-shortened`, `restore-window-kept`.
+    /// `restore-window-shortened`, `restore-window-kept`, `operation-cancelled`.
     pub kind: String,
     /// Description, as a sentence.
     pub message: String,

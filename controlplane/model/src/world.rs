@@ -1,5 +1,5 @@
 //! World: the complete desired and reported state at one moment, with lookups.
-//! Guarantees that a lookup takes logarithmic time, except the first one after a change of its table, which sorts an index.
+//! Guarantees that a lookup by key takes logarithmic time, except the first one after a change of its table, which sorts an index.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use tenure_types::{Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 
 use crate::table::Index::{First, Second, Third};
 use crate::{
-    Attachment, Cluster, ClusterId, Gateway, Lock, Node, NodeReport, Operation, PluginId, Removal, Replica,
-    ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
+    Attachment, Cluster, ClusterId, Gateway, Lock, Node, NodeReport, Operation, OperationId, PluginId, Removal,
+    Replica, ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -154,13 +154,18 @@ impl World {
         self.reports.select(First, |report| report.node, node).next()
     }
 
+    /// Returns the operation with this id, unless it has ended.
+    pub fn operation(&self, id: OperationId) -> Option<&Operation> {
+        self.operations.select(Second, |operation| operation.id, id).next()
+    }
+
     /// Returns the unfinished operations of a cluster, oldest first.
     pub fn operations_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Operation> {
         self.operations
             .select(First, |operation| operation.cluster, Some(cluster))
     }
 
-    /// Returns the operation that holds a lock.
+    /// Returns the operation that holds a lock. Searches all unfinished operations.
     pub fn holder_of(&self, lock: &Lock) -> Option<&Operation> {
         self.operations.iter().find(|operation| operation.locks.contains(lock))
     }
@@ -168,6 +173,11 @@ impl World {
     /// Returns the last reported state of a stream's snapshots, or `None` if there is none yet.
     pub fn saved_of(&self, stream: StreamId) -> Option<&SavedStream> {
         self.saved.select(First, |saved| saved.stream, stream).next()
+    }
+
+    /// Returns the pending removal of a stream's files.
+    pub fn removal_of(&self, stream: StreamId) -> Option<&Removal> {
+        self.removals.select(First, |removal| removal.stream, stream).next()
     }
 
     /// Returns the tenant's name, or its id if the tenant was deleted.

@@ -188,6 +188,7 @@ impl Reconcilers {
             changes.extend(self.driver.plan(view));
         } else {
             // No operation runs: one in an older copy of the database might delete what is in use again.
+            self.driver.pause();
             changes.retain(|change| !change.changes_what_nodes_host());
         }
         let is_done = changes.is_empty();

@@ -28,7 +28,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{ApiKey, Tenant, TenantKey};
+use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::error;
@@ -95,6 +95,8 @@ pub(crate) struct Origin {
     pub(crate) from: Option<IpAddr>,
     /// Name of the tenant whose resource the request names.
     pub(crate) tenant: Option<String>,
+    /// Operation that the request names. The audit log of its tenant shows the request.
+    pub(crate) operation: Option<OperationId>,
     /// Method and path for the audit log.
     pub(crate) method: String,
     pub(crate) path: String,
@@ -186,7 +188,13 @@ impl Admitted {
             let _running = self.service.running_permit(limited).await?;
             return (self.request.run)(&call).await;
         }
-        let audit = Audit::of(&self.key, subject.or(self.key.tenant), origin, view.now);
+        let of_operation = origin.operation.and_then(|id| view.operation(id)?.tenant);
+        let audit = Audit::of(
+            &self.key,
+            subject.or(self.key.tenant).or(of_operation),
+            origin,
+            view.now,
+        );
         tokio::spawn(self.change(authorized, audit, input))
             .await
             .unwrap_or_else(|error| {

@@ -47,13 +47,13 @@ impl Updating<'_> {
         *self.cache.copy() = Some((version, world));
     }
 
-    /// Applies the change that has created this version, unless the copy has missed another one.
-    pub(crate) fn apply(&self, version: u64, change: &Change) {
+    /// Applies the change that has led from one version to another, unless the copy has missed another one.
+    pub(crate) fn apply(&self, before: u64, change: &Change, after: u64) {
         // Taken out, so that tables without readers are changed in place, and a panic leaves no half of a change.
         let copy = self.cache.copy().take();
-        if let Some((_, mut world)) = copy.filter(|(known, _)| known.checked_add(1) == Some(version)) {
+        if let Some((_, mut world)) = copy.filter(|(known, _)| *known == before) {
             world.apply(change);
-            self.set(version, world);
+            self.set(after, world);
         }
     }
 }

@@ -27,14 +27,9 @@ pub(crate) async fn generation(sql: &mut dyn Transaction) -> Result<u64, StoreEr
     get(sql, GENERATION).await
 }
 
-/// Returns the version of the database.
+/// Returns the version of the database, which grows with every change of the world.
 pub(crate) async fn version(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
     get(sql, VERSION).await
-}
-
-/// Begins the next version and returns it. Every transaction that may change the world has to call it.
-pub(crate) async fn next_version(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
-    add(sql, VERSION, 1).await
 }
 
 /// Fails unless this is the current generation. Within a change, that is the generation before it, since the next one begins after all rows
@@ -56,7 +51,8 @@ pub(crate) async fn next_generation(sql: &mut dyn Transaction) -> Result<u64, St
 pub(crate) async fn outgrow(sql: &mut dyn Transaction, generation: u64) -> Result<(), StoreError> {
     let next = generation.saturating_add(1);
     sql.change(RAISE, values![GENERATION, next]).await?;
-    next_version(sql).await.map(drop)
+    // The only change of the world that has no trigger.
+    add(sql, VERSION, 1).await.map(drop)
 }
 
 /// Allocates `count` consecutive numbers and returns the first.

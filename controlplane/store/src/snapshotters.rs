@@ -69,9 +69,9 @@ pub(crate) async fn put(sql: &mut dyn Transaction, snapshotter: &Snapshotter) ->
     })
 }
 
-/// Deletes silent snapshotters. Returns whether there were any.
-pub(crate) async fn forget(sql: &mut dyn Transaction, before: WallTime) -> Result<bool, StoreError> {
-    Ok(sql.change(FORGET, values![before, FORGET_ROWS_MAX]).await? > 0)
+pub(crate) async fn forget(sql: &mut dyn Transaction, before: WallTime) -> Result<(), StoreError> {
+    sql.change(FORGET, values![before, FORGET_ROWS_MAX]).await?;
+    Ok(())
 }
 
 fn snapshotter(row: &Row) -> Result<Snapshotter, SqlError> {

@@ -20,11 +20,11 @@ use sqlx::sqlite::{
     Sqlite, SqliteArguments, SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteRow,
     SqliteSynchronous,
 };
-use sqlx::{Row as _, SqlSafeStr};
+use sqlx::{AssertSqlSafe, Row as _, SqlSafeStr};
 
 use crate::cache::Cache;
 use crate::sql::{Engine, Fields, Kind, Row, SqlError, Transaction, Value};
-use crate::store::SqlStore;
+use crate::store::{SqlStore, WORLD_TABLES};
 use crate::{StoreError, counters};
 
 /// Store of the control plane in an SQLite file.
@@ -263,7 +263,19 @@ async fn migrate(writer: &SqlitePool) -> Result<(), MigrateError> {
         )
     };
     let migrations = MIGRATIONS.map(migration);
-    Migrator::with_migrations(migrations.into()).run(writer).await
+    Migrator::with_migrations(migrations.into()).run(writer).await?;
+    // Not part of a migration, because one that replaces a table would drop its triggers.
+    let trigger = |table, event| {
+        format!(
+            "CREATE TRIGGER IF NOT EXISTS version_after_{event}_{table} AFTER {event} ON {table}
+             BEGIN UPDATE counters SET value = value + 1 WHERE name = 'version'; END;"
+        )
+    };
+    let triggers = WORLD_TABLES.map(|table| ["INSERT", "UPDATE", "DELETE"].map(|event| trigger(table, event)));
+    // One transaction, so one sync.
+    let triggers = format!("BEGIN; {} COMMIT;", triggers.concat().concat());
+    sqlx::raw_sql(AssertSqlSafe(triggers)).execute(writer).await?;
+    Ok(())
 }
 
 /// Creates the file if it does not exist, and restricts its permissions to the owner. SQLite uses the same permissions for the files beside

@@ -36,6 +36,7 @@ impl<E: Engine> Store for SqlStore<E> {
     async fn apply(&self, change: Change) -> Result<u64, StoreError> {
         let mut transaction = self.engine.writing().await?;
         let sql = transaction.as_mut();
+        let before = counters::version(sql).await?;
         for write in &change.writes {
             apply(sql, write).await?;
         }
@@ -44,10 +45,14 @@ impl<E: Engine> Store for SqlStore<E> {
         } else {
             counters::generation(sql).await?
         };
-        let version = counters::next_version(sql).await?;
-        let updating = self.cache.update().await;
-        transaction.commit().await?;
-        updating.apply(version, &change);
+        let after = counters::version(sql).await?;
+        if after == before {
+            transaction.commit().await?;
+        } else {
+            let updating = self.cache.update().await;
+            transaction.commit().await?;
+            updating.apply(before, &change, after);
+        }
         Ok(generation)
     }
 
@@ -162,9 +167,7 @@ impl<E: Engine> Store for SqlStore<E> {
         events::forget(sql, before).await?;
         failovers::forget(sql, before).await?;
         audit_log::forget(sql, before).await?;
-        if snapshotters::forget(sql, before).await? {
-            counters::next_version(sql).await?;
-        }
+        snapshotters::forget(sql, before).await?;
         api_keys::forget(sql, before).await?;
         Ok(transaction.commit().await?)
     }
@@ -210,6 +213,24 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::Remember(response) => remembered::add(sql, response).await,
     }
 }
+
+/// Tables of the world. An engine gives them triggers that raise the version with every change, also one that is made by hand.
+pub(crate) const WORLD_TABLES: [&str; 14] = [
+    "platform",
+    "gateway",
+    "tenants",
+    "clusters",
+    "shards",
+    "replicas",
+    "attachments",
+    "nodes",
+    "node_reports",
+    "operations",
+    "snapshotters",
+    "object_store",
+    "saved_streams",
+    "removals",
+];
 
 async fn read_world(sql: &mut dyn Transaction) -> Result<World, StoreError> {
     Ok(World {

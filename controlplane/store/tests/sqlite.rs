@@ -243,6 +243,27 @@ fn the_world_has_the_changes_of_other_processes() {
     });
 }
 
+/// The guide to snapshots tells operators to do this.
+#[test]
+fn the_world_has_changes_that_are_made_by_hand() {
+    run(async {
+        let under_test = SqliteFile::new().await;
+        let store = &under_test.store;
+        store
+            .apply(Write::PutObjectStore("lost".to_owned()).into())
+            .await
+            .unwrap();
+        assert!(store.world().await.unwrap().object_store.is_some());
+        let options = SqliteConnectOptions::new().filename(under_test.path());
+        let mut shell = options.connect().await.unwrap();
+        sqlx::query("DELETE FROM object_store")
+            .execute(&mut shell)
+            .await
+            .unwrap();
+        assert_eq!(store.world().await.unwrap().object_store, None);
+    });
+}
+
 /// A table is dropped behind the back of the store, so reading the world would fail.
 #[test]
 fn the_world_is_not_read_again_after_changes_of_this_process() {

@@ -22,7 +22,7 @@ use clap::Subcommand;
 use self::control::plugin_check;
 pub(crate) use self::data::LEASE_FAST;
 use self::data::{fault_handler, script_compiler};
-pub(crate) use self::log_client::PATIENCE;
+pub(crate) use self::log_client::TIMEOUTS;
 use crate::failure::{Failure, OrHint};
 use crate::parent::DieWithParent;
 

@@ -50,12 +50,13 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let running = view.holder_of(&Lock::cluster(cluster.id));
     let mut change = Change::default();
     match (cluster.state, running) {
-        (ClusterState::Deleting, _) => return Decision::of_cluster(view, change, cluster.id, running),
+        (ClusterState::Deleting, Some(_)) => return Decision::of_cluster(view, change, cluster.id, running),
         (ClusterState::Creating, Some(creation)) => {
             let superseded = Progress::failed("superseded", "the cluster was deleted while it was being created");
             change = change.with(Write::operation(superseded.of(creation, view.now)));
         }
-        (ClusterState::Creating | ClusterState::Active, _) => {}
+        // A deletion that has failed is started again.
+        (ClusterState::Creating | ClusterState::Active | ClusterState::Deleting, _) => {}
     }
     if let Some(restoring) = restoring_from(view, cluster) {
         let name = restoring.name.as_str();

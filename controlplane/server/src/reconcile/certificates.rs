@@ -43,13 +43,17 @@ impl Certificates {
         self.named.retain(|id, _| view.cluster(*id).is_some());
         let with_tls = view.clusters.iter().filter(|cluster| cluster.spec.tls);
         let remaining = with_tls.filter(|cluster| cluster.state != ClusterState::Deleting);
-        let changes = remaining.filter_map(|cluster| self.renewed(view, cluster));
-        let changes: Vec<_> = changes.take(ISSUED_MAX).collect();
+        let changes = remaining.filter_map(|cluster| {
+            let (tenant, hosts) = self.due(view, cluster)?;
+            Some(issue(&self.authority, view, tenant, cluster, &hosts))
+        });
+        let changes: Vec<Option<Change>> = changes.take(ISSUED_MAX).collect();
         self.idle = changes.is_empty().then_some((view.generation, view.boot));
-        changes
+        changes.into_iter().flatten().collect()
     }
 
-    fn renewed(&mut self, view: &View, cluster: &Cluster) -> Option<Change> {
+    /// Returns tenant and hosts of a cluster that needs a new certificate.
+    fn due<'a>(&mut self, view: &'a View, cluster: &Cluster) -> Option<(&'a Tenant, BTreeSet<String>)> {
         let tenant = view.tenant(cluster.tenant)?;
         let needed = (cluster.revision, hosts(view, tenant, cluster));
         if let Some(present) = cluster
@@ -65,15 +69,25 @@ impl Certificates {
                 return None;
             }
         }
-        match self.authority.cluster(tenant, cluster, &needed.1, view.now) {
-            Ok(certificate) => Some(Change::from(Write::cluster(Cluster {
-                certificate: Some(certificate),
-                ..cluster.clone()
-            }))),
-            Err(failed) => {
-                error!(cluster = %cluster.name, error = crate::error_chain(&failed), "cannot issue a certificate");
-                None
-            }
+        Some((tenant, needed.1))
+    }
+}
+
+fn issue(
+    authority: &Authority,
+    view: &View,
+    tenant: &Tenant,
+    cluster: &Cluster,
+    hosts: &BTreeSet<String>,
+) -> Option<Change> {
+    match authority.cluster(tenant, cluster, hosts, view.now) {
+        Ok(certificate) => Some(Change::from(Write::cluster(Cluster {
+            certificate: Some(certificate),
+            ..cluster.clone()
+        }))),
+        Err(failed) => {
+            error!(cluster = %cluster.name, error = crate::error_chain(&failed), "cannot issue a certificate");
+            None
         }
     }
 }

@@ -89,8 +89,7 @@ async fn cancel(call: &Call) -> Result<Answer, ApiError> {
     read_nothing(&call.input.body)?;
     let id = find(call).await?.id;
     let plan = |view: &View| {
-        let running = view.operations.iter().find(|operation| operation.id == id);
-        let operation = running.ok_or_else(ApiError::conflict)?;
+        let operation = view.operation(id).ok_or_else(ApiError::conflict)?;
         let (ended, change) = workflow::cancel(WORKFLOWS, view, operation).map_err(|instead| {
             let detail = format!(
                 "{} of {} cannot be cancelled: {instead}",

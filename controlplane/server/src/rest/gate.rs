@@ -56,6 +56,7 @@ pub(super) async fn gate(
             .iter()
             .find(|(name, _)| name == "tenant")
             .map(|(_, value)| value.clone()),
+        operation: names.iter().find_map(|(_, value)| value.parse().ok()),
         method: parts.method.to_string(),
         path: path.clone(),
     };

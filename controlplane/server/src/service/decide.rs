@@ -84,7 +84,7 @@ impl Call {
             return Err(ApiError::internal());
         }
         let Call { service, input, .. } = self;
-        let _permit = acquire(&service.deciding, PERMIT_TIMEOUT).await?;
+        let mut permit = service.deciding.try_acquire().ok();
         for _ in 0..ATTEMPTS_MAX {
             let view = service.view().await?;
             let Decision { mut change, answer } = plan(&view)?;
@@ -98,10 +98,17 @@ impl Call {
                 .iter()
                 .any(|write| matches!(write, Write::PutOperation(..)));
             if has_operation || change.changes_what_nodes_host() {
+                // Only such changes wait for each other, so that no placement delays the revocation of a key.
+                if permit.is_none() {
+                    permit = Some(acquire(&service.deciding, PERMIT_TIMEOUT).await?);
+                    continue;
+                }
                 if let Some(ahead) = view.outrun_by() {
                     return Err(ApiError::database_behind(ahead, view.generation));
                 }
                 change.writes.insert(0, Write::ExpectGeneration(view.generation));
+            } else {
+                permit = None;
             }
             let remember = input.idempotency.as_ref().map(|key| key.remember(self, &answer));
             change.writes.extend(remember);

@@ -113,7 +113,7 @@ fn change_for(world: &World, reported: StreamReport) -> Option<Write> {
             None => Write::PutSavedFailure(stream, reported.saved.failure),
         });
     }
-    let is_removed = reported.is_removed && world.removals.iter().any(|removal| removal.stream == stream);
+    let is_removed = reported.is_removed && world.removal_of(stream).is_some();
     is_removed.then_some(Write::DeleteRemoval(stream))
 }
 

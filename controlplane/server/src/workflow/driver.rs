@@ -60,13 +60,17 @@ impl Driver {
 
     /// Returns one change for each operation that makes progress.
     pub(crate) fn plan(&mut self, view: &View) -> Vec<Change> {
-        self.tasks
-            .retain(|id, _| view.operations.iter().any(|operation| operation.id == *id));
+        self.tasks.retain(|id, _| view.operation(*id).is_some());
         Vec::from_iter(
             view.operations
                 .iter()
                 .filter_map(|operation| self.advance(view, operation)),
         )
+    }
+
+    /// Aborts all tasks. The next plan starts them again.
+    pub(crate) fn pause(&mut self) {
+        self.tasks.clear();
     }
 
     fn advance(&mut self, view: &View, operation: &Operation) -> Option<Change> {
@@ -91,7 +95,16 @@ pub(crate) fn cancel(kinds: &[Kind], view: &View, operation: &Operation) -> Resu
     let undone = kinds.iter().find_map(|kind| (kind.cancel)(view, operation));
     let undone = undone.unwrap_or(Err("upgrade the control plane, which does not know this kind"))?;
     let ended = Progress::failed("cancelled", "the operation was cancelled").of(operation, view.now);
-    Ok((ended.clone(), undone.with(Write::operation(ended))))
+    let message = format!("{} of {} was cancelled", operation.kind, operation.target);
+    let event = view.event(
+        "operation-cancelled",
+        operation.cluster.and_then(|id| view.cluster(id)),
+        message,
+    );
+    Ok((
+        ended.clone(),
+        undone.with(Write::operation(ended)).with(Write::AddEvent(event)),
+    ))
 }
 
 impl Kind {

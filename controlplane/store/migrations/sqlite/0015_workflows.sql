@@ -1,4 +1,4 @@
--- Number of changes. A process that has the world in memory sees from it whether its copy is current.
+-- Number of changes of the world, raised by triggers. A process that has the world in memory sees from it whether its copy is current.
 INSERT INTO counters (name, value)
 VALUES ('version', 1);
 
@@ -74,9 +74,13 @@ CREATE TABLE locks (
 
 CREATE INDEX locks_of_operation ON locks (operation);
 
--- Two verifications could be requested at the same time.
+-- Two verifications could be requested at the same time. The second one runs without a lock.
 INSERT OR IGNORE INTO locks
 SELECT json_extract(locks, '$.items[0]'), id
 FROM operations
 WHERE state IN ('pending', 'running')
 ORDER BY id;
+
+UPDATE operations
+SET locks = '{"format":1,"items":[]}'
+WHERE state IN ('pending', 'running') AND id NOT IN (SELECT operation FROM locks);

@@ -1,5 +1,6 @@
 //! `tenure operation`: long-running operations of the control plane.
 
+mod cancel;
 pub(crate) mod follow;
 mod list;
 mod show;
@@ -21,6 +22,8 @@ pub(crate) enum Operation {
     Show(show::Arguments),
     /// Wait until an operation has ended. The exit code is 1 if it fails, and 6 if the timeout is over before.
     Wait(wait::Arguments),
+    /// Cancel a failover, snapshots or a verification. What it has done so far stays.
+    Cancel(cancel::Arguments),
 }
 
 impl Operation {
@@ -29,6 +32,7 @@ impl Operation {
             Self::List(arguments) => list::run(&arguments),
             Self::Show(arguments) => show::run(&arguments),
             Self::Wait(arguments) => wait::run(&arguments),
+            Self::Cancel(arguments) => cancel::run(&arguments),
         }
     }
 }

@@ -21,7 +21,7 @@ use super::platform::{Platform, client};
 use super::saved_settings::SavedSettings;
 use crate::cli::api_client::ApiClient;
 use crate::failure::{DEFECT, Failure, OrHint};
-use crate::server::PATIENCE;
+use crate::server::TIMEOUTS;
 
 /// Node id in the certificate of the queries. Not the id of a data node: those have 16 bits.
 const QUERY_NODE: NodeId = NodeId::new(1 << 16);
@@ -96,7 +96,7 @@ impl StatusQuery {
     /// Creates a query for all shards of a platform. Must be called inside a runtime.
     pub(super) fn new(platform: &Platform, saved: &SavedSettings) -> Result<Self, Failure> {
         let credentials = platform.log.authority().data_node(QUERY_NODE).or_hint(DEFECT)?;
-        let transport = Transport::new(Arc::new(TcpDial), Some(credentials), PATIENCE);
+        let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
         let nodes = platform.log.addresses().into_iter().map(|(id, address)| NodeAddress {
             id,
             address: address.to_string(),
@@ -265,7 +265,7 @@ mod tests {
             address: closed.local_addr().unwrap().to_string(),
         };
         drop(closed);
-        let transport = Transport::new(Arc::new(TcpDial), None, PATIENCE);
+        let transport = Transport::new(Arc::new(TcpDial), None, TIMEOUTS);
         let options = ClientOptions {
             call_deadline: Duration::from_millis(50),
             ..ClientOptions::default()

@@ -33,7 +33,7 @@ use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
 use crate::ready_line;
-use crate::server::log_client::{PATIENCE, addresses, no_client};
+use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::private_folder::close_to_others;
 use crate::server::{logging, open_files};
@@ -86,7 +86,7 @@ async fn run_control(config: Config, accepted: Option<u64>) -> Result<(), Failur
         key_pem: certificate.key_pem.clone(),
     };
     let metrics_port = MetricsPort::open(config.metrics.as_ref(), "control", "control", &credentials)?;
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), PATIENCE);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let options = ClientOptions {
         call_deadline: LOG_TIMEOUT,
         ..ClientOptions::default()

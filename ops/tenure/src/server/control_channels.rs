@@ -14,7 +14,7 @@ use crate::failure::{Failure, OrHint};
 const SERVER_NAME: &str = "control.tenure.internal";
 
 /// Timeout for connecting, idle time before a keepalive ping, and timeout of its response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUTS: Duration = Duration::from_secs(1);
 
 /// Creates a channel to each address. It connects when it is used.
 pub(crate) fn open(addresses: &[String], credentials: &Credentials) -> Result<Vec<Channel>, Failure> {
@@ -30,9 +30,9 @@ fn channel(address: &str, credentials: &Credentials) -> Result<Channel, Failure>
         .identity(Identity::from_pem(&credentials.certificate_pem, &credentials.key_pem));
     let endpoint = endpoint
         .or_hint("check the addresses under [control]")?
-        .connect_timeout(PATIENCE)
-        .http2_keep_alive_interval(PATIENCE)
-        .keep_alive_timeout(PATIENCE)
+        .connect_timeout(TIMEOUTS)
+        .http2_keep_alive_interval(TIMEOUTS)
+        .keep_alive_timeout(TIMEOUTS)
         .keep_alive_while_idle(true)
         .tls_config(tls);
     let endpoint = endpoint.context("the certificate or key of this node cannot be used");

@@ -33,7 +33,7 @@ use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
 use crate::ready_line;
-use crate::server::log_client::{PATIENCE, addresses, no_client};
+use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::{logging, open_files};
 use crate::stop_signals::StopSignals;
@@ -156,7 +156,7 @@ fn register_metrics(
 /// Returns a factory for clients of the log. One client is created at once, so that an invalid configuration is
 /// reported before anything is started.
 fn log_factory(config: &Config, zone: Arc<str>) -> Result<LogFactory, Failure> {
-    let transport = Transport::new(Arc::new(TcpDial), Some(config.tls.read()?), PATIENCE);
+    let transport = Transport::new(Arc::new(TcpDial), Some(config.tls.read()?), TIMEOUTS);
     let nodes = addresses(&config.log);
     let options = ClientOptions {
         zone,

@@ -40,7 +40,7 @@ use crate::stop_signals::StopSignals;
 
 /// Timeouts of connections to other log nodes. Elections wait for less than a second, so a peer that needs longer to
 /// respond is of no use. A connection to an unreachable machine is detected within two seconds.
-const PATIENCE: Timeouts = Timeouts {
+const TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(1),
     silence: Duration::from_secs(1),
 };
@@ -88,7 +88,7 @@ async fn run_node(config: Config) -> Result<(), Failure> {
         &credentials,
     )?;
     let dial = Reroute(config.dial);
-    let transport = Transport::new(Arc::new(dial), Some(credentials), PATIENCE);
+    let transport = Transport::new(Arc::new(dial), Some(credentials), TIMEOUTS);
     let bootstrap = config
         .bootstrap_file
         .as_deref()

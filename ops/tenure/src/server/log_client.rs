@@ -15,7 +15,7 @@ use crate::failure::Failure;
 
 /// Timeouts of connections to the log, the same as between log nodes. A connection to a killed process is detected at
 /// once, and one to an unreachable machine within two seconds. `tenure dev` uses them, too.
-pub(crate) const PATIENCE: Timeouts = Timeouts {
+pub(crate) const TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(1),
     silence: Duration::from_secs(1),
 };

@@ -20,7 +20,7 @@ use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
 use crate::ready_line;
-use crate::server::log_client::{PATIENCE, addresses, no_client};
+use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::{control_channels, logging};
 use crate::stop_signals::StopSignals;
@@ -59,7 +59,7 @@ async fn run_snapshotter(config: &Config) -> Result<(), Failure> {
         &credentials,
     )?;
     let channels = control_channels::open(&config.control.addresses, &credentials)?;
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), PATIENCE);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let log = QuorumLog::new(
         transport,
         addresses(&config.log),

@@ -399,6 +399,12 @@ async fn the_exit_code_depends_on_the_error() {
         .unwrap();
     let wait = ["operation", "wait", operation, "--timeout", "100ms"];
     fails(shell, &wait, 6, &["has not ended after 100 ms"]);
+    fails(
+        shell,
+        &["operation", "cancel", operation],
+        5,
+        &["delete the cluster instead"],
+    );
     let failover = ["cluster", "failover", "slow", "--shard", "0001"];
     fails(shell, &failover, 5, &[&format!("tenure operation wait {operation}")]);
     for node in plane.data.nodes() {

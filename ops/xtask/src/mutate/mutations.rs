@@ -574,8 +574,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "world-gap",
         file: "controlplane/store/src/cache.rs",
-        text: "known.checked_add(1) == Some(version)",
-        without: "*known < version",
+        text: "*known == before",
+        without: "*known <= before",
         target: "--package tenure-control-store --test sqlite",
         test: "the_world_has_the_changes_of_other_processes",
     },

@@ -35,6 +35,7 @@ async fn a_change_that_waits_too_long_to_be_planned_is_refused_and_a_dry_run_is_
     let path = "/v1/tenants/demo/clusters";
     let permit = platform.rest.service.deciding.acquire().await.unwrap();
     assert_eq!(platform.post(&format!("{path}?dry_run=true"), &body).await.status, 200);
+    platform.tenant("needs-no-placement").await;
     let refused = platform.post(path, &body).await;
     assert_eq!((refused.is(), refused.header("retry-after")), ((503, "busy"), "1"));
     assert_eq!(platform.world().await.clusters, []);

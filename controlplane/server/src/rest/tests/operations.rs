@@ -178,3 +178,29 @@ async fn an_operation_of_a_newer_control_plane_is_left_as_it_is() {
         (409, "not-cancellable")
     );
 }
+
+#[tokio::test]
+async fn a_tenant_sees_that_the_platform_has_cancelled_its_operation() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    let begun = platform.post(&format!("{SHOP}/snapshots"), &json!({})).await;
+    cancel(&platform, &platform.owner, &begun.body["operation"]).await;
+    let audited = platform.get("/v1/audit-log?tenant=demo").await.body;
+    assert!(audited["items"][0]["path"].as_str().unwrap().ends_with("/cancel"));
+    let events = platform.get("/v1/events?tenant=demo").await.body;
+    assert_eq!(
+        events["items"][0]["message"],
+        "create-snapshots of demo/shop was cancelled"
+    );
+}
+
+#[tokio::test]
+async fn a_deletion_that_has_ended_without_its_result_is_started_again() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    for _ in 0..2 {
+        assert_eq!(platform.delete(SHOP).await.status, 202);
+        assert_eq!(platform.world().await.operations.len(), 1);
+        platform.finish().await;
+    }
+}

@@ -23,7 +23,7 @@ const LEASE_MAX_MILLIS_DEFAULT: &str = "3000";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// File to write. An existing file is not overwritten. Start all members within a day: afterwards the file starts no quorum.
+    /// File to write. An existing file is not overwritten. The file expires after a day, so start all members before that.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Member, and the address at which the others reach it, such as 1=127.0.0.1:7411. Repeat it for each member.

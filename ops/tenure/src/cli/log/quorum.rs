@@ -20,7 +20,7 @@ use crate::server::log::bootstrap_file;
 use crate::server::log::config::Config;
 use crate::server::log::reroute::Reroute;
 
-const PATIENCE: Timeouts = Timeouts {
+const TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(2),
     silence: Duration::from_secs(5),
 };
@@ -65,7 +65,7 @@ impl QuorumArguments {
         Ok(Quorum {
             runtime: runtime.context("could not start the runtime").or_hint(DEFECT)?,
             voters: ChangeVoters {
-                transport: Transport::new(dial, Some(config.tls.read()?), PATIENCE),
+                transport: Transport::new(dial, Some(config.tls.read()?), TIMEOUTS),
                 caller: NodeId::new(config.node.get()),
                 ways_in: ways_in
                     .into_iter()

@@ -1,6 +1,6 @@
 //! `--wait`: waits for the end of an operation.
-//! Each change of a step is one line on stderr, with the name that the operation's target had when the wait began. A
-//! failed operation is an error. After the timeout, the command fails with another exit code, and the operation
+//! Each change of a step is one line on stderr.
+//! A failed operation is an error. After the timeout, the command fails with another exit code, and the operation
 //! continues. The wait does not end if the control plane is unreachable, overloaded or reports an internal error.
 
 use std::thread;
@@ -93,11 +93,6 @@ impl Wait {
             let mut pause = self.pause;
             match ask(LONG_POLL_MAX.min(end - now)) {
                 Ok(next) => {
-                    // A cluster that is deleted loses its name during the operation. The lines keep the first name.
-                    let next = Operation {
-                        target: known.target,
-                        ..next
-                    };
                     for line in changes(&known.steps, &next) {
                         print(&line);
                     }
@@ -289,26 +284,6 @@ mod tests {
                 "demo/shop: start replicas: running (1 of 2)",
                 "demo/shop: start replicas: done"
             ]
-        );
-    }
-
-    #[test]
-    fn a_deleted_cluster_keeps_its_name_to_the_end_of_the_wait() {
-        use StepState::{Done, Running as StepRunning};
-        let first = operation(OperationState::Running, &[("stop replicas", StepRunning, "")]);
-        let mut last = operation(OperationState::Failed, &[("stop replicas", Done, "")]);
-        last.target = "demo/clu_1".to_owned();
-        let (end, lines) = waited(first, vec![Ok(last)], LONG);
-        assert_eq!(
-            lines,
-            ["demo/shop: stop replicas: running", "demo/shop: stop replicas: done"]
-        );
-        let end = end.unwrap();
-        assert_eq!(end.target, "demo/shop");
-        let message = outcome(&end).unwrap_err().to_string();
-        assert!(
-            message.starts_with("error: create-cluster of demo/shop failed: "),
-            "{message}"
         );
     }
 
