@@ -28,7 +28,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey};
+use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey, World};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::error;
@@ -182,9 +182,13 @@ impl Admitted {
         // The tenant is checked before the role, so that the response is the same for tenants that the caller may not see.
         let authorized = tenant.and_then(|tenant| self.request.permit(&self.key).map(|()| tenant));
         if !self.request.is_change {
-            let call = self.call(authorized?, input.await?, view);
-            // Long polls have a limit of their own.
-            let limited = self.key.tenant.filter(|_| call.get("wait").is_none());
+            let mut call = self.call(authorized?, input.await?, view);
+            // Long polls have a limit of their own, and get no world: each could keep another old copy of it for a minute.
+            let is_long_poll = call.get("wait").is_some();
+            if is_long_poll {
+                call.view.world = World::default();
+            }
+            let limited = self.key.tenant.filter(|_| !is_long_poll);
             let _running = self.service.running_permit(limited).await?;
             return (self.request.run)(&call).await;
         }
@@ -195,6 +199,8 @@ impl Admitted {
             origin,
             view.now,
         );
+        // Not kept while the input arrives, which the caller can delay.
+        drop(view);
         tokio::spawn(self.change(authorized, audit, input))
             .await
             .unwrap_or_else(|error| {

@@ -72,7 +72,7 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
             operation = find(call).await?;
         }
     }
-    Answer::ok(&show::operation(&call.view, &operation))
+    Answer::ok(&show::operation(&call.service.view().await?, &operation))
 }
 
 pub(crate) const CANCEL: Request = Request {

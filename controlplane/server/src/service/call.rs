@@ -21,7 +21,7 @@ pub(crate) struct Call {
     /// Tenant that the request names, which the caller may see.
     pub(crate) tenant: Option<Tenant>,
     pub(crate) input: Input,
-    /// View from the start of the request. Plans get a newer one.
+    /// View from the start of the request. Plans get a newer one. Its world is empty for a long poll.
     pub(crate) view: View,
 }
 

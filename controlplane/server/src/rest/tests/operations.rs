@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
 use serde_json::json;
 
 use tenure_control_model::{Role, Write};
@@ -202,5 +204,35 @@ async fn a_deletion_that_has_ended_without_its_result_is_started_again() {
         assert_eq!(platform.delete(SHOP).await.status, 202);
         assert_eq!(platform.world().await.operations.len(), 1);
         platform.finish().await;
+    }
+}
+
+/// A table that nobody else holds is changed in place, so its address stays.
+#[tokio::test]
+async fn requests_that_wait_keep_no_old_copy_of_the_world() {
+    let platform = TestPlatform::new().await;
+    let (shop, _) = platform.shop().await;
+    let begun = platform.post(VERIFY, &json!({})).await;
+    let path = format!("/v1/operations/{}?wait=60s", begun.body["id"].as_str().unwrap());
+    let (asked, is_asked) = tokio::sync::oneshot::channel();
+    let body = futures::stream::once(async {
+        asked.send(()).unwrap();
+        std::future::pending::<std::io::Result<Vec<u8>>>().await
+    });
+    let slow = Request::post("/v1/tenants").header("authorization", format!("Bearer {}", platform.owner));
+    let slow = slow.body(Body::from_stream(body)).unwrap();
+    let addresses = async {
+        is_asked.await.unwrap();
+        while platform.waiting() == 0 {
+            tokio::task::yield_now().await;
+        }
+        let before = platform.world().await.clusters.as_ptr();
+        platform.put(Write::cluster(shop)).await;
+        (before, platform.world().await.clusters.as_ptr())
+    };
+    tokio::select! {
+        reply = platform.get(&path) => panic!("{}", reply.text),
+        reply = platform.raw(slow) => panic!("{}", reply.text),
+        (before, after) = addresses => assert_eq!(before, after),
     }
 }
