@@ -14,6 +14,8 @@ use crate::{Problem, WASM};
 
 pub mod calls;
 mod target;
+
+pub use self::target::percent_encoded;
 #[cfg(test)]
 mod tests;
 

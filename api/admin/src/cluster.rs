@@ -1,5 +1,6 @@
 //! Clusters and their shards: `/v1/tenants/{tenant}/clusters`
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,12 @@ pub struct Cluster {
     pub conditions: Vec<Condition>,
     /// Requested configuration.
     pub spec: ClusterSpec,
+    /// Labels, which have no effect.
+    #[serde(default)]
+    pub tags: BTreeMap<String, String>,
+    /// Whether requests to delete the cluster are refused.
+    #[serde(default)]
+    pub deletion_protection: bool,
     /// URL for clients, such as `rediss://redis.example.com:20000/0`, or `redis://…` without TLS. It leads to the primary, whichever node that
     /// is. Add the user and the password if your client takes them from the URL. Absent if the cluster has no such address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,6 +42,9 @@ pub struct Cluster {
     pub endpoints: Vec<String>,
     /// Names of the users that can log in.
     pub users: Vec<String>,
+    /// Whether a rotation of the password has begun and is not finished, so that two passwords work.
+    #[serde(default)]
+    pub password_rotation: bool,
     /// Attached plugins, ordered by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plugins: Vec<ClusterPlugin>,
@@ -114,8 +124,8 @@ pub enum ConditionStatus {
     Unknown,
 }
 
-/// Request body of `POST /v1/tenants/{tenant}/clusters`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// Request body of `POST /v1/tenants/{tenant}/clusters`, and of `PUT` of a cluster.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateCluster {
     /// Name of the cluster, unique within the tenant: 1 to 63 lowercase letters, digits and hyphens. Must start with a letter and must not
@@ -164,6 +174,13 @@ pub struct CreateCluster {
     #[schema(minimum = 1_048_576)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_bytes_max: Option<u64>,
+    /// Labels, such as `{"team": "checkout"}`: at most 50. A key has 1 to 63 letters, digits and `-_./:`, and a value at most 255 bytes
+    /// without control characters. Default none, also for a restored cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tags: Option<BTreeMap<String, String>>,
+    /// Whether requests to delete the cluster are refused. Default false, also for a restored cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
     /// Initial data. Default: the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
@@ -181,12 +198,98 @@ impl fmt::Debug for CreateCluster {
     }
 }
 
+/// Request body of `PATCH` of a cluster. Settings that are absent stay as they are. `CreateCluster` has their rules.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateCluster {
+    /// Kind of Redis server that clients see. Several shards need `cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ClusterMode>,
+    /// Number of replicas of each shard, in addition to its primary. The primary is never removed.
+    #[schema(minimum = 0, maximum = 5)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
+    /// Memory limit for the keys of each shard, in bytes. Less than a shard uses needs an `allkeys-` policy, which evicts the rest.
+    #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    /// Maximum size of a request, and of a value, in bytes. If absent, it is lowered as far as less memory requires.
+    #[schema(minimum = 1_048_576, maximum = 536_870_912)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request_bytes_max: Option<u64>,
+    /// Eviction policy. It replaces a plugin that is the policy now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction_policy: Option<String>,
+    /// Length of the restore window in seconds. A shorter window removes the older moments for good.
+    #[schema(minimum = 0, maximum = 3_024_000)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_window_seconds: Option<u64>,
+    /// Maximum size of the archive of each shard, in bytes.
+    #[schema(minimum = 1_048_576)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_bytes_max: Option<u64>,
+    /// Labels to set. `null` removes one, and others stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tags: Option<BTreeMap<String, Option<String>>>,
+    /// Whether requests to delete the cluster are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
+}
+
+/// Request body of `POST …/clusters/{cluster}/password`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangePassword {
+    /// Change of the user `default`.
+    pub action: PasswordAction,
+    /// New password, for `rotate` and `replace`: 16 to 128 printable ASCII characters without spaces. Only its hash is stored.
+    #[schema(pattern = "^[!-~]{16,128}$")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+}
+
+impl fmt::Debug for ChangePassword {
+    /// Omits the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ChangePassword({:?})", self.action)
+    }
+}
+
+/// Change of a password. `rotate` adds a new one, so that both work. Then `finish` removes the old one, or `abort` the new one. After
+/// `replace` only the new one works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs, reason = "the text above is the one in the OpenAPI document")]
+pub enum PasswordAction {
+    Rotate,
+    Finish,
+    Abort,
+    Replace,
+}
+
+/// A deleted cluster that can be restored from its final snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeletedCluster {
+    /// Id that the cluster had.
+    pub id: String,
+    /// Name that the cluster had. Several deleted clusters may have the same.
+    pub name: String,
+    /// Settings that the cluster had.
+    pub spec: ClusterSpec,
+    /// Range of time from which the cluster can be restored. It ends with the deletion.
+    pub restorable: Restorable,
+    /// Total size of its files in the object store, in bytes.
+    pub stored_bytes: u64,
+    /// Time when the files are removed.
+    pub expires_at: String,
+}
+
 /// Response to a request that creates or changes a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterChange {
     /// The cluster after the change. With `?dry_run=true`, the cluster as it would be.
     pub cluster: Cluster,
-    /// Operation that carries out the change. Absent with `?dry_run=true`.
+    /// Operation that carries out the change. Absent with `?dry_run=true`, and if there is nothing to wait for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
     /// Shards with the placement of their replicas. With `?dry_run=true`, the planned placement.

@@ -25,10 +25,10 @@ mod record;
 mod snapshot;
 mod tenant;
 
-pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls};
+pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, percent_encoded};
 pub use cluster::{
-    Cluster, ClusterChange, ClusterState, Condition, ConditionStatus, ConditionType, CreateCluster, Failover, Loading,
-    Replica, ReplicaRole, Shard,
+    ChangePassword, Cluster, ClusterChange, ClusterState, Condition, ConditionStatus, ConditionType, CreateCluster,
+    DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Shard, UpdateCluster,
 };
 pub use discovery::ScrapeTarget;
 pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, WhoAmI};

@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 pub struct Operation {
     /// Id, such as `op_0192…`.
     pub id: String,
-    /// Kind of operation in kebab-case, `create-cluster`, `delete-cluster`, `failover`, `verify-log`, `create-snapshots`, `attach-plugin`
-    /// or `detach-plugin`.
+    /// Kind of operation in kebab-case, `create-cluster`, `update-cluster`, `change-password`, `delete-cluster`,
+    /// `failover`, `verify-log`, `create-snapshots`, `attach-plugin` or `detach-plugin`.
     pub kind: String,
     /// Current state.
     pub state: OperationState,

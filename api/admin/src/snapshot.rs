@@ -38,7 +38,8 @@ pub struct Restorable {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Restore {
-    /// Name of a cluster of the same tenant. The new cluster gets the same number of shards.
+    /// Name or id of a cluster of the same tenant, which may have been deleted. A name stands for the newest cluster that has or had it.
+    /// The new cluster gets the same number of shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// Moment to restore, in RFC 3339 format. Default: now. Only with `cluster`.
@@ -51,6 +52,9 @@ pub struct Restore {
     /// Only with `cluster`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lsns: Option<BTreeMap<String, u64>>,
+    /// Whether the new cluster runs the plugins that the other one has now. Default true. Only with `cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugins: Option<bool>,
     /// Name of an RDB file of Redis or Valkey that was put into the object store, below `imports/<tenant>/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb_file: Option<String>,

@@ -85,6 +85,12 @@ impl ClusterSpec {
         (memory_bytes / 8).clamp(of_small, Self::REQUEST_BYTES_MAX)
     }
 
+    /// Returns the highest `request_bytes_max` that a tenant may choose for a shard with this memory. A write is in memory up to four times on
+    /// its way to the log, and a node reserves nothing for that.
+    pub fn request_bytes_highest(memory_bytes: u64) -> u64 {
+        (memory_bytes / 4).max(64 << 20).min(memory_bytes)
+    }
+
     /// Returns the limit for each kind of memory that one transaction or script takes, in bytes: its queued commands, its writes and messages
     /// beyond those, its undo data beyond the data itself, and the values of Lua. The last quarter of the connections' memory is for the request
     /// that is being read, and for other clients.
@@ -102,10 +108,13 @@ impl ClusterSpec {
     /// Multiple of a shard's memory that its archive may have by default.
     pub const ARCHIVE_FACTOR: u64 = 100;
 
+    /// Memory by which the keys of a shard may stay above their limit, in bytes.
+    pub const MARGIN_BYTES: u64 = 16 << 20;
+
     /// Returns the memory that a node reserves for a replica, in bytes. Its keys may stay above their limit by a margin of up to 16 MiB,
     /// and its statistics and buffers take up to 2 MiB. From 256 MiB on that is so little that the node's spare memory covers it.
     pub fn reserved_bytes(&self) -> u64 {
-        let overhead = self.memory_bytes.min(16 << 20) + (2 << 20);
+        let overhead = self.memory_bytes.min(Self::MARGIN_BYTES) + (2 << 20);
         let with_overhead = self.memory_bytes.saturating_add(overhead);
         with_overhead.min(256 << 20).max(self.memory_bytes)
     }

@@ -101,6 +101,9 @@ pub struct Report {
     /// Attached plugins, one entry for each plugin of each cluster.
     #[prost(message, repeated, tag = "4")]
     pub plugins: ::prost::alloc::vec::Vec<PluginReport>,
+    /// Generation that the node has applied, except for the refusals. Absent: the stored one.
+    #[prost(uint64, optional, tag = "5")]
+    pub applied_generation: ::core::option::Option<u64>,
 }
 /// State of a plugin that is attached to a cluster on the node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -412,6 +415,9 @@ pub struct SnapshotterReport {
     /// Empty if there is no endpoint.
     #[prost(string, tag = "6")]
     pub metrics: ::prost::alloc::string::String,
+    /// Memory for the data of shards, in bytes. A larger shard gets no snapshot. 0 if unknown.
+    #[prost(uint64, tag = "7")]
+    pub memory_bytes: u64,
 }
 /// Contents of the object store for one stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,12 +1,14 @@
 //! Clusters, their shards, and the placement of replicas.
 
+use std::collections::BTreeMap;
 use std::fmt;
 // `core::net` has addresses but no sockets (ARCHITECTURE.md, "Pure packages").
 use core::net::SocketAddr;
 
+use serde::{Deserialize, Serialize};
 use tenure_types::{ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime};
 
-use crate::{ClusterId, Name, Revision, ShardId, TenantKey};
+use crate::{ClusterId, Name, Revision, ShardId, TenantKey, Write};
 
 /// Desired state of a tenant's cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +23,12 @@ pub struct Cluster {
     pub state: ClusterState,
     /// Requested configuration.
     pub spec: ClusterSpec,
+    /// Labels of the tenant, which have no effect.
+    pub tags: BTreeMap<String, String>,
+    /// Whether requests to delete the cluster are refused.
+    pub is_protected: bool,
+    /// Beginning of the restore window when it was last changed. A longer window doesn't bring earlier moments back.
+    pub window_from: Option<WallTime>,
     /// Seed for hashing keys. Only sent to data nodes.
     pub seed: u64,
     /// Users that can log in.
@@ -124,7 +132,7 @@ pub enum Origin {
 }
 
 /// Range of hash slots; both ends are included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotRange {
     /// First slot.
     pub first: u16,
@@ -149,6 +157,17 @@ pub struct Replica {
     pub since: WallTime,
     /// Revision of the row.
     pub revision: Revision,
+}
+
+impl Replica {
+    /// Returns the write that orders its node to remove the replica.
+    pub fn removed(&self, now: WallTime) -> Write {
+        Write::replica(Self {
+            state: ReplicaState::Leaving,
+            since: now,
+            ..self.clone()
+        })
+    }
 }
 
 /// Desired state of a replica.

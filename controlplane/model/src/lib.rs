@@ -12,6 +12,7 @@ mod access;
 mod apply;
 mod change;
 mod cluster;
+mod deleted;
 mod failover;
 mod gateway;
 mod id;
@@ -31,6 +32,7 @@ mod world;
 pub use access::{ApiKey, Role};
 pub use change::{Change, Expect, Write};
 pub use cluster::{Beginning, Certificate, Cluster, ClusterState, Origin, Replica, ReplicaState, Shard, SlotRange};
+pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
 pub use gateway::{Gateway, SharedPort, free_client_port};
 pub use id::{ApiKeyId, AuditId, ClusterId, EventId, FailoverId, OperationId, PluginId, ShardId, TenantKey};
@@ -40,7 +42,8 @@ pub use node::{
 };
 pub use operation::{Lock, Operation, OperationError, OperationState, Step, StepState};
 pub use placement::{
-    Inventory, NoCapacity, NodeMemory, Placed, PlacementRequest, largest_shard, place, replacement, slots_of, spread,
+    Inventory, Members, NoCapacity, NodeMemory, Placed, PlacementRequest, complete, largest_shard, place, replacement,
+    size, slots_of, spread,
 };
 pub use plugin::{
     Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginVersion,

@@ -76,6 +76,8 @@ pub struct NodeReport {
     pub at: WallTime,
     /// Generation of the newest desired state that the node has stored on its disk; 0 before the first.
     pub generation: u64,
+    /// Generation that the node has applied, except for `refusals`.
+    pub applied_generation: u64,
     /// All replicas that the node hosts.
     pub replicas: Table<ReplicaSeen>,
     /// Parts of the desired state that the node could not apply.
@@ -107,7 +109,7 @@ pub struct ReplicaSeen {
     pub clients: u64,
     /// Time when keys of different slots last met in one command or transaction; `None` if they have not since the replica was created.
     pub slots_crossed_at: Option<WallTime>,
-    /// Time when writes on this replica last made a snapshot due, because replaying them would take long. `None` if they never did.
+    /// Time when this replica last made a snapshot due: replaying its writes would take long, or its memory limit was lowered.
     pub snapshot_due_at: Option<WallTime>,
 }
 
@@ -256,6 +258,7 @@ mod tests {
             replicas: Default::default(),
             refusals: vec![refusal(None), refusal(Some("ratelimit"))],
             plugins: Default::default(),
+            applied_generation: 1,
         };
         let attachment = Attachment {
             cluster: ClusterId::new(1),

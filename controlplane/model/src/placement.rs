@@ -24,14 +24,14 @@ mod slots;
 
 use core::net::SocketAddr;
 
-use tenure_types::NodeId;
+use tenure_types::{NodeId, WallTime};
 
-use crate::{Cluster, ClusterId, TenantKey};
+use crate::{Cluster, ClusterId, Expect, Replica, ReplicaState, Revision, ShardId, TenantKey, Write};
 
 use choice::{Order, Plan, Rank};
 pub use groups::spread;
 pub use inventory::{Inventory, NodeMemory};
-pub use no_capacity::NoCapacity;
+pub use no_capacity::{NoCapacity, size};
 pub use slots::slots_of;
 
 /// Request to place a cluster or a member of it.
@@ -84,11 +84,57 @@ pub struct Placed {
     pub why: String,
 }
 
+impl Placed {
+    /// Returns the write that adds this member to a shard.
+    pub fn added(self, shard: ShardId, now: WallTime) -> Write {
+        let replica = Replica {
+            shard,
+            node: self.node,
+            address: self.address,
+            state: ReplicaState::Wanted,
+            why: self.why,
+            since: now,
+            revision: Revision::FIRST,
+        };
+        Write::PutReplica(replica, Expect::Absent)
+    }
+}
+
 /// Places a new cluster. Returns the members of each shard, the primary first.
 pub fn place(inventory: &Inventory, request: &PlacementRequest) -> Result<Vec<Vec<Placed>>, NoCapacity> {
     place_by(inventory, request, Order::Even)
         .or_else(|_| place_by(inventory, request, Order::MostCapacity))
         .map_err(|no_capacity| with_shared_zones_checked(no_capacity, inventory, request))
+}
+
+/// Nodes on which an existing shard can get no further member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Members {
+    /// Nodes that have a member.
+    pub existing: Vec<NodeId>,
+    /// Nodes that the shard is leaving.
+    pub excluded: Vec<NodeId>,
+}
+
+/// Places the members that the shards of an existing cluster lack. Returns the new members of each shard.
+pub fn complete(
+    inventory: &Inventory,
+    request: &PlacementRequest,
+    shards: &[Members],
+) -> Result<Vec<Vec<Placed>>, NoCapacity> {
+    let complete_by = |order| {
+        let mut plan = Plan::new(inventory, request);
+        let shard = |(number, Members { existing, excluded }): (u16, &Members)| {
+            plan.begin_shard(request.members(), existing, excluded);
+            let member = |_| {
+                let taken = plan.choose(Rank::Replica, order).and_then(|chosen| plan.take(chosen));
+                Ok(taken.ok_or_else(|| plan.no_capacity(Some(number)))?.1)
+            };
+            (existing.len()..request.members()).map(member).collect()
+        };
+        (1..).zip(shards).map(shard).collect::<Result<_, NoCapacity>>()
+    };
+    complete_by(Order::Even).or_else(|_| complete_by(Order::MostCapacity))
 }
 
 /// Places one more member of a shard that has members on the nodes `existing`. Never chooses a node of `excluded`: the one that was lost,

@@ -1,14 +1,14 @@
 //! Quotas of a tenant. They bound everything that a tenant has once for each cluster, shard or replica.
-//! A cluster counts until its row is deleted. A lower quota takes no cluster away: it only refuses new ones.
+//! A cluster counts until its row is deleted. A lower quota takes no cluster away: it only refuses growth.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, StreamId};
 
-use crate::{Tenant, World};
+use crate::{Cluster, Tenant, World};
 
-/// Quota that a new cluster would exceed.
+/// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the tenant has {used} {unit}, and the cluster needs {needed} more, but its quota {name} is {quota}: delete a cluster, or ask \
@@ -25,13 +25,18 @@ pub struct QuotaExceeded {
     needed: u64,
 }
 
-/// Checks that a tenant may have a further cluster with these settings.
-pub fn check_quotas(world: &World, tenant: &Tenant, new: &ClusterSpec) -> Result<(), QuotaExceeded> {
+/// Checks that a tenant may have a cluster with the settings `new`: a further one, or in place of one with the settings `old`.
+pub fn check_quotas(
+    world: &World,
+    tenant: &Tenant,
+    new: &ClusterSpec,
+    old: Option<&ClusterSpec>,
+) -> Result<(), QuotaExceeded> {
     let own = || world.clusters_of(tenant.id);
-    let check = |name, option, unit, quota: u64, of: fn(&ClusterSpec) -> u64| {
-        let used = own().map(|cluster| of(&cluster.spec)).fold(0, u64::saturating_add);
-        let needed = of(new);
-        if used.saturating_add(needed) <= quota {
+    let check = |name, option, unit, quota: u64, of: fn(&ClusterSpec) -> u64, excess| {
+        let used = own().map(|cluster| of(&cluster.spec)).fold(excess, u64::saturating_add);
+        let needed = of(new).saturating_sub(old.map_or(0, of));
+        if needed == 0 || used.saturating_add(needed) <= quota {
             return Ok(());
         }
         Err(QuotaExceeded {
@@ -50,6 +55,7 @@ pub fn check_quotas(world: &World, tenant: &Tenant, new: &ClusterSpec) -> Result
         "primaries and replicas",
         replicas_max,
         members,
+        0,
     )?;
     check(
         "memory_bytes_max",
@@ -57,7 +63,17 @@ pub fn check_quotas(world: &World, tenant: &Tenant, new: &ClusterSpec) -> Result
         "bytes of memory",
         bytes_max,
         reserved_bytes,
+        own()
+            .map(|cluster| excess_bytes(world, cluster))
+            .fold(0, u64::saturating_add),
     )
+}
+
+fn excess_bytes(world: &World, cluster: &Cluster) -> u64 {
+    let shards = world.shards_of(cluster.id);
+    let members = shards.flat_map(|shard| world.members_of(shard.id).map(move |replica| (shard, replica.node)));
+    let excesses = members.map(|(shard, node)| world.excess_bytes(cluster, shard, node));
+    excesses.fold(0, u64::saturating_add)
 }
 
 fn members(spec: &ClusterSpec) -> u64 {

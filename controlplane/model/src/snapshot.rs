@@ -3,7 +3,10 @@
 
 use core::net::{IpAddr, SocketAddr};
 
+use serde::{Deserialize, Serialize};
 use tenure_types::{Lsn, NodeId, StreamId, TenantId, WallTime};
+
+use crate::FinalSnapshot;
 
 /// Snapshot of a shard: a verified RDB file in the object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +86,7 @@ pub struct SavedPoint {
 }
 
 /// Range of time; both ends are included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moments {
     /// First moment.
     pub from: WallTime,
@@ -121,6 +124,8 @@ pub struct Snapshotter {
     /// Address of the metrics endpoint for Prometheus. An unspecified IP stands for the address at which others reach the process. `None`
     /// if there is no endpoint.
     pub metrics: Option<SocketAddr>,
+    /// Memory for the data of shards, in bytes; `None` if unknown. A larger shard gets no snapshot.
+    pub memory_bytes: Option<u64>,
     /// Time of the last call.
     pub seen_at: WallTime,
 }
@@ -140,6 +145,8 @@ pub struct Removal {
     pub keep_until: WallTime,
     /// Total size of the files.
     pub stored_bytes: u64,
+    /// Snapshot with all data of the shard; `None` if the cluster was deleted without one.
+    pub final_snapshot: Option<FinalSnapshot>,
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tenure_types::{Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
+use tenure_types::{ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 
 use crate::table::Index::{First, Second, Third};
 use crate::{
@@ -133,6 +133,12 @@ impl World {
         self.attachments.select(First, |attachment| attachment.cluster, cluster)
     }
 
+    /// Returns the names and versions of the plugins that are attached to a cluster.
+    pub fn plugins_of(&self, cluster: ClusterId) -> Vec<(String, String)> {
+        let plugin = |attachment: &Attachment| (attachment.name.clone(), attachment.version.to_string());
+        self.attachments_of(cluster).map(plugin).collect()
+    }
+
     /// Returns the cluster's attachment of the plugin with this name.
     pub fn attachment(&self, cluster: ClusterId, name: &str) -> Option<&Attachment> {
         self.attachments_of(cluster).find(|attachment| attachment.name == name)
@@ -152,6 +158,13 @@ impl World {
     /// Returns the last report of a node, however old it is.
     pub fn last_report(&self, node: NodeId) -> Option<&NodeReport> {
         self.reports.select(First, |report| report.node, node).next()
+    }
+
+    /// Returns the memory that the keys of a replica take beyond its reservation, in bytes. That happens after its limit was lowered.
+    pub fn excess_bytes(&self, cluster: &Cluster, shard: &Shard, node: NodeId) -> u64 {
+        let seen = self.last_report(node).and_then(|report| report.replica(shard.stream));
+        let allowed = cluster.spec.reserved_bytes().saturating_add(ClusterSpec::MARGIN_BYTES);
+        seen.map_or(0, |seen| seen.memory_bytes.saturating_sub(allowed))
     }
 
     /// Returns the operation with this id, unless it has ended.

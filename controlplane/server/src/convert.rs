@@ -119,6 +119,7 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         node,
         at,
         generation: report.generation,
+        applied_generation: report.applied_generation.unwrap_or(report.generation),
         replicas: report.replicas.into_iter().map(replica).collect::<Result<_, _>>()?,
         refusals: report.refusals.into_iter().map(refusal).collect(),
         plugins: report.plugins.into_iter().map(plugin).collect::<Result<_, _>>()?,

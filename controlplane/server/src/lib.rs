@@ -28,6 +28,7 @@ mod rest;
 mod run;
 mod service;
 mod sessions;
+mod settings;
 mod shared;
 mod show;
 mod snapshots;

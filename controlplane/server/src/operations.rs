@@ -1,21 +1,26 @@
 //! Operations, one file each: the request that starts it, and the workflow that carries it out.
 
+pub(crate) mod change_password;
 pub(crate) mod create_cluster;
 pub(crate) mod create_snapshots;
 pub(crate) mod delete_cluster;
 pub(crate) mod failover;
 pub(crate) mod plugins;
+pub(crate) mod update_cluster;
 pub(crate) mod verify_log;
+mod waits;
 
 use crate::workflow::Kind;
 
 /// Workflows of all operations.
 pub(crate) const WORKFLOWS: &[Kind] = &[
+    Kind::of::<change_password::ChangePassword>(),
     Kind::of::<create_cluster::CreateCluster>(),
     Kind::of::<create_snapshots::CreateSnapshots>(),
     Kind::of::<delete_cluster::DeleteCluster>(),
     Kind::of::<failover::Failover>(),
     Kind::of::<plugins::AttachPlugin>(),
     Kind::of::<plugins::DetachPlugin>(),
+    Kind::of::<update_cluster::UpdateCluster>(),
     Kind::of::<verify_log::VerifyLog>(),
 ];

@@ -13,7 +13,7 @@ mod snapshot;
 mod tenant;
 mod text;
 
-pub(crate) use cluster::cluster;
+pub(crate) use cluster::{cluster, deleted_cluster};
 pub(crate) use conditions::conditions;
 pub(crate) use key::{api_key, role};
 pub(crate) use lease::{lease, log_groups};

@@ -11,12 +11,14 @@ mod window;
 
 use std::time::Duration;
 
-use tenure_control_model::{Shard, Snapshotter, World};
+use tenure_control_model::{ClusterId, Shard, Snapshotter, World};
 use tenure_types::WallTime;
 
 pub(crate) use self::exchange::Exchanges;
 pub(crate) use self::freshness::{Freshness, Stale, freshness};
-pub(crate) use self::window::short_window;
+#[cfg(test)]
+pub(crate) use self::orders::orders;
+pub(crate) use self::window::{first_moment, short_window, window_from};
 use crate::observed::is_recent;
 
 /// Time without a report after which a snapshotter is replaced by another one. They report about once a second.
@@ -71,6 +73,24 @@ pub(crate) fn idle(world: &World, now: WallTime) -> Option<Idle> {
         }
     }
     Some(reason)
+}
+
+/// Returns the earliest start time of snapshots that have all writes to a cluster up to now. Snapshots have times of the snapshotter's
+/// clock. If that is ahead, existing ones would seem to be newer.
+pub(crate) fn next_begin(world: &World, cluster: ClusterId, now: WallTime) -> WallTime {
+    let newest = world
+        .shards_of(cluster)
+        .filter_map(|shard| world.saved_of(shard.stream)?.newest);
+    let after = newest.map(|newest| WallTime::from_unix_millis(newest.begun_at.as_unix_millis().saturating_add(1)));
+    after.fold(now, WallTime::max)
+}
+
+/// Returns the shards of a cluster without a snapshot that was begun at this time or later.
+pub(crate) fn lacking(world: &World, cluster: ClusterId, from: WallTime) -> impl Iterator<Item = &Shard> + Clone {
+    world.shards_of(cluster).filter(move |shard| {
+        let newest = world.saved_of(shard.stream).and_then(|saved| saved.newest);
+        newest.is_none_or(|newest| newest.begun_at < from)
+    })
 }
 
 /// Returns the failure of a shard's snapshots, if a retry would not help.

@@ -111,6 +111,9 @@ pub(crate) fn world() -> World {
             slots_crossed_at: None,
             created_at: before(1_000_000),
             revision: Revision::FIRST,
+            is_protected: false,
+            tags: Default::default(),
+            window_from: None,
         }]
         .into(),
         shards: vec![shard(1, 1), shard(2, 2)].into(),
@@ -141,6 +144,7 @@ pub(crate) fn snapshotter(id: u64) -> Snapshotter {
         host: None,
         metrics: None,
         seen_at: before(200),
+        memory_bytes: None,
     }
 }
 
@@ -168,6 +172,7 @@ pub(crate) fn removal(number: u32) -> Removal {
         shard: "0001".to_owned(),
         keep_until: before(1000),
         stored_bytes: 70,
+        final_snapshot: None,
     }
 }
 
@@ -301,6 +306,7 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         replicas: replicas.into(),
         refusals: Vec::new(),
         plugins: Default::default(),
+        applied_generation: 7,
     }
 }
 

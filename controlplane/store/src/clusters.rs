@@ -20,6 +20,9 @@ SELECT
     certificate_key_pem,
     certificate_not_after,
     created_at,
+    tags,
+    is_protected,
+    window_from,
     port,
     slots_crossed_at,
     revision
@@ -39,11 +42,14 @@ INSERT INTO clusters (
     certificate_key_pem,
     certificate_not_after,
     created_at,
+    tags,
+    is_protected,
+    window_from,
     port,
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -59,8 +65,11 @@ SET
     certificate_key_pem = $9,
     certificate_not_after = $10,
     created_at = $11,
+    tags = $12,
+    is_protected = $13,
+    window_from = $14,
     revision = revision + 1
-WHERE id = $1 AND revision = $12";
+WHERE id = $1 AND revision = $15";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -132,6 +141,9 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         certificate.map(|certificate| certificate.key_pem.as_str()),
         certificate.map(|certificate| certificate.not_after),
         cluster.created_at,
+        cluster.tags.clone(),
+        cluster.is_protected,
+        cluster.window_from,
     ]
 }
 
@@ -143,6 +155,9 @@ fn cluster(row: &Row) -> Result<Cluster, SqlError> {
         name: row.get("name")?,
         state: row.get("state")?,
         spec: row.get("spec")?,
+        tags: row.get("tags")?,
+        is_protected: row.get("is_protected")?,
+        window_from: row.get("window_from")?,
         seed: row.get("seed")?,
         users,
         certificate: certificate(row)?,

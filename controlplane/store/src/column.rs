@@ -241,7 +241,7 @@ macro_rules! as_json {
     )+};
 }
 
-as_json!(ClusterSpec, TenantSpec);
+as_json!(ClusterSpec, TenantSpec, tenure_control_model::FinalSnapshot, std::collections::BTreeMap<String, String>);
 
 /// Format of stored lists. A change of the items that is incompatible with stored ones needs the next number.
 const FORMAT: u32 = 1;

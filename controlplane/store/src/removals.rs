@@ -13,7 +13,8 @@ SELECT
     cluster,
     shard,
     keep_until,
-    stored_bytes
+    stored_bytes,
+    final_snapshot
 FROM removals";
 
 const INSERT: &str = "
@@ -23,9 +24,10 @@ INSERT INTO removals (
     cluster,
     shard,
     keep_until,
-    stored_bytes
+    stored_bytes,
+    final_snapshot
 )
-VALUES ($1, $2, $3, $4, $5, $6)";
+VALUES ($1, $2, $3, $4, $5, $6, $7)";
 
 const DELETE: &str = "
 DELETE FROM removals
@@ -46,6 +48,7 @@ pub(crate) async fn add(sql: &mut dyn Transaction, removal: &Removal) -> Result<
         removal.shard.as_str(),
         removal.keep_until,
         removal.stored_bytes,
+        removal.final_snapshot.clone(),
     ];
     put_one(sql.change(INSERT, values).await, || {
         format!("removal of {}", removal.stream)
@@ -66,5 +69,6 @@ fn removal(row: &Row) -> Result<Removal, SqlError> {
         shard: row.get("shard")?,
         keep_until: row.get("keep_until")?,
         stored_bytes: row.get("stored_bytes")?,
+        final_snapshot: row.get("final_snapshot")?,
     })
 }

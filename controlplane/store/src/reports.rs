@@ -13,6 +13,7 @@ SELECT
     node,
     at,
     generation,
+    applied_generation,
     replicas,
     refusals,
     plugins
@@ -23,15 +24,17 @@ INSERT INTO node_reports (
     node,
     at,
     generation,
+    applied_generation,
     replicas,
     refusals,
     plugins
 )
-VALUES ($1, $2, $3, $4, $5, $6)
+VALUES ($1, $2, $3, $4, $5, $6, $7)
 ON CONFLICT (node) DO UPDATE
 SET
     at = excluded.at,
     generation = excluded.generation,
+    applied_generation = excluded.applied_generation,
     replicas = excluded.replicas,
     refusals = excluded.refusals,
     plugins = excluded.plugins";
@@ -48,6 +51,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, report: &NodeReport) -> Resul
         report.node,
         report.at,
         report.generation,
+        report.applied_generation,
         List(report.replicas.iter().map(StoredReplica::of).collect()),
         List(report.refusals.iter().map(StoredRefusal::of).collect()),
         List(report.plugins.iter().map(StoredPlugin::of).collect()),
@@ -64,6 +68,7 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
         node: row.get("node")?,
         at: row.get("at")?,
         generation: row.get("generation")?,
+        applied_generation: row.get("applied_generation")?,
         replicas: replicas.ok_or_else(|| SqlError::invalid("replicas"))?,
         refusals: refusals.into_iter().map(StoredRefusal::refusal).collect(),
         plugins: plugins.into_iter().map(StoredPlugin::plugin).collect(),

@@ -14,6 +14,7 @@ SELECT
     store,
     host,
     metrics,
+    memory_bytes,
     seen_at
 FROM snapshotters";
 
@@ -25,9 +26,10 @@ INSERT INTO snapshotters (
     store,
     host,
     metrics,
+    memory_bytes,
     seen_at
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
 ON CONFLICT (id) DO UPDATE
 SET
     process = excluded.process,
@@ -35,6 +37,7 @@ SET
     store = excluded.store,
     host = excluded.host,
     metrics = excluded.metrics,
+    memory_bytes = excluded.memory_bytes,
     seen_at = excluded.seen_at";
 
 const FORGET: &str = "
@@ -62,6 +65,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, snapshotter: &Snapshotter) ->
         snapshotter.store.as_deref(),
         snapshotter.host,
         snapshotter.metrics,
+        snapshotter.memory_bytes,
         snapshotter.seen_at,
     ];
     put_one(sql.change(PUT, values).await, || {
@@ -82,6 +86,7 @@ fn snapshotter(row: &Row) -> Result<Snapshotter, SqlError> {
         store: row.get("store")?,
         host: row.get("host")?,
         metrics: row.get("metrics")?,
+        memory_bytes: row.get("memory_bytes")?,
         seen_at: row.get("seen_at")?,
     })
 }

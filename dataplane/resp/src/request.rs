@@ -144,6 +144,11 @@ impl RequestParser {
         }
     }
 
+    /// Changes the limit of requests. It applies to the rest of an incomplete one, too.
+    pub fn set_request_bytes_max(&mut self, request_bytes_max: usize) {
+        self.request_bytes_max = request_bytes_max;
+    }
+
     /// Sets whether the client has logged in. Lower limits apply until then.
     pub fn set_authenticated(&mut self, authenticated: bool) {
         self.authenticated = authenticated;

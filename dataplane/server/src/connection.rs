@@ -329,6 +329,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.buffers.lend_output(self.output.bytes().buffer());
         self.routes.refresh(&self.replica);
+        let request_bytes_max = limit(self.routes.cluster().spec.request_bytes_max);
+        self.parser.set_request_bytes_max(request_bytes_max);
         let may_await_memory = match (self.stop, waits_since) {
             (Stop::AwaitsMemory { bytes }, Some(since)) => {
                 let may_wait = self.replica.clock().boot().elapsed_since(since) < MEMORY_TIMEOUT;

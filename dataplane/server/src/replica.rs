@@ -368,7 +368,9 @@ impl Replica {
     pub(crate) fn apply_limits(&self) {
         let spec = self.cluster().spec;
         let State { image, evictor, .. } = &mut *self.state.borrow_mut();
-        image.set_limits(Some(limit(spec.memory_bytes)), spec.eviction_policy);
+        // A lower limit doesn't apply to existing keys at once, or writes would fail until enough were evicted. `maintain` approaches it.
+        let current = image.options().memory_bytes_max.unwrap_or(usize::MAX);
+        self.limit_memory(image, current.min(image.memory_bytes()));
         image.set_request_bytes_max(limit(spec.request_bytes_max));
         self.frontend.apply_limits();
         let policy = self.plugins.eviction_policy();
@@ -384,6 +386,20 @@ impl Replica {
         if !is_same || image.guest() != kind {
             image.set_guest(kind);
         }
+    }
+
+    /// Sets the eviction policy, and lowers the memory limit of the image to `bytes`, but not below that of the cluster.
+    fn limit_memory(&self, image: &mut Image, bytes: usize) {
+        let spec = self.cluster().spec;
+        let wanted = limit(spec.memory_bytes);
+        if image.options().memory_bytes_max > Some(wanted) {
+            self.signals.notify_change();
+            if bytes <= wanted {
+                // Replicas that start would load the larger snapshot first, for which their nodes reserve no memory any more.
+                self.statistics.note_snapshot_due(self.clock().wall());
+            }
+        }
+        image.set_limits(Some(bytes.max(wanted)), spec.eviction_policy);
     }
 
     /// Returns the name of the eviction policy. Attached policies have the prefix `plugin:`.

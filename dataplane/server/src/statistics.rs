@@ -193,10 +193,15 @@ impl Statistics {
     pub(crate) fn snapshot_due_at(&self, memory_bytes: u64, now: WallTime) -> Option<WallTime> {
         let time_max = Duration::from_secs(memory_bytes / BYTES_PER_REPLAY_SECOND).max(REPLAY_TIME_MIN);
         if self.write_time.get() >= time_max {
-            self.write_time.take();
-            self.snapshot_due_at.set(Some(now));
+            self.note_snapshot_due(now);
         }
         self.snapshot_due_at.get()
+    }
+
+    /// Makes a snapshot due.
+    pub(crate) fn note_snapshot_due(&self, now: WallTime) {
+        self.write_time.take();
+        self.snapshot_due_at.set(Some(now));
     }
 
     /// Counts a call that ended after `took`, only in the statistics of its command.

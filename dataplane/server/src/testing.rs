@@ -65,6 +65,7 @@ pub(crate) fn cluster() -> ClusterLayout {
     let user = User {
         name: "default".to_owned(),
         password_sha256: None,
+        next_password_sha256: None,
     };
     ClusterLayout {
         name: "c".to_owned(),

@@ -64,6 +64,7 @@ impl Snapshotter {
             node: self.options.node.get(),
             process: self.options.process.get(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            memory_bytes: self.options.memory_bytes_max,
             streams: self.changes(),
             store: self.store_name(),
             metrics: self

@@ -26,6 +26,7 @@ impl From<OriginError> for Failure {
             | OriginError::NoFile { .. }
             | OriginError::Rdb { .. }
             | OriginError::ShardFull { .. }
+            | OriginError::Larger { .. }
             | OriginError::SnapshotterFull { .. } => true,
             OriginError::Source(error) => is_final(error),
             // The file may still be uploaded, and the snapshotter may be upgraded.

@@ -47,6 +47,14 @@ pub(crate) struct Order {
 }
 
 impl Order {
+    /// Returns the stream whose snapshots are loaded for the order.
+    pub(crate) fn loaded_stream(&self) -> StreamId {
+        match &self.origin {
+            Some(Origin::Moment(moment)) => moment.stream,
+            Some(Origin::RdbFile(_) | Origin::Unknown) | None => self.stream,
+        }
+    }
+
     /// Returns an upper bound of the memory that the order needs for the data of its shard. The ceiling of a shard is at most twice its
     /// memory limit.
     pub(crate) fn data_bytes_max(&self) -> u64 {

@@ -139,6 +139,14 @@ pub(crate) enum OriginError {
         /// Memory limit of the shard's keys.
         memory_bytes_max: u64,
     },
+    /// The other cluster had a higher memory limit at that moment.
+    #[error(
+        "the data of that moment takes {bytes} bytes, since the cluster had more memory then: create the new one with as much"
+    )]
+    Larger {
+        /// Memory of the keys.
+        bytes: u64,
+    },
     /// The keys need more memory than the snapshotter may use.
     #[error(
         "{file} cannot be imported: the data of shard {shard} needs more than the {memory_bytes_max} bytes that the snapshotter may use: \
@@ -208,6 +216,11 @@ impl Rounds {
             Origin::RdbFile(file) => self.import(file, order, begun_at).await?,
             Origin::Unknown => return Err(OriginError::Unknown),
         };
+        let bytes = data.image.memory_bytes() as u64;
+        if bytes > order.data_bytes_max() {
+            spawn_blocking(move || drop(data)).await?;
+            return Err(OriginError::Larger { bytes });
+        }
         let draft = Draft {
             stream,
             tenant: order.tenant,

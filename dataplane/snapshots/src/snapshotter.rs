@@ -418,11 +418,19 @@ impl Snapshotter {
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
         let due = orders.streams.values().filter_map(|order| {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
+            let task = self.due(order, state, boot, now)?;
+            // The work begins with a snapshot, which may be from before the memory limit was lowered.
+            let loaded = streams.get(&order.loaded_stream()).filter(|_| !order.remove);
+            let snapshots = loaded
+                .iter()
+                .flat_map(|state| &state.contents)
+                .flat_map(|contents| &contents.snapshots);
+            let sizes = snapshots.map(|snapshot| snapshot.manifest.memory_bytes);
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
-                task: self.due(order, state, boot, now)?,
-                memory_bytes: order.data_bytes_max(),
+                task,
+                memory_bytes: sizes.fold(order.data_bytes_max(), u64::max),
                 worked_at: state.worked_at,
             })
         });

@@ -79,6 +79,7 @@ pub(crate) fn place(
                     .password
                     .as_ref()
                     .map(|password| Sha256::digest(password).into()),
+                next_password_sha256: None,
             }],
             spec: options.spec,
             tls: server.map(|server| ServerCertificate {

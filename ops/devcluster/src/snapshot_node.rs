@@ -79,6 +79,8 @@ impl SnapshotNode {
         let config = Config {
             node: NODE.get(),
             after_bytes: options.after_bytes,
+            // Only the machine limits the size of shards.
+            memory_bytes: 1 << 40,
             log: log_section(&log.addresses()),
             tls,
             control: Control { addresses: [control] },
@@ -109,6 +111,7 @@ pub(crate) struct SnapshotsSection {
 struct Config {
     node: u64,
     after_bytes: Option<u64>,
+    memory_bytes: u64,
     log: BTreeMap<String, SocketAddr>,
     tls: CredentialFiles,
     control: Control,

@@ -17,3 +17,16 @@ pub(crate) mod plugin;
 pub(crate) mod snapshot;
 pub(crate) mod tenant;
 pub(crate) mod top;
+
+/// Value of an option that turns something on or off.
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+impl From<Switch> for bool {
+    fn from(switch: Switch) -> Self {
+        matches!(switch, Switch::On)
+    }
+}

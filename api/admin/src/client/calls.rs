@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::target::Target;
 use super::{Call, Method, Nothing};
 use crate::{
-    ApiKey, AttachPlugin, AuditEntry, Cluster, ClusterChange, CreateApiKey, CreateCluster, CreateTenant, Event,
-    Failover, Lease, List, LogGroups, NewApiKey, Node, Operation, Plugin, ScrapeTarget, Shard, Snapshot, Tenant,
-    UpdateTenant, WhoAmI,
+    ApiKey, AttachPlugin, AuditEntry, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
+    CreateTenant, DeletedCluster, Event, Failover, Lease, List, LogGroups, NewApiKey, Node, Operation, Plugin,
+    ScrapeTarget, Shard, Snapshot, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -17,6 +17,24 @@ pub struct Page {
     pub size: Option<u16>,
     /// [`List::next_page_token`] of the previous page. `None` for the first page.
     pub token: Option<String>,
+}
+
+/// Options of a change of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Update {
+    /// Whether to check the request and show its result only.
+    pub dry_run: bool,
+    /// Whether to switch to cluster mode although the application has used keys of different slots together.
+    pub force: bool,
+}
+
+/// Options of the deletion of a cluster. `None` stands for the default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Deletion {
+    /// Whether to make a final snapshot.
+    pub final_snapshot: Option<bool>,
+    /// Time for which it is kept, in seconds.
+    pub retain_seconds: Option<u64>,
 }
 
 /// Owner of API keys.
@@ -74,13 +92,22 @@ pub fn delete_tenant(tenant: &str) -> Call<Nothing> {
 #[must_use]
 pub fn create_cluster(tenant: &str, body: &CreateCluster, dry_run: bool) -> Call<ClusterChange> {
     let target = Target::path(&["tenants", tenant, "clusters"]);
-    post(target.with_some("dry_run", dry_run.then_some("true"))).with_body(body)
+    post(target.with_flag("dry_run", dry_run)).with_body(body)
 }
 
-/// `GET /v1/tenants/{tenant}/clusters`
+/// `GET /v1/tenants/{tenant}/clusters`. Optionally only clusters with a tag: `KEY`, or `KEY=VALUE`.
 #[must_use]
-pub fn list_clusters(tenant: &str, page: &Page) -> Call<List<Cluster>> {
-    list(Target::path(&["tenants", tenant, "clusters"]), page)
+pub fn list_clusters(tenant: &str, tag: Option<&str>, page: &Page) -> Call<List<Cluster>> {
+    list(
+        Target::path(&["tenants", tenant, "clusters"]).with_some("tag", tag),
+        page,
+    )
+}
+
+/// `GET /v1/tenants/{tenant}/deleted-clusters`
+#[must_use]
+pub fn list_deleted_clusters(tenant: &str, page: &Page) -> Call<List<DeletedCluster>> {
+    list(Target::path(&["tenants", tenant, "deleted-clusters"]), page)
 }
 
 /// `GET /v1/tenants/{tenant}/clusters/{cluster}`
@@ -89,10 +116,32 @@ pub fn get_cluster(tenant: &str, cluster: &str) -> Call<Cluster> {
     get(Target::path(&["tenants", tenant, "clusters", cluster]))
 }
 
+/// `PUT /v1/tenants/{tenant}/clusters/{cluster}`. Creates the cluster, or changes it to match.
+#[must_use]
+pub fn put_cluster(tenant: &str, body: &CreateCluster, options: Update) -> Call<ClusterChange> {
+    update(Method::Put, tenant, &body.name, options).with_body(body)
+}
+
+/// `PATCH /v1/tenants/{tenant}/clusters/{cluster}`
+#[must_use]
+pub fn update_cluster(tenant: &str, cluster: &str, body: &UpdateCluster, options: Update) -> Call<ClusterChange> {
+    update(Method::Patch, tenant, cluster, options).with_body(body)
+}
+
+/// `POST /v1/tenants/{tenant}/clusters/{cluster}/password`
+#[must_use]
+pub fn change_password(tenant: &str, cluster: &str, body: &ChangePassword) -> Call<ClusterChange> {
+    post(Target::path(&["tenants", tenant, "clusters", cluster, "password"])).with_body(body)
+}
+
 /// `DELETE /v1/tenants/{tenant}/clusters/{cluster}`
 #[must_use]
-pub fn delete_cluster(tenant: &str, cluster: &str) -> Call<ClusterChange> {
-    delete(Target::path(&["tenants", tenant, "clusters", cluster]))
+pub fn delete_cluster(tenant: &str, cluster: &str, options: Deletion) -> Call<ClusterChange> {
+    let snapshot = options.final_snapshot.map(|is_made| is_made.to_string());
+    let seconds = options.retain_seconds.map(|seconds| seconds.to_string());
+    let target =
+        Target::path(&["tenants", tenant, "clusters", cluster]).with_some("final_snapshot", snapshot.as_deref());
+    delete(target.with_some("retain_seconds", seconds.as_deref()))
 }
 
 /// `GET /v1/tenants/{tenant}/clusters/{cluster}/shards`
@@ -127,7 +176,7 @@ pub fn create_snapshots(tenant: &str, cluster: &str) -> Call<ClusterChange> {
 #[must_use]
 pub fn push_plugin(tenant: &str, module: Vec<u8>, dry_run: bool) -> Call<Plugin> {
     let target = Target::path(&["tenants", tenant, "plugins"]);
-    post(target.with_some("dry_run", dry_run.then_some("true"))).with_module(module)
+    post(target.with_flag("dry_run", dry_run)).with_module(module)
 }
 
 /// `GET /v1/tenants/{tenant}/plugins`. Returns all versions of all plugins, or of the plugin `name`.
@@ -253,6 +302,11 @@ fn get<T>(target: Target) -> Call<T> {
 
 fn post<T>(target: Target) -> Call<T> {
     Call::new(Method::Post, target.into_text())
+}
+
+fn update(method: Method, tenant: &str, cluster: &str, options: Update) -> Call<ClusterChange> {
+    let target = Target::path(&["tenants", tenant, "clusters", cluster]).with_flag("dry_run", options.dry_run);
+    Call::new(method, target.with_flag("force", options.force).into_text())
 }
 
 fn delete<T>(target: Target) -> Call<T> {

@@ -16,7 +16,7 @@ impl Target {
         let mut text = "/v1".to_owned();
         for segment in segments {
             text.push('/');
-            encode(segment, &mut text);
+            text += &percent_encoded(segment);
         }
         Self { text, has_query: false }
     }
@@ -25,9 +25,7 @@ impl Target {
     pub(super) fn with(mut self, name: &str, value: &str) -> Self {
         self.text.push(if self.has_query { '&' } else { '?' });
         self.has_query = true;
-        encode(name, &mut self.text);
-        self.text.push('=');
-        encode(value, &mut self.text);
+        self.text += &format!("{}={}", percent_encoded(name), percent_encoded(value));
         self
     }
 
@@ -39,6 +37,11 @@ impl Target {
         }
     }
 
+    /// Adds a query parameter with the value `true`, if the flag is set.
+    pub(super) fn with_flag(self, name: &str, is_set: bool) -> Self {
+        self.with_some(name, is_set.then_some("true"))
+    }
+
     pub(super) fn into_text(self) -> String {
         self.text
     }
@@ -46,7 +49,9 @@ impl Target {
 
 /// Percent-encodes everything but the unreserved characters of RFC 3986. The segments `.` and `..` are encoded too, because they would
 /// change the path.
-fn encode(raw: &str, into: &mut String) {
+#[must_use]
+pub fn percent_encoded(raw: &str) -> String {
+    let mut into = String::new();
     let is_dot_segment = matches!(raw, "." | "..");
     for byte in raw.bytes() {
         let is_plain =
@@ -58,4 +63,5 @@ fn encode(raw: &str, into: &mut String) {
             let _ = write!(into, "%{byte:02X}");
         }
     }
+    into
 }

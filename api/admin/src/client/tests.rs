@@ -34,6 +34,8 @@ fn each_endpoint_has_its_method_path_and_body() {
         archive_bytes_max: None,
         restore: None,
         password: "0123456789abcdef".to_owned(),
+        deletion_protection: None,
+        tags: None,
     };
     let body = r#"{"name":"shop","shards":2,"password":"0123456789abcdef"}"#;
     let tenant = CreateTenant {
@@ -64,15 +66,15 @@ fn each_endpoint_has_its_method_path_and_body() {
         ("POST", "/v1/tenants/demo/clusters?dry_run=true", body)
     );
     assert_eq!(
-        sent(&calls::list_clusters("demo", &first)),
-        ("GET", "/v1/tenants/demo/clusters", "")
+        sent(&calls::list_clusters("demo", Some("a=b c"), &first)),
+        ("GET", "/v1/tenants/demo/clusters?tag=a%3Db%20c", "")
     );
     assert_eq!(
         sent(&calls::get_cluster("demo", "shop")),
         ("GET", "/v1/tenants/demo/clusters/shop", "")
     );
     assert_eq!(
-        sent(&calls::delete_cluster("demo", "shop")),
+        sent(&calls::delete_cluster("demo", "shop", calls::Deletion::default())),
         ("DELETE", "/v1/tenants/demo/clusters/shop", "")
     );
     assert_eq!(
@@ -97,6 +99,7 @@ fn each_endpoint_has_its_method_path_and_body() {
             at: Some("2026-11-22T10:15:00Z".to_owned()),
             lsns: None,
             rdb_file: None,
+            plugins: None,
         }),
         ..cluster
     };
@@ -283,6 +286,8 @@ fn debug_output_omits_the_body() {
         archive_bytes_max: None,
         restore: None,
         password: "0123456789abcdef".to_owned(),
+        deletion_protection: None,
+        tags: None,
     };
     let call = calls::create_cluster("demo", &cluster, false);
     assert_eq!(format!("{call:?}"), "POST /v1/tenants/demo/clusters");

@@ -81,6 +81,7 @@ impl Inventory {
                 continue;
             };
             node.promised_bytes += u128::from(cluster.spec.reserved_bytes());
+            node.promised_bytes += u128::from(world.excess_bytes(cluster, shard, node.id));
             if replica.state == ReplicaState::Wanted {
                 node.members.push(Member {
                     cluster: cluster.id,

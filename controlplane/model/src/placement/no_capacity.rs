@@ -107,14 +107,12 @@ pub(super) fn count(number: usize, thing: &str) -> String {
     format!("{number} {thing}{plural}")
 }
 
-/// Formats a size in the largest unit in which it is a whole number.
-fn size(bytes: u64) -> String {
-    let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let whole = units
-        .into_iter()
-        .find(|(unit, _)| bytes >= *unit && bytes.is_multiple_of(*unit));
-    match whole {
-        Some((unit, name)) => format!("{} {name}", bytes / unit),
+/// Formats a size for people, such as `2 GiB` or `1.5 MiB`. Rounds down to a tenth.
+pub fn size(bytes: u64) -> String {
+    let units = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
+        Some((unit, name)) if bytes.is_multiple_of(unit) => format!("{} {name}", bytes / unit),
+        Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
         None => format!("{bytes} bytes"),
     }
 }
@@ -196,14 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_shown_in_whole_units() {
+    fn sizes_are_rounded_down_to_a_tenth() {
         let cases = [
             (0, "0 bytes"),
             (1, "1 bytes"),
             (1 << 10, "1 KiB"),
-            ((1 << 20) + (1 << 10), "1025 KiB"),
+            ((1 << 20) + (1 << 10), "1.0 MiB"),
             (3 << 30, "3 GiB"),
-            ((1 << 30) + 1, "1073741825 bytes"),
+            ((2 << 30) - 1, "1.9 GiB"),
+            (u64::MAX, "16777215.9 TiB"),
         ];
         for (bytes, text) in cases {
             assert_eq!(size(bytes), text);

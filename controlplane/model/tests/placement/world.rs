@@ -106,6 +106,9 @@ fn cluster_row(id: u128, tenant: u128, memory_mib: u64) -> Cluster {
         slots_crossed_at: None,
         created_at: AT,
         revision: Revision::FIRST,
+        is_protected: false,
+        tags: Default::default(),
+        window_from: None,
     }
 }
 

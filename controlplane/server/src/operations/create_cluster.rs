@@ -2,27 +2,29 @@
 //! A cluster is created as a whole or not at all. Each replica gets a node and a port that no other replica has. The
 //! reconcilers issue its certificate, and the nodes create its streams.
 
-mod body;
+pub(super) mod body;
 mod progress;
 mod restore;
 mod streams;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_admin::{self as api, ClusterChange, Restore};
 use tenure_control_model::{
     Attachment, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Inventory, Operation, OperationState,
-    Placed, PlacementRequest, Replica, ReplicaState, Revision, Role, Shard, ShardId, StepState, Write, check_quotas,
-    free_client_port, place,
+    PLUGINS_OF_CLUSTER_MAX, PlacementRequest, Revision, Role, Shard, ShardId, StepState, Write, free_client_port,
+    place,
 };
-use tenure_types::{ClusterSpec, StreamId};
+use tenure_control_store::Limit;
+use tenure_types::{ClusterSpec, StreamId, User};
 
 pub(crate) use self::progress::CreateCluster;
-use self::restore::Tails;
-use crate::service::body::read_with_parts;
-use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, rules};
+use self::restore::{Source, Tails};
+use crate::service::{
+    Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, limit_reached, rules,
+};
 use crate::view::{View, new_id};
-use crate::workflow;
+use crate::{settings, workflow};
 
 pub(crate) const REQUEST: Request = Request {
     name: "create_cluster",
@@ -39,7 +41,7 @@ pub(crate) const REQUEST: Request = Request {
         ),
     ],
     problems: &[507],
-    run: |call| Box::pin(create(call)),
+    run: |call| Box::pin(async { create(call, body::read(call)?).await }),
     ..Request::change(Role::Admin, Scope::Tenant)
 };
 
@@ -47,31 +49,30 @@ pub(crate) const REQUEST: Request = Request {
 struct New {
     requested: api::CreateCluster,
     cluster: Cluster,
-    /// Eviction policy that is a plugin.
-    policy: Option<Attachment>,
+    plugins: Vec<Attachment>,
     /// Tails of the streams that its data is restored from.
     tails: Tails,
     /// One stream for each shard.
     streams: Vec<StreamId>,
 }
 
-async fn create(call: &Call) -> Result<Answer, ApiError> {
-    let requested: api::CreateCluster = read_with_parts(&call.input.body, body::FIELDS, body::PARTS)?;
+pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result<Answer, ApiError> {
     let (view, tenant) = (&call.view, call.tenant(&call.view)?);
     if let Some(cluster) = view.cluster_named(tenant.id, &requested.name) {
         return Err(name_taken(cluster));
     }
     let source = restore::source(view, tenant, &requested)?;
-    let spec = body::spec(&requested, source.map(|source| &source.spec))?;
-    body::permit(&call.key, &spec)?;
-    let cluster = Cluster {
+    let blank = Cluster {
         id: ClusterId::new(new_id()),
         tenant: tenant.id,
         name: rules::name(&requested.name)?,
         state: ClusterState::Creating,
-        spec,
+        spec: ClusterSpec::default(),
+        tags: BTreeMap::new(),
+        is_protected: false,
+        window_from: None,
         seed: rand::random(),
-        users: body::users(&requested),
+        users: vec![User::new("default", Some(settings::hash(&requested.password)))],
         certificate: None,
         // `plan` chooses it.
         port: None,
@@ -79,8 +80,10 @@ async fn create(call: &Call) -> Result<Answer, ApiError> {
         created_at: view.now,
         revision: Revision::FIRST,
     };
+    let cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
+    let (source, spec) = (source.as_ref(), cluster.spec);
     let mut new = New {
-        policy: policy(call, &requested, source, &cluster).await?,
+        plugins: plugins(call, &requested, source, &cluster).await?,
         tails: restore::tails(call, source, &requested).await?,
         streams: streams::placeholders(spec.shards),
         requested,
@@ -99,15 +102,19 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     if let Some(cluster) = view.cluster_named(tenant.id, &new.requested.name) {
         return Err(name_taken(cluster));
     }
-    let within_quotas = check_quotas(view, tenant, &new.cluster.spec);
-    within_quotas.map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
+    settings::permit(call, view, tenant, &new.cluster.spec, None)?;
+    let source = restore::source(view, tenant, &new.requested)?;
+    let source = source.as_ref();
+    // A cluster that is deleted and restored keeps its URL, unless the port was given to another one.
+    let old_port = source.filter(|source| source.name == new.requested.name);
+    let old_port = old_port.and_then(|source| source.port);
     let cluster = &Cluster {
-        port: client_port(view, &new.cluster)?,
+        port: client_port(view, &new.cluster, old_port)?,
         ..new.cluster.clone()
     };
-    let plans = restore::shard_plans(view, tenant, &new.requested, cluster, &new.tails)?;
+    let plans = restore::shard_plans(tenant, &new.requested, source, cluster, &new.tails)?;
     let ask = PlacementRequest {
-        engine_min: restore::engine_needed(view, &plans),
+        engine_min: source.map_or(0, |source| source.engine_min),
         ..PlacementRequest::of(cluster)
     };
     let placed = place(&Inventory::of(view, |node| view.is_alive(node.id)), &ask);
@@ -135,42 +142,29 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
         change.writes.push(Write::PutShard(shard, Expect::Absent));
         change
             .writes
-            .extend(members.into_iter().map(|member| replica(view, id, member)));
+            .extend(members.into_iter().map(|member| member.added(id, view.now)));
     }
     let event = |kind, message| {
         let message = format!("cluster {} {message}", view.cluster_path(cluster));
         Write::AddEvent(view.event(kind, Some(cluster), message))
     };
-    if let Some(policy) = &new.policy {
-        let message = format!("will run plugin {}@{}", policy.name, policy.version);
+    for plugin in &new.plugins {
+        let message = format!("will run plugin {}@{}", plugin.name, plugin.version);
         change.writes.extend([
-            Write::PutAttachment(policy.clone(), Expect::Absent),
+            Write::PutAttachment(plugin.clone(), Expect::Absent),
             event("plugin-attaching", message),
         ]);
     }
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, cluster.id, None);
     }
-    if let Some(last_port) = cluster.port {
+    if let Some(last_port) = cluster.port.filter(|port| Some(*port) != old_port) {
         let gateway = view.gateway.clone();
         change = change.with(Write::PutGateway(Gateway { last_port, ..gateway }));
     }
     let restore = new.requested.restore.as_ref();
     change = change.with(event("cluster-created", request_message(&cluster.spec, restore)));
     Decision::start(view, change, &operation(view, cluster, restore.is_some()))
-}
-
-fn replica(view: &View, shard: ShardId, placed: Placed) -> Write {
-    let replica = Replica {
-        shard,
-        node: placed.node,
-        address: placed.address,
-        state: ReplicaState::Wanted,
-        why: placed.why,
-        since: view.now,
-        revision: Revision::FIRST,
-    };
-    Write::PutReplica(replica, Expect::Absent)
 }
 
 /// Returns the operation, whose first step the request has done. `restores` is set if the cluster begins with data.
@@ -199,6 +193,7 @@ fn request_message(spec: &ClusterSpec, restore: Option<&Restore>) -> String {
         at,
         lsns,
         rdb_file,
+        plugins: _,
     }) = restore
     else {
         return message;
@@ -218,7 +213,7 @@ fn request_message(spec: &ClusterSpec, restore: Option<&Restore>) -> String {
 }
 
 /// Returns the port for clients of a new cluster. `None` if all are in use, and it has its name on the port that all clusters share.
-fn client_port(view: &View, cluster: &Cluster) -> Result<Option<u16>, ApiError> {
+fn client_port(view: &View, cluster: &Cluster, preferred: Option<u16>) -> Result<Option<u16>, ApiError> {
     let clients = &view.options.clients;
     let of_clusters: BTreeSet<_> = view.clusters.iter().filter_map(|cluster| cluster.port).collect();
     // Nodes may have registered before these ports were configured.
@@ -226,9 +221,11 @@ fn client_port(view: &View, cluster: &Cluster) -> Result<Option<u16>, ApiError> 
         let mut ports = view.nodes.iter().flat_map(|node| &node.ports);
         ports.any(|range| (range.first..=range.last).contains(&port))
     };
-    let port = free_client_port(&clients.ports, view.gateway.last_port, |port| {
-        of_clusters.contains(&port) || is_of_node(port)
-    });
+    let is_taken = |port| of_clusters.contains(&port) || is_of_node(port);
+    let after = preferred
+        .filter(|port| !is_taken(*port))
+        .map(|port| port.saturating_sub(1));
+    let port = free_client_port(&clients.ports, after.unwrap_or(view.gateway.last_port), is_taken);
     let has_name = clients.shared().is_some() && cluster.spec.tls;
     if port.is_some() || has_name {
         return Ok(port);
@@ -238,29 +235,34 @@ fn client_port(view: &View, cluster: &Cluster) -> Result<Option<u16>, ApiError> 
     Err(ApiError::new(Code::NoCapacity, detail))
 }
 
-/// Returns the plugin that is the eviction policy: the requested one, or else that of the source.
-async fn policy(
+/// Returns the plugins of a new cluster: the requested eviction policy, and those of the source.
+async fn plugins(
     call: &Call,
     requested: &api::CreateCluster,
-    source: Option<&Cluster>,
+    source: Option<&Source>,
     cluster: &Cluster,
-) -> Result<Option<Attachment>, ApiError> {
-    let inherited = || {
-        let policy = call.view.attachments_of(source?.id).find(|attached| attached.evicts)?;
-        Some(format!("plugin:{}@{}", policy.name, policy.version))
-    };
-    let policy = requested.eviction_policy.clone().or_else(inherited);
-    let Some((name, version)) = policy.as_deref().and_then(body::plugin_policy) else {
-        return Ok(None);
-    };
-    let plugin = call.plugin(name, version).await?;
-    if !plugin.evicts {
-        let rule = format!(
-            "an eviction policy: plugin {name}@{version} adds commands, so attach it after the cluster is created"
-        );
-        return Err(ApiError::invalid_field("/eviction_policy", rule));
+) -> Result<Vec<Attachment>, ApiError> {
+    let policy = requested.eviction_policy.as_deref();
+    let mut plugins = Vec::from_iter(settings::evicting_plugin(call, policy).await?);
+    let inherits = requested.restore.as_ref().and_then(|restore| restore.plugins) != Some(false);
+    for (name, version) in source.iter().filter(|_| inherits).flat_map(|source| &source.plugins) {
+        let plugin = call.plugin(name, version).await.map_err(|mut error| {
+            if error.code == Code::NotFound {
+                error.detail += ", which the deleted cluster ran: push it again, or restore without plugins";
+            }
+            error
+        })?;
+        let is_replaced = plugin.evicts && policy.is_some() || plugins.iter().any(|other| other.name == *name);
+        plugins.extend((!is_replaced).then_some(plugin));
     }
-    Ok(Some(plugin.attached_to(cluster.id, cluster.created_at)))
+    if plugins.len() as u64 > PLUGINS_OF_CLUSTER_MAX {
+        return Err(limit_reached(Limit::PluginsOfCluster));
+    }
+    Ok(Vec::from_iter(
+        plugins
+            .iter()
+            .map(|plugin| plugin.attached_to(cluster.id, cluster.created_at)),
+    ))
 }
 
 fn name_taken(cluster: &Cluster) -> ApiError {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
-use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Shard};
+use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role};
 use tenure_types::WallTime;
 
 use crate::service::body::read_nothing;
 use crate::service::{ApiError, Call, Decision, Reply, Request, Scope};
-use crate::snapshots::{Idle, final_failure, idle, obstacle};
+use crate::snapshots::{Idle, final_failure, idle, lacking, next_begin, obstacle};
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
@@ -33,12 +33,7 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     if cluster.state != ClusterState::Active {
         return Err(ApiError::not_active(cluster, "no snapshots can be made"));
     }
-    // Snapshots have times of the snapshotter's clock. If that is ahead, existing ones would seem to be newer than the request.
-    let newest = view
-        .shards_of(cluster.id)
-        .filter_map(|shard| view.saved_of(shard.stream)?.newest);
-    let after = newest.map(|newest| WallTime::from_unix_millis(newest.begun_at.as_unix_millis().saturating_add(1)));
-    let begun_from = after.fold(view.now, WallTime::max);
+    let begun_from = next_begin(view, cluster.id, view.now);
     let operation = workflow::new(view, Some(cluster), &CreateSnapshots { begun_from });
     Decision::start(view, Change::default(), &operation)
 }
@@ -63,10 +58,7 @@ impl Workflow for CreateSnapshots {
         let Some(cluster) = run.cluster().filter(|cluster| cluster.state != ClusterState::Deleting) else {
             return Progress::failed("superseded", "the cluster was deleted");
         };
-        let mut lacking = view.shards_of(cluster.id).filter(|shard: &&Shard| {
-            let newest = view.saved_of(shard.stream).and_then(|saved| saved.newest);
-            newest.is_none_or(|newest| newest.begun_at < self.begun_from)
-        });
+        let mut lacking = lacking(view, cluster.id, self.begun_from);
         let Some(first) = lacking.clone().next() else {
             return Progress::Done("every shard has a new snapshot".to_owned());
         };

@@ -1,9 +1,10 @@
-//! Operation that deletes a cluster: stops its replicas, deletes its streams, then its rows.
+//! Operation that deletes a cluster: stops its replicas, makes a final snapshot, deletes its streams, then its rows.
 //!
 //! 1. The rows of the replicas say `Leaving`, so nodes no longer host them.
-//! 2. Each node reports that it has removed its replicas, or is lost for long enough.
-//! 3. The streams are deleted in the log, so that a node that returns can never serve them again.
-//! 4. The rows are deleted. The snapshotter removes the files in the object store once the restore window has passed.
+//! 2. Each node reports that it has removed its replicas, or is lost for long enough. The time of that is stored.
+//! 3. The snapshotter makes a snapshot of each shard that begins after that time, so it has every acknowledged write.
+//! 4. The streams are deleted in the log, so that a node that returns can never serve them again.
+//! 5. The rows are deleted. The snapshotter removes the files in the object store when they expire.
 //!
 //! After a crash the next pass continues at the same step: deleting a stream is idempotent.
 
@@ -13,14 +14,15 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
 use tenure_control_model::{
-    Beginning, Change, Cluster, ClusterState, Lock, Origin, Removal, Replica, ReplicaState, Role, Shard, Write,
+    Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Origin, Removal, Role, Shard, Write,
 };
 use tenure_log::Delete;
-use tenure_types::WallTime;
+use tenure_types::{Lsn, WallTime};
 use tokio::time::{sleep, timeout};
 
-use crate::service::{ApiError, Call, Code, Decision, IF_MATCH, Reply, Request, Scope};
-use crate::show::data_node;
+use super::waits::still_hosted;
+use crate::service::{ApiError, Argument, Call, Code, Decision, Form, IF_MATCH, Reply, Request, Scope};
+use crate::snapshots::{first_moment, lacking, next_begin, obstacle};
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
@@ -28,17 +30,34 @@ use crate::workflow::{self, Progress, Run, Workflow};
 const DELETE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Minimum time for which the files of a deleted cluster are retained, for the case that it was deleted by mistake.
-const RETAIN_FILES_SECONDS_MIN: u64 = 3600;
+const RETAIN_SECONDS_MIN: u64 = 3600;
+/// Time for which a final snapshot is retained, unless the restore window is longer.
+const RETAIN_SECONDS_DEFAULT: u64 = 7 * 24 * 3600;
+const RETAIN_SECONDS_MAX: u64 = 365 * 24 * 3600;
 
 const STOP: &str = "stop replicas";
+/// Left out for a deletion without a final snapshot.
+const SNAPSHOT: &str = "make final snapshot";
 const DELETE: &str = "delete streams";
+
+const FINAL_SNAPSHOT: Argument = Argument(
+    "final_snapshot",
+    Form::Flag,
+    "Whether to make a snapshot from which the deleted cluster can be restored. Default true, unless the cluster has never served, or \
+     the platform has never had a snapshotter.",
+);
+const RETAIN: Argument = Argument(
+    "retain_seconds",
+    Form::Count,
+    "Time for which the final snapshot is kept: 3600 to 31536000 (365 days). Default 7 days, or the restore window if that is longer.",
+);
 
 pub(crate) const REQUEST: Request = Request {
     name: "delete_cluster",
     doc: "Deletes a cluster and its data.\n\n\
           A creation in progress is cancelled. If the cluster is already being deleted, the response has the running \
-          operation.",
-    options: &[IF_MATCH],
+          operation. With `final_snapshot=false`, one that waits for its snapshot is replaced.",
+    options: &[IF_MATCH, FINAL_SNAPSHOT, RETAIN],
     replies: &[Reply::of::<ClusterChange>(202, "The deletion has started.")],
     run: |call| Box::pin(call.decide(|view| plan(call, view))),
     ..Request::change(Role::Admin, Scope::Tenant)
@@ -46,14 +65,31 @@ pub(crate) const REQUEST: Request = Request {
 
 fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let cluster = call.cluster(view)?;
+    let deletion = requested(call, view, cluster)?;
     call.require_match(cluster.revision)?;
-    let running = view.holder_of(&Lock::cluster(cluster.id));
+    if cluster.is_protected {
+        let detail = format!(
+            "the cluster {:?} has deletion protection: turn that off first",
+            cluster.name.as_str()
+        );
+        return Err(ApiError::new(Code::DeletionProtected, detail));
+    }
     let mut change = Change::default();
-    match (cluster.state, running) {
-        (ClusterState::Deleting, Some(_)) => return Decision::of_cluster(view, change, cluster.id, running),
+    let superseded = |operation, why| Write::operation(Progress::failed("superseded", why).of(operation, view.now));
+    match (cluster.state, view.holder_of(&Lock::cluster(cluster.id))) {
+        (ClusterState::Deleting, Some(running)) => {
+            let from = workflow::of::<DeleteCluster>(running).filter(|running| running.has_final_snapshot);
+            let waits = from.is_some_and(|running| running.waiting_for_snapshot(view, cluster).is_some());
+            if !waits || call.get(FINAL_SNAPSHOT.0) != Some("false") {
+                return Decision::of_cluster(view, change, cluster.id, Some(running));
+            }
+            change = change.with(superseded(running, "the cluster is deleted without a final snapshot"));
+        }
         (ClusterState::Creating, Some(creation)) => {
-            let superseded = Progress::failed("superseded", "the cluster was deleted while it was being created");
-            change = change.with(Write::operation(superseded.of(creation, view.now)));
+            change = change.with(superseded(
+                creation,
+                "the cluster was deleted while it was being created",
+            ));
         }
         // A deletion that has failed is started again.
         (ClusterState::Creating | ClusterState::Active | ClusterState::Deleting, _) => {}
@@ -69,34 +105,71 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
         state: ClusterState::Deleting,
         ..cluster.clone()
     };
-    let leaving = |replica: &Replica| Replica {
-        state: ReplicaState::Leaving,
-        since: view.now,
-        ..replica.clone()
-    };
     let message = format!("cluster {} is being deleted, with its data", view.cluster_path(cluster));
     change.writes.push(Write::cluster(deleting));
-    change
-        .writes
-        .extend(view.members_of_cluster(cluster.id).map(leaving).map(Write::replica));
+    change.writes.extend(
+        view.members_of_cluster(cluster.id)
+            .map(|replica| replica.removed(view.now)),
+    );
     change
         .writes
         .push(Write::AddEvent(view.event("cluster-deleting", Some(cluster), message)));
-    Decision::start(view, change, &workflow::new(view, Some(cluster), &DeleteCluster {}))
+    let mut operation = workflow::new(view, Some(cluster), &deletion);
+    operation
+        .steps
+        .retain(|step| deletion.has_final_snapshot || step.name != SNAPSHOT);
+    Decision::start(view, change, &operation)
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct DeleteCluster {}
+/// Returns the deletion that the options of a request describe.
+fn requested(call: &Call, view: &View, cluster: &Cluster) -> Result<DeleteCluster, ApiError> {
+    let is_wanted = call.get(FINAL_SNAPSHOT.0).map(|flag| flag == "true");
+    let seconds = |text: &str| {
+        let is_allowed =
+            |seconds: &u64| (RETAIN_SECONDS_MIN..=RETAIN_SECONDS_MAX).contains(seconds) && is_wanted != Some(false);
+        let rule = "a whole number from 3600 (an hour) to 31536000 (365 days), and only with a final snapshot";
+        text.parse()
+            .ok()
+            .filter(is_allowed)
+            .ok_or_else(|| ApiError::invalid_field(RETAIN.0, rule))
+    };
+    let retain_seconds = call.get(RETAIN.0).map(seconds).transpose()?;
+    // Without an owner a shard has no stream, and no data of its own.
+    let has_served =
+        cluster.state == ClusterState::Active || view.shards_of(cluster.id).all(|shard| view.owned(shard).is_some());
+    Ok(DeleteCluster {
+        has_final_snapshot: has_served && is_wanted.unwrap_or(retain_seconds.is_some() || has_objects(view)),
+        retain_seconds,
+        stopped_at: None,
+    })
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DeleteCluster {
+    pub(crate) has_final_snapshot: bool,
+    /// Requested time for which the final snapshot is kept.
+    retain_seconds: Option<u64>,
+    /// Time when all replicas had stopped, by the snapshotter's clock. `None` until then.
+    pub(crate) stopped_at: Option<WallTime>,
+}
 
 impl Workflow for DeleteCluster {
     const KIND: &'static str = "delete-cluster";
-    const STEPS: &'static [&'static str] = &[STOP, DELETE];
+    const STEPS: &'static [&'static str] = &[STOP, SNAPSHOT, DELETE];
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let (view, done) = (run.view, Progress::Done("its streams are deleted".to_owned()));
         let Some(cluster) = run.cluster() else { return done };
-        if let Some(waiting) = still_hosted(view, cluster) {
-            return Progress::At(STOP, waiting);
+        if self.stopped_at.is_none() {
+            if let Some(waiting) = still_hosted(view, cluster) {
+                return Progress::At(STOP, waiting);
+            }
+            let stopped_at = Some(next_begin(view, cluster.id, view.now));
+            run.remember(&Self { stopped_at, ..*self });
+        }
+        if let Some(waiting) = self.waiting_for_snapshot(view, cluster) {
+            return Progress::At(SNAPSHOT, waiting);
         }
         let progress = run.task(DELETE, |log, progress| {
             let streams = Vec::from_iter(view.shards_of(cluster.id).map(|shard| shard.stream));
@@ -110,7 +183,8 @@ impl Workflow for DeleteCluster {
             }
         });
         if matches!(progress, Progress::Done(_)) {
-            removals(view, cluster).for_each(|removal| run.write(Write::AddRemoval(removal)));
+            self.removals(view, cluster)
+                .for_each(|removal| run.write(Write::AddRemoval(removal)));
             run.event("cluster-deleted", format!("cluster {} was deleted", cluster.name));
             run.write(Write::DeleteCluster(cluster.id, cluster.revision));
         }
@@ -120,6 +194,67 @@ impl Workflow for DeleteCluster {
     fn cancel(&self, _: &View) -> Result<Change, &'static str> {
         Err("its replicas are stopped already")
     }
+}
+
+impl DeleteCluster {
+    /// Returns why the final snapshot is not complete, as a message.
+    fn waiting_for_snapshot(&self, view: &View, cluster: &Cluster) -> Option<String> {
+        let from = self.stopped_at.unwrap_or(WallTime::from_unix_millis(u64::MAX));
+        let shard = lacking(view, cluster.id, from)
+            .next()
+            .filter(|_| self.has_final_snapshot)?;
+        Some(match obstacle(view, shard, view.now) {
+            Some(obstacle) => format!("{obstacle}; wait, or delete the cluster again without a final snapshot"),
+            None => format!("shard {} has no final snapshot yet", shard.name),
+        })
+    }
+
+    /// Returns the rows that order the removal of the cluster's files. There are none if the platform never had snapshots.
+    fn removals(&self, view: &View, cluster: &Cluster) -> impl Iterator<Item = Removal> {
+        let tenant = view.tenant(cluster.tenant).filter(|_| has_objects(view));
+        let least = if self.has_final_snapshot {
+            RETAIN_SECONDS_DEFAULT
+        } else {
+            RETAIN_SECONDS_MIN
+        };
+        let seconds = self
+            .retain_seconds
+            .unwrap_or(cluster.spec.restore_window_seconds.max(least));
+        let keep_until = view.now.as_unix_millis().saturating_add(seconds.saturating_mul(1000));
+        let from = first_moment(view, cluster, view.now);
+        let removal = move |shard: &Shard| {
+            let saved = view.saved_of(shard.stream);
+            let newest = saved.and_then(|saved| saved.newest).filter(|_| self.has_final_snapshot);
+            Some(Removal {
+                stream: shard.stream,
+                tenant: tenant?.number,
+                cluster: cluster.name.to_string(),
+                shard: shard.name.clone(),
+                keep_until: WallTime::from_unix_millis(keep_until),
+                stored_bytes: saved.map_or(0, |saved| saved.stored_bytes),
+                final_snapshot: newest.map(|newest| FinalSnapshot {
+                    cluster: cluster.id,
+                    spec: cluster.spec,
+                    port: cluster.port,
+                    plugins: view.plugins_of(cluster.id),
+                    slots: shard.slots.clone(),
+                    began_with_data: shard.beginning != Beginning::Empty,
+                    engine_min: view.engine_needed(shard),
+                    lsn: Lsn::count(newest.lsn),
+                    restorable: Moments {
+                        from,
+                        to: newest.begun_at,
+                    },
+                }),
+            })
+        };
+        view.shards_of(cluster.id).filter_map(removal)
+    }
+}
+
+/// Whether the platform has ever had a snapshotter.
+fn has_objects(view: &View) -> bool {
+    view.object_store.is_some() || !view.snapshotters.is_empty()
 }
 
 /// Returns a cluster that is still being restored from this one.
@@ -136,40 +271,12 @@ fn restoring_from<'a>(view: &'a View, source: &Cluster) -> Option<&'a Cluster> {
     remaining.find(|other| view.shards_of(other.id).any(is_waiting))
 }
 
-/// Returns which node still hosts a replica of the cluster, as a message.
-fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
-    let mut replicas = view.shards_of(cluster.id).flat_map(|shard| view.replicas_of(shard.id));
-    let hosting = replicas.find(|replica| {
-        let is_lost = view.silence_of(replica.node) > view.options.rescue_after;
-        !is_lost && !view.is_removed(replica)
-    })?;
-    Some(format!("{} still hosts a replica", data_node(hosting.node)))
-}
-
-/// Returns the rows that order the removal of the cluster's files. There are none if the platform never had snapshots.
-fn removals(view: &View, cluster: &Cluster) -> impl Iterator<Item = Removal> {
-    let has_objects = view.object_store.is_some() || !view.snapshotters.is_empty();
-    let tenant = view.tenant(cluster.tenant).filter(|_| has_objects);
-    let seconds = cluster.spec.restore_window_seconds.max(RETAIN_FILES_SECONDS_MIN);
-    let keep_until = view.now.as_unix_millis().saturating_add(seconds.saturating_mul(1000));
-    let removal = move |shard: &Shard| {
-        Some(Removal {
-            stream: shard.stream,
-            tenant: tenant?.number,
-            cluster: cluster.name.to_string(),
-            shard: shard.name.clone(),
-            keep_until: WallTime::from_unix_millis(keep_until),
-            stored_bytes: view.saved_of(shard.stream).map_or(0, |saved| saved.stored_bytes),
-        })
-    };
-    view.shards_of(cluster.id).filter_map(removal)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::options::Options;
     use crate::testing::{NOW, SHOP, before, observed, report, world};
+    use tenure_control_model::ReplicaState;
 
     #[test]
     fn streams_are_deleted_only_after_all_nodes_removed_their_replicas() {
@@ -199,7 +306,8 @@ mod tests {
         let retained = |world: &_| {
             let view = View::of(world, &observed, &options);
             let cluster = world_cluster(world);
-            let removals = removals(&view, &cluster);
+            let deletion = DeleteCluster::default();
+            let removals = deletion.removals(&view, &cluster);
             let seconds = |removal: &Removal| (removal.keep_until.as_unix_millis() - NOW.as_unix_millis()) / 1000;
             let retained = removals.map(|removal| (seconds(&removal), removal.stored_bytes));
             retained.collect::<Vec<_>>()

@@ -3,32 +3,23 @@
 //! A node that could not load a plugin tries again by itself, so a refusal is shown and waited for. The wait is limited, because the
 //! operation blocks others on the cluster. A failed operation does not revert the requested change.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Attachment, Change, Cluster, Expect, NodeReport, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginStanding, PluginVersion,
-    Role, World, Write,
+    Attachment, Change, Cluster, Expect, NodeReport, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion, Role, World, Write,
 };
 use tenure_control_store::Limit;
-use tenure_types::TenantId;
 
+use super::waits::{IRREVOCABLE, OnNode, rollout};
 use crate::service::body::Field;
 use crate::service::{Answer, ApiError, Body, Call, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached};
-use crate::show::data_node;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
-
-/// Timeout of an operation.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 const LOAD: &str = "load on nodes";
 const UNLOAD: &str = "unload on nodes";
 
 const UNCHANGEABLE: &str = "its plugins cannot be changed";
-const IRREVOCABLE: &str = "the nodes have the change already; it ends within a minute, and can then be reverted";
 
 pub(crate) const ATTACH: Request = Request {
     name: "attach_plugin",
@@ -60,31 +51,11 @@ async fn attach(call: &Call) -> Result<Answer, ApiError> {
 fn plan_attach(call: &Call, view: &View, plugin: &Plugin) -> Result<Decision, ApiError> {
     let cluster = call.cluster(view)?;
     call.require_idle(view, cluster, UNCHANGEABLE)?;
-    let before = view.attachment(cluster.id, &plugin.name);
-    // A cluster has only one eviction policy.
-    let is_replaced = |other: &&Attachment| plugin.evicts && other.evicts && other.name != plugin.name;
-    let replaced = view.attachments_of(cluster.id).find(is_replaced);
-    if before.or(replaced).is_none() && view.attachments_of(cluster.id).count() as u64 >= PLUGINS_OF_CLUSTER_MAX {
-        return Err(limit_reached(Limit::PluginsOfCluster));
-    }
     let (name, version) = (plugin.name.clone(), plugin.version.to_string());
-    let mut change = Change::default();
-    if before.is_none_or(|before| before.plugin != plugin.id) {
-        let mut message = format!(
-            "cluster {} will run plugin {name}@{version}",
-            view.cluster_path(cluster)
-        );
-        if let Some(other) = replaced {
-            message += &format!(" instead of {}@{}", other.name, other.version);
-            // Deleted first to stay within the limit of plugins.
-            change = change.with(Write::DeleteAttachment(cluster.id, other.name.clone(), other.revision));
-        }
-        let expect = before.map_or(Expect::Absent, |before| Expect::Revision(before.revision));
-        change = change
-            .with(Write::PutAttachment(plugin.attached_to(cluster.id, view.now), expect))
-            // Changes the etag.
-            .with(Write::cluster(cluster.clone()))
-            .with(Write::AddEvent(view.event("plugin-attaching", Some(cluster), message)));
+    let mut change = attaching(view, cluster, plugin)?;
+    if !change.writes.is_empty() {
+        // Changes the etag.
+        change = change.with(Write::cluster(cluster.clone()));
     }
     // The change creates the next generation. It is refused if another change did so first.
     let generation = view.generation + u64::from(change.changes_what_nodes_host());
@@ -98,6 +69,31 @@ fn plan_attach(call: &Call, view: &View, plugin: &Plugin) -> Result<Decision, Ap
         },
     );
     Decision::start(view, change, &operation)
+}
+
+/// Returns the change that attaches a plugin. Empty if the cluster has this version.
+pub(super) fn attaching(view: &View, cluster: &Cluster, plugin: &Plugin) -> Result<Change, ApiError> {
+    let (before, mut change) = (view.attachment(cluster.id, &plugin.name), Change::default());
+    if before.is_some_and(|before| before.plugin == plugin.id) {
+        return Ok(change);
+    }
+    // A cluster has only one eviction policy.
+    let is_replaced = |other: &&Attachment| plugin.evicts && other.evicts && other.name != plugin.name;
+    let replaced = view.attachments_of(cluster.id).find(is_replaced);
+    if before.or(replaced).is_none() && view.attachments_of(cluster.id).count() as u64 >= PLUGINS_OF_CLUSTER_MAX {
+        return Err(limit_reached(Limit::PluginsOfCluster));
+    }
+    let path = view.cluster_path(cluster);
+    let mut message = format!("cluster {path} will run plugin {}@{}", plugin.name, plugin.version);
+    if let Some(other) = replaced {
+        message += &format!(" instead of {}@{}", other.name, other.version);
+        // Deleted first to stay within the limit of plugins.
+        change = change.with(Write::DeleteAttachment(cluster.id, other.name.clone(), other.revision));
+    }
+    let expect = before.map_or(Expect::Absent, |before| Expect::Revision(before.revision));
+    Ok(change
+        .with(Write::PutAttachment(plugin.attached_to(cluster.id, view.now), expect))
+        .with(Write::AddEvent(view.event("plugin-attaching", Some(cluster), message))))
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,13 +120,8 @@ impl Workflow for AttachPlugin {
         let Some(attachment) = view.attachment(cluster.id, name) else {
             return no_longer_exists("the attachment");
         };
-        let state_on = |report: &NodeReport, tenant| match report.plugin(tenant, &cluster.name, attachment) {
-            // A plugin in quarantine was loaded, and failed only afterwards.
-            PluginStanding::Runs | PluginStanding::Quarantined(_) => OnNode::Done,
-            PluginStanding::Refused(reason) => OnNode::Refused(reason.to_owned()),
-            PluginStanding::NotYet => OnNode::NotYet,
-        };
-        let progress = progress(run, cluster, LOAD, self.generation, "run it", state_on);
+        let state_on = |report: &NodeReport, tenant| report.plugin(tenant, &cluster.name, attachment).into();
+        let progress = rollout(run, cluster, LOAD, self.generation, "run it", state_on);
         if matches!(progress, Progress::Done(_)) {
             run.event(
                 "plugin-attached",
@@ -159,14 +150,8 @@ fn plan_detach(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let attachment = view.attachment(cluster.id, &name);
     let attachment = attachment.ok_or_else(|| ApiError::not_found("plugin of the cluster", &name))?;
     call.require_idle(view, cluster, UNCHANGEABLE)?;
-    let message = format!(
-        "cluster {} will no longer run plugin {name}",
-        view.cluster_path(cluster)
-    );
-    let change = Change::from(Write::DeleteAttachment(cluster.id, name.clone(), attachment.revision))
-        // Changes the etag.
-        .with(Write::cluster(cluster.clone()))
-        .with(Write::AddEvent(view.event("plugin-detaching", Some(cluster), message)));
+    // The write of the cluster changes its etag.
+    let change = detaching(view, cluster, attachment).with(Write::cluster(cluster.clone()));
     // The change creates the next generation. It is refused if another change did so first.
     let generation = view.generation + 1;
     Decision::start(
@@ -174,6 +159,14 @@ fn plan_detach(call: &Call, view: &View) -> Result<Decision, ApiError> {
         change,
         &workflow::new(view, Some(cluster), &DetachPlugin { name, generation }),
     )
+}
+
+/// Returns the change that detaches a plugin.
+pub(super) fn detaching(view: &View, cluster: &Cluster, attachment: &Attachment) -> Change {
+    let (path, name) = (view.cluster_path(cluster), &attachment.name);
+    let message = format!("cluster {path} will no longer run plugin {name}");
+    Change::from(Write::DeleteAttachment(cluster.id, name.clone(), attachment.revision))
+        .with(Write::AddEvent(view.event("plugin-detaching", Some(cluster), message)))
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -201,7 +194,7 @@ impl Workflow for DetachPlugin {
                 .all(|plugin| plugin.name != self.name);
             if is_detached { OnNode::Done } else { OnNode::NotYet }
         };
-        let progress = progress(run, cluster, UNLOAD, self.generation, "no longer run it", state_on);
+        let progress = rollout(run, cluster, UNLOAD, self.generation, "no longer run it", state_on);
         if matches!(progress, Progress::Done(_)) {
             run.event(
                 "plugin-detached",
@@ -216,77 +209,20 @@ impl Workflow for DetachPlugin {
     }
 }
 
-/// State of the operation on one node.
-enum OnNode {
-    Done,
-    NotYet,
-    Refused(String),
-}
-
-/// Returns the progress of the only step. `state_on` gets the report of a node once it has this generation.
-fn progress(
-    run: &Run<'_>,
-    cluster: &Cluster,
-    step: &'static str,
-    generation: u64,
-    done: &str,
-    state_on: impl Fn(&NodeReport, TenantId) -> OnNode,
-) -> Progress {
-    let view = run.view;
-    let Some(tenant) = view.tenant(cluster.tenant) else {
-        return no_longer_exists("the tenant");
-    };
-    let (mut finished, mut lost) = (0, Vec::new());
-    let (mut waiting, mut refused) = (None, None);
-    let nodes = BTreeSet::from_iter(view.members_of_cluster(cluster.id).map(|replica| replica.node));
-    for node in &nodes {
-        let name = data_node(*node);
-        let report = view.report_of(*node).filter(|report| report.generation >= generation);
-        match report.map_or(OnNode::NotYet, |report| state_on(report, tenant.number)) {
-            OnNode::Done => finished += 1,
-            // The node applies the change when it returns.
-            OnNode::NotYet if view.silence_of(*node) > view.options.rescue_after => lost.push(name),
-            OnNode::NotYet if view.is_alive(*node) => waiting = waiting.or(Some(format!("waiting for {name}"))),
-            OnNode::NotYet => waiting = waiting.or(Some(format!("{name} is not responding"))),
-            OnNode::Refused(reason) => refused = refused.or(Some(format!("{name} failed: {reason}"))),
-        }
-    }
-    let all = nodes.len();
-    let code = if refused.is_some() {
-        "plugin-refused"
-    } else {
-        "too-slow"
-    };
-    // At least one node must have applied the change.
-    let nothing_done = || {
-        let reason = if lost.is_empty() {
-            "the cluster has no replicas yet".to_owned()
-        } else {
-            format!("not responding: {}", lost.join(", "))
-        };
-        (finished == 0).then_some(reason)
-    };
-    match refused.or(waiting).or_else(nothing_done) {
-        Some(detail) if run.is_late(TIMEOUT) => Progress::failed(code, detail),
-        Some(detail) => Progress::At(step, format!("{finished} of {all} nodes {done}; {detail}")),
-        None if lost.is_empty() => Progress::Done(format!("{finished} of {all} nodes {done}")),
-        None => Progress::Done(format!(
-            "{finished} of {all} nodes {done}; not responding, and updated when they return: {}",
-            lost.join(", ")
-        )),
-    }
-}
-
 fn no_longer_exists(what: &str) -> Progress {
     Progress::failed("plugin-gone", format!("{what} no longer exists"))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::operations::waits::ROLLOUT_TIMEOUT;
     use crate::options::Options;
     use crate::testing::{attachment, before, drive, observed, operation, world};
     use tenure_control_model::{OperationState, PluginSeen, Refusal};
+    use tenure_types::TenantId;
 
     fn requested(workflow: &impl Workflow, millis_ago: u64) -> World {
         let mut world = world();
@@ -387,7 +323,7 @@ mod tests {
             if !world.attachments.is_empty() {
                 report_on_both(&mut world, running_plugin(1));
             }
-            world.reports[1].generation = 6;
+            world.reports[1].applied_generation = 6;
             let (state, message, _) = after_pass(&world).unwrap();
             assert_eq!(state, OperationState::Running);
             assert!(
@@ -440,8 +376,11 @@ mod tests {
             };
             operation.state
         };
-        assert_eq!(state(TIMEOUT), OperationState::Running);
-        assert_eq!(state(TIMEOUT + Duration::from_millis(1)), OperationState::Failed);
+        assert_eq!(state(ROLLOUT_TIMEOUT), OperationState::Running);
+        assert_eq!(
+            state(ROLLOUT_TIMEOUT + Duration::from_millis(1)),
+            OperationState::Failed
+        );
     }
 
     #[test]

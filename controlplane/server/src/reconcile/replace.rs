@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use tenure_control_model::{
-    Change, Cluster, ClusterState, Event, Expect, Inventory, NoCapacity, Placed, PlacementRequest, Replica,
-    ReplicaState, Revision, Shard, Write, replacement,
+    Change, Cluster, ClusterState, Event, Inventory, NoCapacity, Placed, PlacementRequest, Replica, ReplicaState,
+    Shard, Write, replacement,
 };
 use tenure_types::{BootTime, NodeId};
 use tracing::debug;
@@ -125,25 +125,12 @@ fn moved(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica) -> Op
         node: Some(placed.node),
         ..view.event("replica-moved", Some(cluster), message)
     };
-    let old = Replica {
-        state: ReplicaState::Leaving,
-        since: view.now,
-        ..replica.clone()
-    };
-    let new = Replica {
-        shard: shard.id,
-        node: placed.node,
-        address: placed.address,
-        state: ReplicaState::Wanted,
-        why: format!("it replaced the lost {from}; {}", placed.why),
-        since: view.now,
-        revision: Revision::FIRST,
-    };
     let preferred = preferred(view, shard, replica.node, placed.node);
+    let why = format!("it replaced the lost {from}; {}", placed.why);
     let mut change = Change::default()
         .with(Write::ExpectGeneration(view.generation))
-        .with(Write::replica(old))
-        .with(Write::PutReplica(new, Expect::Absent));
+        .with(replica.removed(view.now))
+        .with(Placed { why, ..placed }.added(shard.id, view.now));
     if preferred != shard.preferred {
         change = change.with(Write::shard(Shard {
             preferred,
@@ -194,6 +181,7 @@ mod tests {
     use crate::observed::Observed;
     use crate::options::Options;
     use crate::testing::{before, observed, owner, replica_of, stream, world};
+    use tenure_control_model::Expect;
     use tenure_control_model::{Node, World};
     use tenure_types::Epoch;
 

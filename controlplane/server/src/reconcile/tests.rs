@@ -500,7 +500,7 @@ async fn deleting(platform: &Platform) -> Operation {
         writes.push(Write::replica(replica));
     }
     platform.store.apply(Change { writes }).await.unwrap();
-    started(platform, &DeleteCluster {}).await
+    started(platform, &DeleteCluster::default()).await
 }
 
 async fn owned_streams(platform: &Platform) -> usize {

@@ -1,9 +1,11 @@
-//! Reads of clusters, their shards and their snapshots.
+//! Reads of clusters, their shards and their snapshots, and of deleted clusters.
 
 use tenure_admin as api;
-use tenure_control_model::{Name, Role};
+use tenure_control_model::{Cluster, ClusterId, Name, Role};
 
-use crate::service::{Answer, ApiError, Call, PAGED, Paging, Reply, Request, Scope};
+use crate::service::{
+    Answer, ApiError, Argument, Call, Form, PAGE_SIZE, PAGE_TOKEN, PAGED, Paging, Reply, Request, Scope,
+};
 use crate::show;
 
 pub(crate) const GET: Request = Request {
@@ -22,7 +24,11 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
 pub(crate) const LIST: Request = Request {
     name: "list_clusters",
     doc: "Lists the clusters of a tenant, ordered by name.",
-    options: PAGED,
+    options: &[
+        PAGE_SIZE,
+        PAGE_TOKEN,
+        Argument("tag", Form::Text, "Only clusters with this tag: `KEY`, or `KEY=VALUE`."),
+    ],
     replies: &[Reply::page::<api::Cluster>()],
     run: |call| Box::pin(list(call)),
     ..Request::read(Role::Viewer, Scope::Tenant)
@@ -30,8 +36,34 @@ pub(crate) const LIST: Request = Request {
 
 async fn list(call: &Call) -> Result<Answer, ApiError> {
     let (view, paging) = (&call.view, Paging::read(call, |key| key.parse::<Name>().is_ok())?);
-    let clusters = view.clusters_from(call.tenant(view)?.id, paging.after());
+    let has_tag = |cluster: &&Cluster| match call.get("tag").map(|tag| tag.split_once('=').ok_or(tag)) {
+        Some(Ok((key, value))) => cluster.tags.get(key).is_some_and(|own| own == value),
+        Some(Err(key)) => cluster.tags.contains_key(key),
+        None => true,
+    };
+    let clusters = view
+        .clusters_from(call.tenant(view)?.id, paging.after())
+        .filter(has_tag);
     paging.answer(clusters, |row| row.name.to_string(), |row| show::cluster(view, row))
+}
+
+pub(crate) const LIST_DELETED: Request = Request {
+    name: "list_deleted_clusters",
+    doc: "Lists the deleted clusters of a tenant that can be restored, ordered by id.",
+    options: PAGED,
+    replies: &[Reply::page::<api::DeletedCluster>()],
+    run: |call| Box::pin(list_deleted(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn list_deleted(call: &Call) -> Result<Answer, ApiError> {
+    let (view, paging) = (&call.view, Paging::read(call, |key| key.parse::<ClusterId>().is_ok())?);
+    let deleted = view.deleted_clusters(call.tenant(view)?.number, view.now);
+    let following = deleted
+        .iter()
+        .map(show::deleted_cluster)
+        .filter(|cluster| cluster.id.as_str() > paging.after());
+    paging.answer(following, |cluster| cluster.id.clone(), |cluster| cluster)
 }
 
 pub(crate) const LIST_SHARDS: Request = Request {

@@ -2,7 +2,9 @@
 
 use axum::http::Method;
 
-use crate::operations::{create_cluster, create_snapshots, delete_cluster, failover, verify_log};
+use crate::operations::{
+    change_password, create_cluster, create_snapshots, delete_cluster, failover, update_cluster, verify_log,
+};
 use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, tenants};
 use crate::service::Request;
 
@@ -34,11 +36,15 @@ pub(super) const ROUTES: &[Route] = routes! {
         POST   "/v1/tenants/{tenant}/clusters"                                   => create_cluster::REQUEST,
         GET    "/v1/tenants/{tenant}/clusters"                                   => clusters::LIST,
         GET    "/v1/tenants/{tenant}/clusters/{cluster}"                         => clusters::GET,
+        PUT    "/v1/tenants/{tenant}/clusters/{cluster}"                         => update_cluster::PUT,
+        PATCH  "/v1/tenants/{tenant}/clusters/{cluster}"                         => update_cluster::PATCH,
         DELETE "/v1/tenants/{tenant}/clusters/{cluster}"                         => delete_cluster::REQUEST,
+        POST   "/v1/tenants/{tenant}/clusters/{cluster}/password"                => change_password::REQUEST,
         POST   "/v1/tenants/{tenant}/clusters/{cluster}/snapshots"               => create_snapshots::REQUEST,
         GET    "/v1/tenants/{tenant}/clusters/{cluster}/snapshots"               => clusters::LIST_SNAPSHOTS,
         GET    "/v1/tenants/{tenant}/clusters/{cluster}/shards"                  => clusters::LIST_SHARDS,
         POST   "/v1/tenants/{tenant}/clusters/{cluster}/shards/{shard}/failover" => failover::REQUEST,
+        GET    "/v1/tenants/{tenant}/deleted-clusters"                           => clusters::LIST_DELETED,
     }
     "plugins" {
         PUT    "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::ATTACH,

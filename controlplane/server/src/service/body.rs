@@ -12,6 +12,7 @@ use super::{ApiError, Code};
 const FIELDS_MAX: usize = 64;
 
 /// Field of a body.
+#[derive(Clone, Copy)]
 pub(crate) struct Field {
     /// Name of the field.
     pub(crate) name: &'static str,

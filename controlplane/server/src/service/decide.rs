@@ -45,7 +45,7 @@ impl Decision {
         Self::of_cluster(view, change, cluster, Some(operation))
     }
 
-    /// Returns a decision whose response shows a cluster after the change.
+    /// Returns a decision whose response shows a cluster after the change. Its status is 202 if there is an operation to wait for.
     pub(crate) fn of_cluster(
         view: &View,
         change: Change,
@@ -59,7 +59,7 @@ impl Decision {
             operation: operation.map(|operation| show::operation(view, operation)),
             shards: show::shards(view, cluster),
         };
-        let mut answer = Answer::json(202, &body)?;
+        let mut answer = Answer::json(if operation.is_some() { 202 } else { 200 }, &body)?;
         if answer.body.len() > REMEMBERED_BYTES_MAX {
             body.shards.clear();
             answer.remembered = Some(to_json(&body)?);

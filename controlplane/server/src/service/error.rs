@@ -60,6 +60,10 @@ codes! {
     NotCancellable = "not-cancellable", 409, "the operation cannot be cancelled";
     InUse = "in-use", 409, "the resource is in use";
     NotActive = "not-active", 409, "the cluster is not active";
+    DeletionProtected = "deletion-protected", 409, "the cluster is protected against deletion";
+    MemoryInUse = "memory-in-use", 409, "the keys need more memory";
+    SlotsCrossed = "slots-crossed", 409, "the application does not fit cluster mode";
+    RotationInProgress = "rotation-in-progress", 409, "the cluster has two passwords already";
     NotAReplica = "not-a-replica", 409, "the node has no live replica";
     AlreadyPrimary = "already-primary", 409, "the node is already the primary";
     NewerEngine = "newer-engine", 409, "another replica has an older engine";

@@ -1,7 +1,7 @@
 //! Response bodies for clusters.
 
 use tenure_admin as api;
-use tenure_control_model::{Cluster, ClusterState};
+use tenure_control_model::{Cluster, ClusterState, DeletedCluster};
 
 use super::conditions::conditions;
 use super::plugin::plugins_of;
@@ -25,10 +25,13 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         },
         conditions: conditions(view, cluster),
         spec: cluster.spec,
+        tags: cluster.tags.clone(),
+        deletion_protection: cluster.is_protected,
         url: view.options.clients.url(view, cluster).or_else(|| sni_url.clone()),
         sni_url,
         endpoints: endpoints(view, cluster),
         users: cluster.users.iter().map(|user| user.name.clone()).collect(),
+        password_rotation: cluster.users.iter().any(|user| user.next_password_sha256.is_some()),
         plugins: plugins_of(view, cluster),
         restorable: restorable(view, cluster),
         ca_pem,
@@ -39,6 +42,25 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
             .map(|operation| operation.id.to_string()),
         created_at: time(cluster.created_at),
         etag: etag(cluster.revision),
+    }
+}
+
+/// Returns what is kept of a deleted cluster.
+pub(crate) fn deleted_cluster(DeletedCluster { first, shards }: &DeletedCluster<'_>) -> api::DeletedCluster {
+    let (removal, snapshot) = first;
+    api::DeletedCluster {
+        id: snapshot.cluster.to_string(),
+        name: removal.cluster.clone(),
+        spec: snapshot.spec,
+        restorable: api::Restorable {
+            from: time(snapshot.restorable.from),
+            to: time(snapshot.restorable.to),
+        },
+        stored_bytes: shards
+            .iter()
+            .map(|(removal, _)| removal.stored_bytes)
+            .fold(0, u64::saturating_add),
+        expires_at: time(removal.keep_until),
     }
 }
 

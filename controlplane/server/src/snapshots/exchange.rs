@@ -150,6 +150,7 @@ mod tests {
             streams,
             store: "one".to_owned(),
             metrics: String::new(),
+            memory_bytes: 0,
         }
     }
 

@@ -10,8 +10,9 @@ use tenure_control_model::{
 use tenure_types::{Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
-use super::{refusal, responding};
+use super::{lacking, refusal, responding};
 use crate::operations::create_snapshots::CreateSnapshots;
+use crate::operations::delete_cluster::DeleteCluster;
 use crate::workflow::running;
 
 /// Step in which the restore window of a source grows while a restore from it waits, so that orders do not change all the time.
@@ -24,7 +25,7 @@ pub(super) fn works(world: &World, snapshotter: &Snapshotter, now: WallTime) -> 
 }
 
 /// Returns the orders for the active snapshotter.
-pub(super) fn orders(world: &World, now: WallTime) -> Vec<wire::StreamOrder> {
+pub(crate) fn orders(world: &World, now: WallTime) -> Vec<wire::StreamOrder> {
     let index = Index::of(world, now);
     let made = world.shards.iter().filter_map(|shard| index.order(shard));
     let removed = world.removals.iter().filter(|removal| index.can_remove(removal, now));
@@ -38,6 +39,8 @@ struct Index<'a> {
     world: &'a World,
     /// Earliest begin of the snapshots that were requested of a cluster.
     requested_from: BTreeMap<ClusterId, WallTime>,
+    /// The same for clusters that are being deleted, and wait for their final snapshot.
+    final_from: BTreeMap<ClusterId, WallTime>,
     /// Times when slow writes made a snapshot of a stream due.
     due_at: BTreeMap<StreamId, WallTime>,
     /// Streams that new clusters are restored from, and the necessary restore window in seconds.
@@ -53,6 +56,13 @@ impl<'a> Index<'a> {
         let requested = running::<CreateSnapshots>(world);
         let requested_from =
             requested.filter_map(|(operation, snapshots)| Some((operation.cluster?, snapshots.begun_from)));
+        let final_from = running::<DeleteCluster>(world).filter_map(|(operation, deletion)| {
+            let (cluster, from) = (
+                operation.cluster?,
+                deletion.stopped_at.filter(|_| deletion.has_final_snapshot)?,
+            );
+            lacking(world, cluster, from).next().map(|_| (cluster, from))
+        });
         let mut due_at = BTreeMap::new();
         for seen in world.reports.iter().flat_map(|report| &report.replicas) {
             // A snapshot that is ordered for a later time would count for every request until then.
@@ -82,6 +92,7 @@ impl<'a> Index<'a> {
         Self {
             world,
             requested_from: requested_from.collect(),
+            final_from: final_from.collect(),
             due_at,
             needed,
             abandoned,
@@ -92,12 +103,17 @@ impl<'a> Index<'a> {
     /// Returns the order to make snapshots of a shard. `None` if there are none to make. Existing snapshots stay.
     fn order(&self, shard: &Shard) -> Option<wire::StreamOrder> {
         let cluster = self.world.cluster(shard.cluster)?;
-        if cluster.state == ClusterState::Deleting || self.abandoned.contains(&cluster.id) {
+        let final_from = self.final_from.get(&cluster.id);
+        if cluster.state == ClusterState::Deleting && final_from.is_none() || self.abandoned.contains(&cluster.id) {
             return None;
         }
         let window = cluster.spec.restore_window_seconds;
         let needed = self.needed.get(&shard.stream).copied().unwrap_or(0);
-        let requested_from = self.requested_from.get(&cluster.id).max(self.due_at.get(&shard.stream));
+        let requested_from = self
+            .requested_from
+            .get(&cluster.id)
+            .max(self.due_at.get(&shard.stream))
+            .max(final_from);
         // The moment that a restore waits for may be the oldest in a full archive. Without any limit, a tenant could fill the store by
         // restoring all the time.
         let archives = if needed > 0 { 2 } else { 1 };
@@ -123,15 +139,21 @@ impl<'a> Index<'a> {
             Beginning::Restoring(Origin::Moment { stream, at, upto }) => wire::origin::Origin::Moment(wire::Moment {
                 stream: stream.to_bits(),
                 at_millis: at.as_unix_millis(),
-                begins_with_snapshot: self
-                    .world
-                    .shard_of(*stream)
-                    .is_some_and(|source| source.beginning != Beginning::Empty),
+                begins_with_snapshot: self.began_with_data(*stream),
                 upto_lsn: upto.map_or(0, Lsn::get),
             }),
             Beginning::Restoring(Origin::RdbFile(file)) => wire::origin::Origin::RdbFile(file.clone()),
         };
         Some(wire::Origin { origin: Some(origin) })
+    }
+
+    fn began_with_data(&self, stream: StreamId) -> bool {
+        let live = self
+            .world
+            .shard_of(stream)
+            .map(|shard| shard.beginning != Beginning::Empty);
+        let deleted = || Some(self.world.removal_of(stream)?.final_snapshot.as_ref()?.began_with_data);
+        live.or_else(deleted).unwrap_or(false)
     }
 
     fn can_remove(&self, removal: &Removal, now: WallTime) -> bool {

@@ -51,6 +51,7 @@ pub(super) fn read(report: wire::SnapshotterReport, ip: Option<IpAddr>, now: Wal
             store: Some(truncated(report.store)).filter(|store| !store.is_empty()),
             host: ip,
             metrics: report.metrics.parse().ok(),
+            memory_bytes: Some(report.memory_bytes).filter(|bytes| *bytes > 0),
             seen_at: now,
         },
         streams: report.streams.into_iter().map(stream_report).collect(),
@@ -129,6 +130,7 @@ mod tests {
             streams,
             store: "one".to_owned(),
             metrics: "0.0.0.0:7403".to_owned(),
+            memory_bytes: 0,
         }
     }
 

@@ -1,12 +1,32 @@
-//! Restore window of a cluster: whether the limit of its archive has made it shorter than its setting.
+//! Restore window of a cluster: where it begins, and whether the limit of its archive has made it shorter than its setting.
 
-use std::time::Duration;
-
-use tenure_control_model::{Cluster, Shard, World};
+use tenure_control_model::{Beginning, Cluster, Shard, World};
 use tenure_types::WallTime;
 
-use crate::observed::since;
 use crate::show::time;
+
+/// Returns the earliest time that the settings of a cluster promise to keep.
+pub(crate) fn window_from(cluster: &Cluster, now: WallTime) -> WallTime {
+    let window_millis = cluster.spec.restore_window_seconds.saturating_mul(1000);
+    let from = WallTime::from_unix_millis(now.as_unix_millis().saturating_sub(window_millis));
+    cluster.window_from.map_or(from, |changed| changed.max(from))
+}
+
+/// Returns the earliest time that can be restored. A cluster that began empty within its restore window has all its records, unless its
+/// archive was full. Without a report of a snapshotter the creation time is assumed.
+pub(crate) fn first_moment(world: &World, cluster: &Cluster, now: WallTime) -> WallTime {
+    let shards = || world.shards_of(cluster.id);
+    let has_all_records = |shard: &Shard| {
+        shard.beginning == Beginning::Empty && world.saved_of(shard.stream).is_none_or(|saved| !saved.is_truncated)
+    };
+    if window_from(cluster, now) < cluster.created_at && shards().all(has_all_records) {
+        return cluster.created_at;
+    }
+    let reported = shards().filter_map(|shard| world.saved_of(shard.stream)?.restorable);
+    reported
+        .map(|moments| moments.from)
+        .fold(cluster.created_at, WallTime::max)
+}
 
 /// Returns a message if some moments of the restore window can't be restored any more. `shards` are those of the cluster.
 pub(crate) fn short_window<'a>(
@@ -20,8 +40,7 @@ pub(crate) fn short_window<'a>(
         Some((saved.restorable?.from, &shard.name))
     });
     let (from, shard) = truncated.max()?;
-    let is_short = since(from, now) < Duration::from_secs(cluster.spec.restore_window_seconds);
-    is_short.then(|| {
+    (from > window_from(cluster, now)).then(|| {
         let (from, mib) = (time(from), cluster.spec.archive_bytes() >> 20);
         format!("moments before {from} cannot be restored: the archive of shard {shard} is limited to {mib} MiB")
     })

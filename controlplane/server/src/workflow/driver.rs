@@ -37,6 +37,8 @@ pub(crate) struct Run<'a> {
     pub(crate) operation: &'a Operation,
     driver: &'a mut Driver,
     writes: Vec<Write>,
+    /// New parameters of the operation.
+    parameters: Option<String>,
 }
 
 /// Work of one step that takes longer than a pass.
@@ -80,9 +82,11 @@ impl Driver {
             operation,
             driver: self,
             writes: Vec::new(),
+            parameters: None,
         };
         let progress = kinds.iter().find_map(|kind| (kind.advance)(&mut run))?;
-        let next = progress.of(operation, view.now);
+        let mut next = progress.of(operation, view.now);
+        next.parameters = run.parameters.unwrap_or(next.parameters);
         // Also written if only other rows change: they must not if the operation was cancelled meanwhile.
         let is_changed = next != *operation || !run.writes.is_empty();
         let writes = std::iter::once(Write::operation(next)).chain(run.writes).collect();
@@ -130,6 +134,16 @@ impl<'a> Run<'a> {
     /// Adds a write to the transaction that stores the progress.
     pub(crate) fn write(&mut self, write: Write) {
         self.writes.push(write);
+    }
+
+    /// Replaces the parameters of the operation, for a fact that later views won't show.
+    pub(crate) fn remember(&mut self, workflow: &impl Workflow) {
+        self.parameters = serde_json::to_string(workflow).ok();
+    }
+
+    /// Whether the operation has this step. Its request may have left it out.
+    pub(crate) fn has_step(&self, name: &str) -> bool {
+        self.operation.steps.iter().any(|step| step.name == name)
     }
 
     /// Adds an event about the cluster of the operation.

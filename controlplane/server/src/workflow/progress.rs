@@ -65,6 +65,12 @@ mod tests {
     use crate::operations::delete_cluster::DeleteCluster;
     use crate::testing::{NOW, operation};
 
+    fn with_two_steps() -> Operation {
+        let mut deletion = operation(&DeleteCluster::default());
+        deletion.steps.remove(1);
+        deletion
+    }
+
     fn at(step: &'static str, detail: &str, operation: &Operation) -> Operation {
         Progress::At(step, detail.to_owned()).of(operation, NOW)
     }
@@ -80,7 +86,7 @@ mod tests {
     #[test]
     fn steps_are_done_one_after_the_other() {
         use StepState::{Done, Pending, Running};
-        let first = at("stop replicas", "waits", &operation(&DeleteCluster {}));
+        let first = at("stop replicas", "waits", &with_two_steps());
         assert_eq!(shown(&first), [(Running, "waits"), (Pending, "")]);
         assert_eq!(first.state, OperationState::Running);
         assert_eq!(at("stop replicas", "waits", &first), first, "nothing new");
@@ -93,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_failed_operation_has_the_error_and_keeps_its_finished_steps() {
-        let second = at("delete streams", "waits", &operation(&DeleteCluster {}));
+        let second = at("delete streams", "waits", &with_two_steps());
         let failed = Progress::failed("gone", "it is gone").of(&second, NOW);
         assert_eq!(
             shown(&failed),

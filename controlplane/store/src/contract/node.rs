@@ -35,6 +35,7 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
         replicas: Default::default(),
         refusals: Vec::new(),
         plugins: Default::default(),
+        applied_generation: 0,
     };
     apply(&store, single(Write::PutReport(short.clone()))).await;
     assert_eq!(store.world().await.unwrap().reports, [short]);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, AuditId, AuditRow, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState,
-    Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Gateway, Loading, Lock,
-    Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationState, Origin,
-    Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal, Replica, ReplicaSeen,
+    Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, FinalSnapshot, Gateway,
+    Loading, Lock, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationState,
+    Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal, Replica, ReplicaSeen,
     ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot, SnapshotFailure,
     Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
 };
@@ -77,6 +77,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
         users: vec![User {
             name: "default \"quoted\" ü".to_owned(),
             password_sha256: Some([0xa5; 32]),
+            next_password_sha256: Some([0x5a; 32]),
         }],
         certificate: Some(Certificate {
             certificate_pem: "-----BEGIN CERTIFICATE-----\n".to_owned(),
@@ -87,6 +88,9 @@ pub(super) fn cluster(number: u64) -> Cluster {
         slots_crossed_at: Some(at(1_700_000_000_002)),
         created_at: at(1_700_000_000_001),
         revision: Revision::FIRST,
+        is_protected: true,
+        tags: [("team".to_owned(), "\"ü\"".to_owned())].into(),
+        window_from: Some(at(1_700_000_000_003)),
     }
 }
 
@@ -228,6 +232,7 @@ pub(super) fn report(node: u64) -> NodeReport {
             },
         ]
         .into(),
+        applied_generation: 3,
     }
 }
 
@@ -240,6 +245,7 @@ pub(super) fn snapshotter(number: u64) -> Snapshotter {
         host: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
         metrics: Some(SocketAddr::from(([10, 0, 0, 1], 7403))),
         seen_at: at(20),
+        memory_bytes: Some(1 << 40),
     }
 }
 
@@ -289,6 +295,17 @@ pub(super) fn removal(stream: u64) -> Removal {
         shard: "0001".to_owned(),
         keep_until: at(21),
         stored_bytes: u64::MAX,
+        final_snapshot: Some(FinalSnapshot {
+            cluster: ClusterId::new(u128::MAX),
+            spec: cluster(1).spec,
+            port: Some(20_000),
+            plugins: vec![("gdsf".to_owned(), "1.0.0".to_owned())],
+            slots: vec![SlotRange { first: 0, last: 9 }],
+            began_with_data: true,
+            engine_min: 3,
+            lsn: u64::MAX,
+            restorable: Moments { from: at(1), to: at(2) },
+        }),
     }
 }
 

@@ -1,6 +1,6 @@
 //! AUTH, and the check of passwords.
 //! Guarantees that response times reveal neither user names nor passwords: every attempt hashes the given password and
-//! compares one hash in constant time.
+//! compares it with two hashes in constant time.
 
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -34,8 +34,8 @@ pub(super) fn check(cluster: &ClusterLayout, name: &[u8], password: &[u8]) -> Re
     let sent: [u8; 32] = Sha256::digest(password).into();
     let user = find(cluster, name);
     // An unknown user takes the same time: the hash is compared with one that no known password has.
-    let expected = user.and_then(|user| user.password_sha256).unwrap_or_default();
-    let is_right = bool::from(sent.ct_eq(&expected));
+    let matches = |hash: fn(&User) -> Option<[u8; 32]>| sent.ct_eq(&user.and_then(hash).unwrap_or_default());
+    let is_right = bool::from(matches(|user| user.password_sha256) | matches(|user| user.next_password_sha256));
     match user {
         Some(user) if is_right || user.password_sha256.is_none() => Ok(user.name.clone()),
         _ => Err(SessionError::WrongPassword),
@@ -48,6 +48,7 @@ fn find<'c>(cluster: &'c ClusterLayout, name: &[u8]) -> Option<&'c User> {
 
 #[cfg(test)]
 mod tests {
+    use super::{Digest, Sha256};
     use crate::commands::harness::Server;
 
     const WRONG: &str = "(error) WRONGPASS invalid username-password pair or user is disabled.";
@@ -73,6 +74,19 @@ mod tests {
         server.check(&[("AUTH alice secret", "OK"), ("ACL WHOAMI", "\"alice\"")]);
         server.check(&[("AUTH alice wrong", WRONG), ("ACL WHOAMI", "\"alice\"")]);
         assert_eq!(server.client.info.borrow().user.as_deref(), Some("alice"));
+    }
+
+    #[test]
+    fn both_passwords_work_during_a_rotation() {
+        let mut cluster = crate::commands::harness::layout();
+        let [old, new] = ["old", "new"].map(|password| Some(Sha256::digest(password).into()));
+        (cluster.users[0].password_sha256, cluster.users[0].next_password_sha256) = (old, new);
+        Server::of(cluster).check(&[
+            ("AUTH old", "OK"),
+            ("AUTH new", "OK"),
+            ("AUTH other", WRONG),
+            ("AUTH nobody new", WRONG),
+        ]);
     }
 
     #[test]

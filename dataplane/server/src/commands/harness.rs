@@ -71,6 +71,7 @@ fn user(name: &str, password: Option<&str>) -> User {
     User {
         name: name.to_owned(),
         password_sha256: password.map(|password| Sha256::digest(password).into()),
+        next_password_sha256: None,
     }
 }
 

@@ -391,6 +391,7 @@ mod tests {
             users: vec![User {
                 name: "default".to_owned(),
                 password_sha256: Some([9; 32]),
+                next_password_sha256: None,
             }],
             spec: ClusterSpec {
                 eviction_policy: EvictionPolicy::AllKeysLru,

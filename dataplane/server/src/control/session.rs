@@ -184,6 +184,7 @@ impl Control {
         let troubles = replicas.iter().filter_map(|replica| replica.trouble.as_ref());
         wire::Report {
             generation: self.generation(),
+            applied_generation: Some(applied.generation),
             replicas: replicas.iter().map(replica).collect(),
             refusals: outdated
                 .into_iter()

@@ -1,4 +1,5 @@
-//! Maintenance by the owner: deletes expired keys and fields, evicts what the last write left above the memory limit, and writes once that a newer engine version owns the shard.
+//! Maintenance by the owner: deletes expired keys and fields, evicts what is above the memory limit, approaches a lower limit, and writes
+//! once that a newer engine version owns the shard.
 //! Guarantees that a shard without keys that expire soon causes no work, and that each pass is bounded. If more keys have expired than
 //! one pass deletes, the next pass follows as soon as the log accepts it, so expired keys don't accumulate.
 
@@ -8,13 +9,16 @@ use tenure_engine::command::Flags;
 use tenure_ownership::Standing;
 
 use super::{Replica, Turn};
-use crate::layout::ShardLayout;
+use crate::layout::{ShardLayout, limit};
 
 /// Minimum pause between passes, unless the last one reached its limit.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Work after which a pass ends: about the number of deleted keys and fields.
 const WORK_MAX: usize = 1000;
+
+/// Step in which a lower memory limit is approached, in bytes. Far less than the margin above the limit, so that no write fails.
+const LOWERING_BYTES: usize = 256 << 10;
 
 /// Runs until it is cancelled.
 pub(super) async fn maintain<T>(replica: &Replica) -> T {
@@ -48,7 +52,8 @@ pub(super) async fn maintain<T>(replica: &Replica) -> T {
                 () = changed => {}
             }
         }
-        work = replica.delete_expired().max(replica.evict_excess());
+        let (lowered, expired) = (replica.lower_limit(), replica.delete_expired());
+        work = lowered.max(expired).max(replica.evict_excess());
     }
 }
 
@@ -72,6 +77,17 @@ impl Replica {
         // Consumers may be blocked on a stream that has expired.
         self.frontend.blocked.wake_if_changed();
         work
+    }
+
+    /// Takes the next step to the memory limit of the cluster, once the keys of the last step are being evicted. Returns the work.
+    fn lower_limit(&self) -> usize {
+        let image = &mut self.state.borrow_mut().image;
+        let is_reached = image.options().memory_bytes_max <= Some(limit(self.cluster().spec.memory_bytes));
+        if is_reached || image.excess_bytes() >= LOWERING_BYTES {
+            return 0;
+        }
+        self.limit_memory(image, image.memory_bytes().saturating_sub(LOWERING_BYTES));
+        WORK_MAX
     }
 
     /// Evicts keys if the memory limit is exceeded, because a shard must not keep its margin while nobody writes. Returns the work.

@@ -47,9 +47,9 @@ pub(super) async fn create(replica: &Replica) -> Result<(), Broken> {
                 warn!(?replica, %refused, "the log group has no capacity for the stream yet, retrying");
                 tokio::time::sleep(PAUSE_WHILE_FULL).await;
             }
-            // The retention of a stream is fixed when it is created.
+            // The restore window was changed from or to 0. The snapshotter archives records whatever the stream says.
             Err(refused @ CreateRefused::AlreadyExists { tenant, .. }) if tenant == replica.cluster().tenant => {
-                warn!(?replica, %refused, "using the existing stream, which has other settings");
+                debug!(?replica, %refused, "using the existing stream, which has other settings");
                 return Ok(());
             }
             settled => return settled.map_err(Broken::NoStream),

@@ -339,6 +339,19 @@ async fn an_import_that_needs_too_much_memory_is_refused_with_a_hint() {
     }
 }
 
+#[tokio::test]
+async fn a_moment_from_before_a_lower_memory_limit_needs_the_memory_of_that_time() {
+    let world = World::new(1);
+    Writer::of(&world, STREAM, true).await.write_some(40).await;
+    let (stream, mut order) = beginning(2, moment(world.clock.wall()));
+    order.memory_bytes = 100;
+    world.order(&[with_window(), order]);
+    world.settle().await;
+    let reported = world.reported(stream);
+    assert!(reported.failure.unwrap().contains("the cluster had more memory then"));
+    assert!(reported.failure_is_final && reported.snapshots.is_empty());
+}
+
 /// A missing file may still be uploaded, so the import is retried. Other errors are final.
 #[tokio::test(start_paused = true)]
 async fn a_failed_import_names_the_file_and_says_whether_a_retry_may_succeed() {

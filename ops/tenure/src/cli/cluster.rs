@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 mod ca;
+mod change_password;
 mod connect;
 mod create;
 mod delete;
@@ -12,6 +13,8 @@ mod list;
 mod password;
 mod restore;
 mod show;
+mod update;
+mod url;
 
 use clap::Subcommand;
 
@@ -21,7 +24,7 @@ use crate::failure::Failure;
 pub(crate) enum Cluster {
     /// Create a cluster.
     Create(create::Arguments),
-    /// Create a cluster from the data of another one at a point in time, or from an RDB file.
+    /// Create a cluster from the data of another one at a point in time, of a deleted one, or from an RDB file.
     Restore(restore::Arguments),
     /// Create a cluster from the current data of another one.
     Fork(fork::Arguments),
@@ -29,10 +32,16 @@ pub(crate) enum Cluster {
     List(list::Arguments),
     /// Show a cluster: settings, conditions, and where its shards run.
     Show(show::Arguments),
-    /// Delete a cluster and all data in it.
+    /// Change a cluster while it serves. Its URL stays.
+    Update(update::Arguments),
+    /// Rotate the password of a cluster, or replace a lost one.
+    Password(change_password::Arguments),
+    /// Delete a cluster. It can be restored from a final snapshot for some days.
     Delete(delete::Arguments),
     /// Make another replica of a shard its primary. Acknowledged writes are not lost.
     Failover(failover::Arguments),
+    /// Print the URL of a cluster.
+    Url(url::Arguments),
     /// Print the certificate that clients of a cluster have to trust.
     Ca(ca::Arguments),
     /// Open redis-cli or valkey-cli on a cluster.
@@ -47,6 +56,9 @@ impl Cluster {
             Self::Fork(arguments) => fork::run(arguments),
             Self::List(arguments) => list::run(&arguments),
             Self::Show(arguments) => show::run(&arguments),
+            Self::Update(arguments) => update::run(arguments),
+            Self::Password(arguments) => change_password::run(&arguments),
+            Self::Url(arguments) => url::run(&arguments),
             Self::Delete(arguments) => delete::run(&arguments),
             Self::Failover(arguments) => failover::run(arguments),
             Self::Ca(arguments) => ca::run(&arguments),

@@ -182,7 +182,7 @@ impl ClusterJson {
         Self {
             name: cluster.name.clone(),
             tenant: DEMO,
-            mode: saved.shape.mode,
+            mode: cluster.spec.mode(),
             url: with_password(&platform.url, &saved.password),
             endpoints: replicas.map(|replica| replica.address).collect(),
             user: "default",

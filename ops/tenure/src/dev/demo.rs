@@ -9,7 +9,7 @@ use tenure_admin::calls;
 use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant};
 use tenure_engine::SLOTS;
 use tenure_server::{ClusterLayout, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
-use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec};
+use tenure_types::{NodeId, TenantId, TenantSpec};
 
 use super::platform::DEMO;
 use super::saved_settings::SavedSettings;
@@ -52,13 +52,9 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
         mode: Some(shape.mode),
         replicas: u8::try_from(shape.replicas).ok(),
         memory_bytes: u64::try_from(shape.shard_memory_bytes()).ok(),
-        request_bytes_max: None,
-        eviction_policy: None,
         tls: Some(shape.tls),
-        restore_window_seconds: None,
-        archive_bytes_max: None,
-        restore: None,
         password: saved.password.clone(),
+        ..CreateCluster::default()
     };
     let mut attempts = 1..PLACEMENT_ATTEMPTS_MAX;
     let change = loop {
@@ -87,6 +83,7 @@ pub(super) fn url(api: &ApiClient) -> Result<String, Failure> {
 
 /// Returns the layout of the cluster. `primary` is the preferred node of each shard.
 pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLayout, Failure> {
+    let spec = api.send(calls::get_cluster(DEMO, DEMO))?.spec;
     let shards = api.all(ALL, |page| calls::list_shards(DEMO, DEMO, page))?.items;
     let shards = shards
         .iter()
@@ -100,7 +97,7 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         tenant_spec: TenantSpec::default(),
         seed: 0,
         users: Vec::new(),
-        spec: ClusterSpec::default(),
+        spec,
         // Not used to serve clients. It only marks that TLS is on.
         tls: saved.shape.tls.then(|| ServerCertificate {
             certificate_pem: String::new(),

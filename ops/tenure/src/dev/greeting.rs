@@ -30,8 +30,8 @@ pub(super) fn text(folder: &Folder, saved: &SavedSettings, platform: &Platform) 
     let ca = contract::authority(folder);
     for cluster in &platform.layout.clusters {
         let tls = if cluster.tls.is_some() { "TLS" } else { "no TLS" };
-        let (name, mode) = (&cluster.name, shape.mode);
-        let memory = memory_size::text(shape.memory_bytes.get());
+        let (name, mode) = (&cluster.name, cluster.spec.mode());
+        let memory = memory_size::text(cluster.spec.memory_bytes.saturating_mul(cluster.spec.shards.into()));
         text += &format!("\ncluster {name}: mode {mode}, memory {memory}, {tls}, user default\n");
         text += &format!("  {}\n", with_password(&platform.url, &saved.password));
         for shard in &cluster.shards {

@@ -570,6 +570,11 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
         assert_eq!(plane.shard("shop").epoch, epoch + 1);
         load.wait_for_writes(100).await;
 
+        let update = begin(&plane, &["cluster", "update", "later", "--replicas", "2"]);
+        crash_of_control(&mut plane).await;
+        plane.shell.succeeds(&["operation", "wait", &update]);
+        assert_eq!(plane.shard("later").replicas.len(), 3);
+
         let deletion = begin(&plane, &["cluster", "delete", "later", "--yes"]);
         crash_of_control(&mut plane).await;
         plane.shell.succeeds(&["operation", "wait", &deletion]);

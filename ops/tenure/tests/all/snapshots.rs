@@ -152,6 +152,40 @@ async fn a_restored_cluster_has_all_writes_acknowledged_before_and_none_sent_aft
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_deleted_cluster_is_restored_with_its_url_and_every_acknowledged_write() {
+    let plane = Plane::start("undeleted", shape()).await;
+    let run = |line: &str| plane.shell.run(&Vec::from_iter(line.split(' ')));
+    // One batch is in one slot, so the other shard stays empty.
+    let shop = plane.shell.create(
+        "shop",
+        &["--shards", "2", "--restore-window", "0s", "--deletion-protection", "on"],
+    );
+    let url = run("cluster url shop").out;
+    write_keys(&shop.client().await, 0..1).await;
+    assert!(
+        run("cluster delete shop --yes")
+            .err
+            .contains("--deletion-protection off")
+    );
+    assert_eq!(
+        run("cluster update shop --deletion-protection off --restore-window 1h --wait").code,
+        Some(0)
+    );
+    for round in 1..=2 {
+        assert!(
+            run("cluster delete shop --yes --wait")
+                .err
+                .contains("to undo: tenure cluster restore shop --from shop")
+        );
+        assert_eq!(run("cluster list --deleted").out.lines().count(), 1 + round);
+        let client = plane.shell.restore("shop", &["--from", "shop"]).client().await;
+        assert_eq!(run("cluster url shop").out, url);
+        check_keys(&client, 0..round * 10 - 9).await;
+        write_keys(&client, 1..11).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_full_archive_shortens_the_restore_window_and_says_so() {
     let plane = Plane::start("archive", shape()).await;
     let shop = plane

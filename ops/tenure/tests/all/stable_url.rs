@@ -1,6 +1,7 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
-//! Planned changes give them no error at all, and neither do large requests. Their caches follow the data through all of that.
+//! Planned changes give them no error at all, and neither do changes of the cluster or large requests.
+//! Their caches follow the data through all of that.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
 use std::collections::BTreeSet;
@@ -19,6 +20,8 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
+use crate::support::control_plane::cluster::Cluster;
+use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, node_of};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
@@ -128,6 +131,70 @@ async fn change_as_planned(rounds: usize) {
     })
     .await;
     println!("{last} increments and jobs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn changes_of_a_cluster_give_no_error_and_lose_no_write() {
+    let Some(libraries) = Libraries::find() else { return };
+    let plane = Plane::start("changed_cluster", Shape::default()).await;
+    let mut shop = plane.create_standalone("shop", 1);
+    let address = address_of(&shop.stable_url);
+    shop.addresses = vec![address];
+    let ((clients, _), load) = (
+        libraries.start_all(&shop.stable_url, &plane).await,
+        Load::start(&shop).await,
+    );
+    let mut open = shop.connection_to(address).await.unwrap();
+    let run = async |line: &str| {
+        let output = plane.shell.succeeds(&Vec::from_iter(line.split(' ')));
+        go_on(&clients, line).await;
+        output
+    };
+    let (primary, _) = plane.primary("shop").await;
+    for (flags, shown, replicas) in [
+        ("--memory 512mb --request-max 64mb", "maxmemory:536870912", 2),
+        (
+            "--replicas 2 --eviction-policy allkeys-lru",
+            "maxmemory_policy:allkeys-lru",
+            3,
+        ),
+        ("--mode cluster --restore-window 0s", "redis_mode:cluster", 3),
+        ("--replicas 0 --mode standalone", "redis_mode:standalone", 1),
+        ("--replicas 1 --restore-window 7d", "role:master", 2),
+    ] {
+        run(&format!("cluster update shop {flags} --wait")).await;
+        let info: String = cmd("INFO").query_async(&mut open).await.unwrap();
+        assert!(info.contains(shown), "{flags}: {info}");
+        assert_eq!(plane.show("shop").cluster.endpoints.len(), replicas, "{flags}");
+    }
+    let rotated: serde_json::Value =
+        serde_json::from_str(&run("cluster password shop --rotate --output json").await).unwrap();
+    let rotated = Cluster::new(&plane.show("shop"), rotated["password"].as_str().unwrap().to_owned());
+    rotated.connection_to(address).await.unwrap();
+    println!("longest pause: {:?}", load.longest_pause());
+    assert_eq!(
+        (load.refusals(), plane.primary("shop").await.0),
+        (Default::default(), primary)
+    );
+    load.check("changed_cluster").await;
+    run("cluster password shop --finish").await;
+    assert!(shop.connection_to(address).await.is_err());
+    rotated.connection_to(address).await.unwrap();
+
+    let mut fill = pipe();
+    (0..20_000).for_each(|number| _ = fill.set(format!("cold:{number}"), "x".repeat(1000)).ignore());
+    fill.query_async::<()>(&mut open).await.unwrap();
+    until_true("the memory is reported", async || {
+        plane.primary("shop").await.1.memory_bytes > 16 << 20
+    })
+    .await;
+    assert!(
+        run("cluster update shop --memory 4mb --wait")
+            .await
+            .contains("shard 0001 evicts about")
+    );
+    assert!(cmd("DBSIZE").query_async::<u64>(&mut open).await.unwrap() < 5000);
+    assert_eq!(clients.iter().flat_map(Client::errors).next(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

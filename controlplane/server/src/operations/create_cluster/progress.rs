@@ -1,9 +1,9 @@
 //! Workflow that follows the creation of a cluster until every shard has a primary and every replica follows.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Beginning, Change, Cluster, ClusterState, Loading, Shard, Standing, Write};
-use tenure_types::NodeId;
+use tenure_control_model::{Beginning, Change, Cluster, ClusterState, PluginStanding, Replica, Shard, Write};
 
+use crate::operations::waits::{loaded, not_following, not_started};
 use crate::show::data_node;
 use crate::snapshots::{final_failure, obstacle};
 use crate::view::View;
@@ -50,7 +50,8 @@ fn progress(view: &View, cluster: &Cluster) -> Progress {
         return progress;
     }
     let shards = || view.shards_of(cluster.id);
-    if let Some(waiting) = shards().find_map(|shard| not_started(view, cluster, shard)) {
+    let members = || view.members_of_cluster(cluster.id);
+    if let Some(waiting) = members().find_map(|replica| not_started(view, cluster, replica)) {
         return Progress::At(START, waiting);
     }
     if let Some(shard) = shards().find(|shard| !view.is_served(shard)) {
@@ -61,10 +62,22 @@ fn progress(view: &View, cluster: &Cluster) -> Progress {
             format!("shard {} has no primary that answers yet{loaded}", shard.name),
         );
     }
-    if let Some(waiting) = shards().find_map(|shard| not_following(view, shard)) {
+    if let Some(waiting) = members().find_map(|replica| not_following(view, replica)) {
+        return Progress::At(ELECT, waiting);
+    }
+    if let Some(waiting) = members().find_map(|replica| not_loaded(view, cluster, replica)) {
         return Progress::At(ELECT, waiting);
     }
     Progress::Done("every shard has a primary, and every replica follows".to_owned())
+}
+
+/// Returns a plugin that the node of a replica has not tried to load yet, as a message. The cluster shows those that were refused.
+fn not_loaded(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
+    let (report, tenant) = (view.report_of(replica.node)?, view.tenant(cluster.tenant)?);
+    let mut plugins = view.attachments_of(cluster.id);
+    let plugin =
+        plugins.find(|plugin| report.plugin(tenant.number, &cluster.name, plugin) == PluginStanding::NotYet)?;
+    Some(format!("{} is loading plugin {}", data_node(replica.node), plugin.name))
 }
 
 /// Returns the progress of restoring the cluster's data. `None` if no shard is being restored.
@@ -88,51 +101,13 @@ fn restoring(view: &View, cluster: &Cluster) -> Option<Progress> {
     ))
 }
 
-fn not_started(view: &View, cluster: &Cluster, shard: &Shard) -> Option<String> {
-    let missing = view
-        .members_of(shard.id)
-        .find(|replica| view.seen(shard, replica.node).is_none())?;
-    let (name, node) = (&shard.name, data_node(missing.node));
-    Some(
-        match view
-            .report_of(missing.node)
-            .and(view.last_refusal(cluster, shard, missing.node))
-        {
-            Some(reason) => format!("{node} could not start shard {name}: {reason}"),
-            None if view.is_alive(missing.node) => format!("{node} has not started shard {name} yet"),
-            None => format!("{node}, which should host shard {name}, is not responding"),
-        },
-    )
-}
-
-fn not_following(view: &View, shard: &Shard) -> Option<String> {
-    let follows = |node| {
-        let standing = view.seen(shard, node).map(|seen| seen.standing);
-        matches!(standing, Some(Standing::Primary | Standing::Replica))
-    };
-    let not_ready = view.members_of(shard.id).find(|replica| !follows(replica.node))?;
-    let (node, loaded) = (data_node(not_ready.node), loaded(view, shard, [not_ready.node]));
-    Some(format!("{node} does not follow shard {} yet{loaded}", shard.name))
-}
-
-/// Returns how much of its data a shard has loaded on the most advanced of these nodes. Empty if one of them does not
-/// report that: it may have everything.
-fn loaded(view: &View, shard: &Shard, nodes: impl IntoIterator<Item = NodeId>) -> String {
-    let seen = nodes.into_iter().filter_map(|node| view.seen(shard, node));
-    let percentages: Option<Vec<_>> = seen.map(|seen| seen.loading.map(Loading::percent)).collect();
-    match percentages.and_then(|percentages| percentages.into_iter().max()) {
-        // Rounded down to tens: each change is written to the database and shown to the waiting client.
-        Some(percent) => format!(", {} % of its data is loaded", percent / 10 * 10),
-        None => String::new(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::options::Options;
     use crate::testing::{SHOP, before, drive, failure, observed, operation, report, seen, stream, world};
     use std::time::Duration;
+    use tenure_control_model::{Loading, Standing};
     use tenure_control_model::{OperationState, Origin, Refusal, World};
 
     fn creating() -> World {

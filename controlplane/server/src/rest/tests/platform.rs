@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, Request, StatusCode};
 use serde_json::{Value, json};
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, Change, Cluster, ClusterState, Expect, Node, NodePolicy, NodeReport, Operation,
-    PluginSeen, PortRange, ReplicaSeen, Revision, Role, Shard, Snapshotter, Standing, StreamSeen, TenantKey, World,
-    Write,
+    PluginSeen, PortRange, ReplicaSeen, Revision, Role, Shard, Snapshotter, Standing, StepState, StreamSeen, TenantKey,
+    World, Write,
 };
 use tenure_control_store::{SqliteStore, Store};
 use tenure_log::{GroupStatus, LogStatus, ManualClock, MemoryLog, MemoryOptions};
@@ -170,6 +170,16 @@ impl TestPlatform {
         }
     }
 
+    /// Lets a driver that has just started advance all operations. Returns the step that the oldest is at, and what it waits for.
+    pub(super) async fn drive(&self) -> Option<String> {
+        for change in crate::testing::drive(&self.rest.service.view().await.unwrap()) {
+            self.store.apply(change).await.unwrap();
+        }
+        let steps = self.world().await.operations.first()?.steps.clone();
+        let step = steps.iter().find(|step| step.state == StepState::Running)?;
+        Some(format!("{}: {}", step.name, step.detail))
+    }
+
     /// Reports all nodes, a snapshotter and the log as healthy. `owner` is the primary of every shard. The others
     /// follow, with fewer records for higher numbers.
     pub(super) async fn report_all(&self, owner: NodeId) {
@@ -194,6 +204,7 @@ impl TestPlatform {
             host: None,
             metrics: None,
             seen_at: self.clock.wall(),
+            memory_bytes: Some(1 << 50),
         }))
         .await;
     }
@@ -229,7 +240,7 @@ impl TestPlatform {
             slots_crossed_at: None,
             snapshot_due_at: None,
         };
-        let hosts = |shard: &&Shard| world.replicas_of(shard.id).any(|replica| replica.node == node);
+        let hosts = |shard: &&Shard| world.members_of(shard.id).any(|replica| replica.node == node);
         self.put(Write::PutReport(NodeReport {
             node,
             at: self.clock.wall(),
@@ -237,6 +248,7 @@ impl TestPlatform {
             replicas: world.shards.iter().filter(hosts).map(of_shard).collect(),
             refusals: Vec::new(),
             plugins: self.plugins_seen(world).into(),
+            applied_generation: world.generation,
         }))
         .await;
     }
@@ -324,6 +336,10 @@ impl TestPlatform {
 
     pub(super) async fn post(&self, path: &str, body: &Value) -> Reply {
         self.send("POST", path, &self.owner, &[], Some(body)).await
+    }
+
+    pub(super) async fn patch(&self, path: &str, body: &Value) -> Reply {
+        self.send("PATCH", path, &self.owner, &[], Some(body)).await
     }
 
     pub(super) async fn delete(&self, path: &str) -> Reply {

@@ -634,3 +634,94 @@ fn awaited_generation(world: &tenure_control_model::World) -> u64 {
     let attach: AttachPlugin = crate::workflow::of(&world.operations[0]).unwrap();
     attach.generation
 }
+
+/// Returns the plugins of the cluster in a response.
+fn plugins_in(reply: &Reply) -> Vec<&str> {
+    assert_eq!(reply.status, 202, "{}", reply.text);
+    let plugins = reply.body["cluster"]["plugins"].as_array().into_iter().flatten();
+    plugins.map(|plugin| plugin["name"].as_str().unwrap()).collect()
+}
+
+/// Returns a platform whose `shop` runs `ratelimit`, and has the eviction policy `gdsf`. `sieve` is another policy.
+async fn with_two_plugins() -> TestPlatform {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    push(&platform, "ratelimit", "1.0.0").await;
+    for name in ["gdsf", "sieve"] {
+        let policy =
+            json!({"name": name, "version": "1.0.0", "kind": "evict", "description": "evicts", "policy": "scorer"});
+        let pushed = push_as(&platform, PLUGINS, "application/wasm", &[], module(&policy)).await;
+        assert_eq!(pushed.status, 201, "{}", pushed.text);
+    }
+    attach(&platform, "ratelimit", "1.0.0").await;
+    platform.finish().await;
+    platform
+        .update(json!({"eviction_policy": "plugin:gdsf@1.0.0", "mode": "cluster"}))
+        .await;
+    platform
+}
+
+#[tokio::test]
+async fn another_eviction_policy_replaces_the_plugin_that_is_one() {
+    let platform = with_two_plugins().await;
+    let sieve = json!({"eviction_policy": "plugin:sieve@1.0.0"});
+    assert_eq!(plugins_in(&platform.patch(SHOP, &sieve).await), ["ratelimit", "sieve"]);
+    platform.report_all(NodeId::new(1)).await;
+    platform
+        .change_report(NodeId::new(2), |report| report.plugins = Default::default())
+        .await;
+    assert_eq!(
+        platform.drive().await.unwrap(),
+        "apply on nodes: 1 of 2 nodes have it; waiting for data-2"
+    );
+    platform.finish().await;
+    assert_eq!(platform.patch(SHOP, &sieve).await.status, 200);
+    assert_eq!(
+        plugins_in(&platform.patch(SHOP, &json!({"eviction_policy": "allkeys-lru"})).await),
+        ["ratelimit"]
+    );
+}
+
+#[tokio::test]
+async fn a_fork_keeps_the_mode_and_the_plugins_of_its_source_unless_told_otherwise() {
+    let platform = with_two_plugins().await;
+    let cases: [(_, _, &[&str]); 4] = [
+        (None, None, &["gdsf", "ratelimit"]),
+        (Some("noeviction"), None, &["ratelimit"]),
+        (Some("plugin:sieve@1.0.0"), Some(true), &["ratelimit", "sieve"]),
+        (None, Some(false), &[]),
+    ];
+    for (number, (policy, plugins, expected)) in cases.into_iter().enumerate() {
+        let body = json!({"name": format!("copy-{number}"), "password": PASSWORD, "eviction_policy": policy,
+                          "restore": {"cluster": "shop", "plugins": plugins}});
+        let reply = platform.post("/v1/tenants/demo/clusters", &body).await;
+        assert_eq!(
+            (plugins_in(&reply), &reply.body["cluster"]["spec"]["mode"]),
+            (expected.to_vec(), &json!("cluster"))
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_cluster_is_not_restored_without_its_plugins_silently() {
+    let platform = with_two_plugins().await;
+    platform.delete_shop("").await;
+    assert_eq!(
+        platform
+            .delete(&format!("{PLUGINS}/ratelimit/versions/1.0.0"))
+            .await
+            .status,
+        204
+    );
+    let refused = platform.restore_as("shop", json!({"cluster": "shop"})).await;
+    assert!(
+        refused.text.contains("which the deleted cluster ran: push it again"),
+        "{}",
+        refused.text
+    );
+    push(&platform, "ratelimit", "1.0.0").await;
+    assert_eq!(
+        plugins_in(&platform.restore_as("shop", json!({"cluster": "shop"})).await),
+        ["gdsf", "ratelimit"]
+    );
+}

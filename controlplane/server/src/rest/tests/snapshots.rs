@@ -26,7 +26,7 @@ impl TestPlatform {
 
     /// Stores snapshots of a shard, as a snapshotter reports them: for each the last record and its age in seconds,
     /// oldest first. The time since the first can be restored.
-    async fn save(&self, shard: &Shard, begun_ago: &[(u64, u64)]) {
+    pub(super) async fn save(&self, shard: &Shard, begun_ago: &[(u64, u64)]) {
         let snapshot = |(lsn, ago): &(u64, u64)| Snapshot {
             lsn: Lsn::new(*lsn),
             written_at: self.ago(*ago + 1),
@@ -54,7 +54,7 @@ impl TestPlatform {
         self.put(Write::PutSaved(saved, snapshots)).await;
     }
 
-    async fn put_shop(&self, change: impl FnOnce(&mut Cluster)) {
+    pub(super) async fn put_shop(&self, change: impl FnOnce(&mut Cluster)) {
         let before = self.world().await.clusters.remove(0);
         let mut cluster = before.clone();
         change(&mut cluster);

@@ -455,3 +455,24 @@ async fn a_shard_that_evicts_returns_to_its_limit_without_another_write() {
     until(|| !served.replica.begin_turn().image().is_over_limit()).await;
     peer.ask("DBSIZE", ":1\r\n").await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn another_limit_of_requests_applies_to_open_connections() {
+    let with_limit = |request_bytes_max| {
+        limited(ClusterSpec {
+            request_bytes_max,
+            ..ClusterSpec::default()
+        })
+    };
+    let (served, mut peer) = serve_peer(with_limit(100)).await;
+    let large = format!("SET a {}", "v".repeat(200));
+    peer.ask("PING", "+PONG\r\n").await;
+    served.replica.topology().set_layout(with_limit(1000).into());
+    peer.ask(&large, "+OK\r\n").await;
+    served.replica.topology().set_layout(with_limit(100).into());
+    peer.ask(
+        &large,
+        "-ERR Protocol error: a request of this cluster may have at most 100 bytes",
+    )
+    .await;
+}

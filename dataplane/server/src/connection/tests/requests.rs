@@ -115,6 +115,7 @@ fn with_password() -> ClusterLayout {
     let users = vec![User {
         name: "default".to_owned(),
         password_sha256: Some([1; 32]),
+        next_password_sha256: None,
     }];
     ClusterLayout { users, ..cluster() }
 }

@@ -40,6 +40,38 @@ fn no_command_takes_a_shard_above_its_ceiling() {
     );
 }
 
+#[test]
+fn a_lower_limit_fails_no_write_while_keys_are_evicted_and_makes_a_snapshot_due() {
+    run(async {
+        let spec = ClusterSpec {
+            eviction_policy: EvictionPolicy::AllKeysLru,
+            ..ClusterSpec::default()
+        };
+        let world = World::serving_with(Setup {
+            spec,
+            ..Setup::default()
+        })
+        .await;
+        let replica = &world.replica;
+        // Long names, so that one command can evict only a small part.
+        let set = |number: usize| format!("SET {number:01000} value");
+        for batch in 0..100 {
+            let (_, hold) = world.commands(&Vec::from_iter((0..100).map(|number| set(batch * 100 + number))));
+            world.until_released(hold).await;
+        }
+        let mut layout = crate::layout::ClusterLayout::clone(&replica.cluster());
+        layout.spec.memory_bytes = 1 << 20;
+        replica.topology().set_layout(layout.into());
+        replica.apply_limits();
+        assert_eq!(replica.report().snapshot_due_at, None);
+        for number in 0..10 {
+            world.write(&set(20_000 + number)).await;
+        }
+        world.until(|| replica.report().memory_bytes <= 1 << 20).await;
+        assert!(replica.report().keys > 500 && replica.report().snapshot_due_at.is_some());
+    });
+}
+
 /// Runs a sequence. Returns the number of commands that were refused for memory.
 async fn fill(actions: Vec<String>, sent: &mut Sent) -> u64 {
     let mut random = Random::new(sent.seed);

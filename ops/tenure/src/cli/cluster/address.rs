@@ -1,6 +1,6 @@
 //! What an application needs to connect to a cluster: the URL, the password, and the authority to trust.
 
-use tenure_admin::Cluster;
+use tenure_admin::{Cluster, percent_encoded};
 
 use crate::cli::output::Table;
 
@@ -26,9 +26,9 @@ pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
     format!("{table}\n")
 }
 
-/// Adds the user `default` and a password to the URL of a cluster. The password must consist of letters and digits.
+/// Adds the user `default` and a password to the URL of a cluster.
 pub(crate) fn with_password(url: &str, password: &str) -> String {
-    url.replacen("://", &format!("://default:{password}@"), 1)
+    url.replacen("://", &format!("://default:{}@", percent_encoded(password)), 1)
 }
 
 /// Returns the host, without brackets, and the port of a cluster's URL, such as `rediss://redis.example.com:20000/0`.

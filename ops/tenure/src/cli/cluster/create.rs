@@ -10,6 +10,7 @@ use tenure_admin::{Cluster, ClusterChange, CreateCluster, Restore, calls};
 use tenure_types::ClusterMode;
 
 use super::{address, details, password};
+use crate::cli::Switch;
 use crate::cli::api_client::{ApiArguments, ApiClient, TenantArgument};
 use crate::cli::operation::follow::{self, Waiting};
 use crate::cli::operation::say_how_to_wait;
@@ -61,12 +62,18 @@ pub(super) struct ClusterSettings {
     no_tls: bool,
     /// Restore window: how far back the cluster can be restored to any moment, such as 7d. 0s to 35d. Default 24h, or
     /// the value of the source cluster.
-    #[arg(long, value_name = "TIME", value_parser = restore_window)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     restore_window: Option<u64>,
     /// Maximum size of the archive of one shard, which serves the restore window. At the limit, the window gets shorter.
     /// Default 100 times the memory, and at least 256MiB. More needs an API key of the platform.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     archive_max: Option<u64>,
+    /// Label, such as team=checkout. Can be repeated.
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = tag)]
+    tags: Vec<(String, String)>,
+    /// Whether requests to delete the cluster are refused. Default off.
+    #[arg(long)]
+    deletion_protection: Option<Switch>,
     /// File that contains the password of the user `default`. By default, a password is generated and shown only once.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -83,7 +90,7 @@ pub(super) struct ClusterSettings {
 
 /// JSON output: the response of the API, and the generated password, which only this process knows, alone and in the cluster's URL.
 #[derive(Serialize)]
-struct CreatedJson<'a> {
+pub(super) struct WithPassword<'a> {
     #[serde(flatten)]
     change: &'a ClusterChange,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,8 +99,8 @@ struct CreatedJson<'a> {
     url: Option<String>,
 }
 
-impl<'a> CreatedJson<'a> {
-    fn new(change: &'a ClusterChange, password: Option<&'a str>) -> Self {
+impl<'a> WithPassword<'a> {
+    pub(super) fn new(change: &'a ClusterChange, password: Option<&'a str>) -> Self {
         let url = change.cluster.url.as_deref().zip(password);
         Self {
             change,
@@ -133,6 +140,8 @@ pub(super) fn create_cluster(
         tls: (settings.tls || settings.no_tls).then_some(settings.tls),
         restore_window_seconds: settings.restore_window,
         archive_bytes_max: settings.archive_max,
+        tags: (!settings.tags.is_empty()).then(|| settings.tags.into_iter().collect()),
+        deletion_protection: settings.deletion_protection.map(bool::from),
         restore,
         password: given.or_else(|| generated.clone()).unwrap_or_default(),
     };
@@ -150,15 +159,23 @@ pub(super) fn create_cluster(
 }
 
 /// Adds the newest version to the name of a plugin that has none. Other policies stay as they are.
-fn named(client: &ApiClient, tenant: &str, policy: String) -> Result<String, Failure> {
+pub(super) fn named(client: &ApiClient, tenant: &str, policy: String) -> Result<String, Failure> {
     match policy.strip_prefix("plugin:") {
         Some(name) if !name.contains('@') => Ok(format!("{policy}@{}", attach::newest(client, tenant, name)?)),
         Some(_) | None => Ok(policy),
     }
 }
 
-/// Parses a restore window. The API accepts whole seconds only.
-fn restore_window(text: &str) -> Result<u64, String> {
+/// Parses a tag.
+pub(super) fn tag(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("expected KEY=VALUE, such as team=checkout")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Parses a time that may be days long. The API accepts whole seconds only.
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok());
     match days {
         Some(days) => Ok(days.saturating_mul(24 * 60 * 60)),
@@ -203,7 +220,7 @@ fn finish(
 }
 
 fn show(client: &ApiClient, change: &ClusterChange, password: Option<&str>) -> Result<(), Failure> {
-    let created = CreatedJson::new(change, password);
+    let created = WithPassword::new(change, password);
     let shown = client.output.show(&created, || {
         address::text(&change.cluster, password) + &details::text(&change.cluster, &change.shards)
     });
@@ -212,7 +229,7 @@ fn show(client: &ApiClient, change: &ClusterChange, password: Option<&str>) -> R
 
 /// Shows the password with the address before the wait, because the wait may be interrupted. JSON output is a single document on stdout
 /// that is printed after the wait, so in that case the password goes to stderr first.
-fn show_address_early(output: Output, cluster: &Cluster, generated: Option<&str>) -> Result<(), Failure> {
+pub(super) fn show_address_early(output: Output, cluster: &Cluster, generated: Option<&str>) -> Result<(), Failure> {
     match output {
         Output::Table => with_password(generated, output::print(&address::text(cluster, generated))),
         Output::Json => {
@@ -248,7 +265,7 @@ mod tests {
             operation: None,
             shards: vec![samples::shard()],
         };
-        let created = |password| output::json(&CreatedJson::new(&change, password)).unwrap();
+        let created = |password| output::json(&WithPassword::new(&change, password)).unwrap();
         let with: serde_json::Value = serde_json::from_str(&created(Some("secret"))).unwrap();
         assert_eq!(with["password"], "secret");
         assert_eq!(with["url"], "rediss://default:secret@redis.example.com:20000/0");
@@ -259,8 +276,8 @@ mod tests {
 
     #[test]
     fn a_restore_window_can_be_in_days() {
-        assert_eq!(restore_window("7d"), Ok(7 * 86_400));
-        assert_eq!(restore_window("90m"), Ok(5400));
-        assert!(restore_window("a day").is_err());
+        assert_eq!(seconds("7d"), Ok(7 * 86_400));
+        assert_eq!(seconds("90m"), Ok(5400));
+        assert!(seconds("a day").is_err());
     }
 }

@@ -5,6 +5,8 @@ use tenure_admin::{Cluster, ClusterChange, Operation, Shard, calls};
 use tenure_types::ClusterMode;
 
 use crate::cli::api_client::ApiClient;
+use crate::cli::operation::follow::{self, Waiting};
+use crate::cli::operation::say_how_to_wait;
 use crate::cli::output::{Table, or_dash, say, size, word};
 use crate::cli::plugin;
 use crate::failure::Failure;
@@ -39,6 +41,31 @@ pub(super) fn after(client: &ApiClient, change: ClusterChange, operation: Operat
                 change,
                 is_current: false,
             }
+        }
+    }
+}
+
+/// Returns the cluster after a request: at once, or with `--wait` when its operation has ended. Also returns the outcome of that.
+pub(super) fn finish(
+    client: &ApiClient,
+    change: ClusterChange,
+    waiting: &Waiting,
+) -> Result<(After, Result<(), Failure>), Failure> {
+    match change.operation.clone() {
+        Some(first) if waiting.wait => {
+            let operation = follow::wait_for_end(client, first, waiting.timeout.timeout)?;
+            let outcome = follow::outcome(&operation);
+            Ok((after(client, change, operation), outcome))
+        }
+        running => {
+            running.iter().for_each(say_how_to_wait);
+            Ok((
+                After {
+                    change,
+                    is_current: true,
+                },
+                Ok(()),
+            ))
         }
     }
 }
@@ -90,8 +117,49 @@ pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
     text
 }
 
-fn head(cluster: &Cluster) -> Table {
+/// Returns the settings of a cluster with their names, always in the same order.
+pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 11] {
     let spec = &cluster.spec;
+    let mut eviction = spec.eviction_policy.to_string();
+    if let Some(plugin) = cluster.plugins.iter().find(|plugin| plugin.evicts) {
+        eviction = format!(
+            "plugin:{}@{}; {eviction} while the plugin does not run",
+            plugin.name, plugin.version
+        );
+    }
+    let tags = Vec::from_iter(cluster.tags.iter().map(|(key, value)| format!("{key}={value}"))).join(" ");
+    let window = spec.restore_window_seconds;
+    let mut units = [(24 * 3600, 'd'), (3600, 'h'), (60, 'm')].into_iter();
+    let (seconds, unit) = units
+        .find(|(seconds, _)| window > 0 && window.is_multiple_of(*seconds))
+        .unwrap_or((1, 's'));
+    [
+        ("mode", spec.mode().to_string()),
+        ("shards", spec.shards.to_string()),
+        ("replicas", format!("{} per shard", spec.replicas)),
+        ("memory", format!("{} per shard", size::text(spec.memory_bytes))),
+        ("eviction", eviction),
+        ("requests", format!("up to {}", size::text(spec.request_bytes_max))),
+        ("tls", if spec.tls { "yes" } else { "NO" }.to_owned()),
+        ("restore", format!("the last {}{unit}", window / seconds)),
+        (
+            "archive",
+            format!("up to {} per shard", size::text(spec.archive_bytes())),
+        ),
+        (
+            "deletion",
+            if cluster.deletion_protection {
+                "protected"
+            } else {
+                "not protected"
+            }
+            .to_owned(),
+        ),
+        ("tags", if tags.is_empty() { "-".to_owned() } else { tags }),
+    ]
+}
+
+fn head(cluster: &Cluster) -> Table {
     let mut table = Table::bare();
     table.push(&["cluster", &format!("{}/{}", cluster.tenant, cluster.name)]);
     table.push(&["id", &cluster.id]);
@@ -100,22 +168,15 @@ fn head(cluster: &Cluster) -> Table {
         table.push(&["operation", operation]);
     }
     table.push(&["created", &cluster.created_at]);
-    table.push(&["mode", spec.mode().name()]);
-    table.push(&[
-        "shards",
-        &format!("{}, replicas per shard: {}", spec.shards, spec.replicas),
-    ]);
-    let memory = size::text(spec.memory_bytes);
-    table.push(&["memory", &format!("{memory} per shard")]);
-    let mut eviction = spec.eviction_policy.to_string();
-    if let Some(plugin) = cluster.plugins.iter().find(|plugin| plugin.evicts) {
-        eviction = format!("plugin:{}; {eviction} while the plugin does not run", plugin.name);
+    for (name, value) in settings(cluster) {
+        table.push(&[name, &value]);
     }
-    table.push(&["eviction", &eviction]);
-    table.push(&["tls", if spec.tls { "yes" } else { "NO" }]);
-    let archive = size::text(spec.archive_bytes());
-    table.push(&["archive", &format!("up to {archive} per shard")]);
-    table.push(&["users", &cluster.users.join(" ")]);
+    let rotation = if cluster.password_rotation {
+        " (two passwords: a rotation is in progress)"
+    } else {
+        ""
+    };
+    table.push(&["users", &(cluster.users.join(" ") + rotation)]);
     for (at, endpoint) in cluster.endpoints.iter().enumerate() {
         table.push(&[if at == 0 { "endpoints" } else { "" }, endpoint]);
     }
@@ -216,6 +277,9 @@ pub(super) mod samples {
                 },
             ],
             spec: ClusterSpec::default(),
+            tags: [("team".to_owned(), "checkout".to_owned())].into(),
+            deletion_protection: true,
+            password_rotation: false,
             url: Some("rediss://redis.example.com:20000/0".to_owned()),
             sni_url: None,
             endpoints: vec!["127.0.0.1:7501".to_owned(), "127.0.0.1:7502".to_owned()],
@@ -282,11 +346,16 @@ id         clu_1
 state      ACTIVE
 created    2026-11-28T21:00:00.000Z
 mode       standalone
-shards     1, replicas per shard: 1
+shards     1
+replicas   1 per shard
 memory     256MiB per shard
 eviction   noeviction
+requests   up to 32MiB
 tls        yes
+restore    the last 1d
 archive    up to 25GiB per shard
+deletion   protected
+tags       team=checkout
 users      default
 endpoints  127.0.0.1:7501
            127.0.0.1:7502

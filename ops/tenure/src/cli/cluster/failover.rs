@@ -6,8 +6,7 @@ use tenure_admin::{Failover, calls};
 
 use super::details;
 use crate::cli::api_client::{ApiArguments, ApiClient, TenantArgument};
-use crate::cli::operation::follow::{self, Waiting};
-use crate::cli::operation::say_how_to_wait;
+use crate::cli::operation::follow::Waiting;
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -38,18 +37,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         None => only_shard(&client, &tenant, &arguments.name)?,
     };
     let change = client.send(calls::failover(&tenant, &arguments.name, &shard, &body))?;
-    let first = change.operation.clone().filter(|_| arguments.waiting.wait);
-    let Some(first) = first else {
-        if let Some(operation) = &change.operation {
-            say_how_to_wait(operation);
-        }
-        return client
-            .output
-            .show(&change, || details::text(&change.cluster, &change.shards));
-    };
-    let operation = follow::wait_for_end(&client, first, arguments.waiting.timeout.timeout)?;
-    let outcome = follow::outcome(&operation);
-    let after = details::after(&client, change, operation);
+    let (after, outcome) = details::finish(&client, change, &arguments.waiting)?;
     let shown = client.output.show(&after.change, || after.text());
     outcome.and(shown)
 }

@@ -15,6 +15,9 @@ pub(crate) struct Arguments {
     /// Name of the new cluster. Default: the name of the old one followed by `-fork`.
     #[arg(value_name = "NAME")]
     name: Option<String>,
+    /// Leave out the plugins of the other cluster.
+    #[arg(long)]
+    no_plugins: bool,
     #[command(flatten)]
     settings: ClusterSettings,
 }
@@ -23,6 +26,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     let name = arguments.name.unwrap_or_else(|| format!("{}-fork", arguments.from));
     let restore = Restore {
         cluster: Some(arguments.from),
+        plugins: arguments.no_plugins.then_some(false),
         ..Restore::default()
     };
     create::create_cluster(name, None, Some(restore), arguments.settings)

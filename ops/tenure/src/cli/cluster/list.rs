@@ -1,7 +1,7 @@
 //! `tenure cluster list`
 
 use clap::Args;
-use tenure_admin::{Cluster, ConditionStatus, calls};
+use tenure_admin::{Cluster, ConditionStatus, DeletedCluster, calls};
 
 use crate::cli::api_client::{ApiArguments, TenantArgument};
 use crate::cli::output::{Table, size, word};
@@ -9,6 +9,12 @@ use crate::failure::Failure;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
+    /// Only clusters with this tag.
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    tag: Option<String>,
+    /// List the deleted clusters that can still be restored instead.
+    #[arg(long, conflicts_with = "tag")]
+    deleted: bool,
     #[command(flatten)]
     tenant: TenantArgument,
     #[command(flatten)]
@@ -18,8 +24,29 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
-    let list = client.all(usize::MAX, |page| calls::list_clusters(&tenant, page))?;
+    if arguments.deleted {
+        let list = client.all(usize::MAX, |page| calls::list_deleted_clusters(&tenant, page))?;
+        return client.output.show(&list, || deleted_table(&list.items));
+    }
+    let list = client.all(usize::MAX, |page| {
+        calls::list_clusters(&tenant, arguments.tag.as_deref(), page)
+    })?;
     client.output.show(&list, || table(&list.items))
+}
+
+fn deleted_table(clusters: &[DeletedCluster]) -> String {
+    let mut table = Table::new(&["NAME", "ID", "STORED", "DELETED", "EXPIRES"]);
+    for cluster in clusters {
+        let stored = size::text(cluster.stored_bytes);
+        table.push(&[
+            &cluster.name,
+            &cluster.id,
+            &stored,
+            &cluster.restorable.to,
+            &cluster.expires_at,
+        ]);
+    }
+    table.to_string()
 }
 
 fn table(clusters: &[Cluster]) -> String {

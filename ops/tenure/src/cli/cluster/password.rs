@@ -34,17 +34,20 @@ pub(super) fn generate() -> String {
     letters.collect()
 }
 
-/// Returns the password for a login, from the file or TENURE_PASSWORD.
+/// Returns the password in the file or in TENURE_PASSWORD, if there is one.
+pub(super) fn given(file: Option<&Path>) -> Result<Option<String>, Failure> {
+    let of_environment = || env::var("TENURE_PASSWORD").ok().filter(|password| !password.is_empty());
+    Ok(file.map(read_file).transpose()?.or_else(of_environment))
+}
+
+/// Returns the password for a login.
 pub(super) fn for_login(file: Option<&Path>) -> Result<String, Failure> {
-    if let Some(path) = file {
-        return read_file(path);
-    }
-    let given = env::var("TENURE_PASSWORD").ok().filter(|password| !password.is_empty());
-    given.ok_or_else(|| {
+    given(file)?.ok_or_else(|| {
         let error = anyhow!("no password given; the control plane does not store passwords");
         Failure::usage(
             error,
-            "set --password-file FILE or TENURE_PASSWORD to the password that tenure cluster create showed",
+            "set --password-file FILE or TENURE_PASSWORD to the password that tenure cluster create showed; \
+             tenure cluster password NAME --replace replaces a lost one",
         )
     })
 }

@@ -13,7 +13,8 @@ pub(crate) struct Arguments {
     /// Name of the new cluster. Default: the name of the source followed by the point in time.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Name of the cluster to restore from. The new one has the same number of shards.
+    /// Name or id of the cluster to restore from, which may be a deleted one: see `cluster list --deleted`. The new one has
+    /// the same number of shards.
     #[arg(long, value_name = "CLUSTER", required_unless_present = "rdb_file")]
     from: Option<String>,
     /// Point in time to restore, such as 2026-11-22T10:15:00Z. The new cluster has every write that was acknowledged
@@ -30,6 +31,9 @@ pub(crate) struct Arguments {
     /// Number of shards, for an RDB file: 1 to 500. Default 1.
     #[arg(long, value_name = "NUMBER", requires = "rdb_file")]
     shards: Option<u16>,
+    /// Leave out the plugins of the other cluster.
+    #[arg(long, requires = "from")]
+    no_plugins: bool,
     #[command(flatten)]
     settings: ClusterSettings,
 }
@@ -37,16 +41,17 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     let name = match (arguments.name, &arguments.from) {
         (Some(name), _) => name,
-        (None, Some(from)) => default_name(from, arguments.at.as_deref()),
-        (None, None) => {
-            let error = anyhow!("a cluster from an RDB file needs a name");
-            return Err(Failure::usage(error, "tenure cluster restore NAME --rdb-file FILE"));
+        (None, Some(from)) if !from.contains('_') => default_name(from, arguments.at.as_deref()),
+        (None, _) => {
+            let error = anyhow!("a cluster from an RDB file or from an id needs a name");
+            return Err(Failure::usage(error, "put it first: tenure cluster restore NAME …"));
         }
     };
     let restore = Restore {
         cluster: arguments.from,
         at: arguments.at,
         lsns: (!arguments.lsns.is_empty()).then(|| arguments.lsns.into_iter().collect()),
+        plugins: arguments.no_plugins.then_some(false),
         rdb_file: arguments.rdb_file,
     };
     create::create_cluster(name, arguments.shards, Some(restore), arguments.settings)

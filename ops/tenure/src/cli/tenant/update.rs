@@ -1,8 +1,9 @@
 //! `tenure tenant update`
 
-use clap::{ArgGroup, Args, ValueEnum};
+use clap::{ArgGroup, Args};
 use tenure_admin::{UpdateTenant, calls};
 
+use crate::cli::Switch;
 use crate::cli::api_client::ApiArguments;
 use crate::cli::output::size;
 use crate::failure::Failure;
@@ -30,17 +31,11 @@ pub(crate) struct Arguments {
     api: ApiArguments,
 }
 
-#[derive(Clone, Copy, PartialEq, ValueEnum)]
-enum Switch {
-    On,
-    Off,
-}
-
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let body = UpdateTenant {
-        scripts: arguments.scripts.map(|switch| switch == Switch::On),
-        plugins: arguments.plugins.map(|switch| switch == Switch::On),
+        scripts: arguments.scripts.map(bool::from),
+        plugins: arguments.plugins.map(bool::from),
         replicas_max: arguments.replicas_max,
         memory_bytes_max: arguments.memory_max,
     };

@@ -1,0 +1,125 @@
+//! Operation that changes the password of a cluster, and waits until its nodes have the change.
+//! Guarantees that only `finish`, `abort` and `replace` make a password stop working, and that each action can be repeated. Connections
+//! that are logged in stay open, as in Redis.
+
+use serde::{Deserialize, Serialize};
+use tenure_admin::{self as api, ClusterChange, PasswordAction};
+use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Write};
+use tenure_types::User;
+
+use super::waits::{IRREVOCABLE, OnNode, rollout};
+use crate::service::body::Field;
+use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
+use crate::settings::{PASSWORD, hash};
+use crate::view::View;
+use crate::workflow::{self, Progress, Run, Workflow};
+
+const APPLY: &str = "apply on nodes";
+
+pub(crate) const REQUEST: Request = Request {
+    name: "change_password",
+    doc: "Rotates or replaces the password of a cluster.\n\n\
+          A new password works on all nodes when the operation has ended. Connections that are logged in stay open.",
+    options: &[IF_MATCH],
+    body: Body::Json(Shape::of::<api::ChangePassword>()),
+    replies: &[
+        Reply::of::<ClusterChange>(202, "An operation has started, or is still in progress."),
+        Reply::of::<ClusterChange>(200, "The cluster has these passwords already."),
+    ],
+    run: |call| Box::pin(call.decide(|view| plan(call, view))),
+    ..Request::change(Role::Admin, Scope::Tenant)
+};
+
+const FIELDS: &[Field] = &[
+    Field {
+        name: "action",
+        optional: false,
+        rule: "rotate, finish, abort or replace",
+        is_valid: |value| PasswordAction::deserialize(value).is_ok(),
+    },
+    Field {
+        optional: true,
+        ..PASSWORD
+    },
+];
+
+fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
+    let requested: api::ChangePassword = call.read(FIELDS)?;
+    let before = call.cluster(view)?;
+    call.require_match(before.revision)?;
+    if before.state != ClusterState::Active {
+        return Err(ApiError::not_active(before, "its password cannot be changed"));
+    }
+    let mut after = before.clone();
+    let user = after.users.first_mut().ok_or_else(ApiError::internal)?;
+    let outcome = change(user, &requested)?;
+    if after == *before {
+        return Decision::of_cluster(view, Change::default(), before.id, view.holder_of(&lock(before.id)));
+    }
+    let message = format!("cluster {} accepts {outcome}", view.cluster_path(before));
+    let change = Change::from(Write::cluster(after)).with(Write::AddEvent(view.event(
+        "password-changed",
+        Some(before),
+        message,
+    )));
+    // The change creates the next generation. It is refused if another change did so first.
+    let generation = view.generation + 1;
+    Decision::start(
+        view,
+        change,
+        &workflow::new(view, Some(before), &ChangePassword { generation }),
+    )
+}
+
+/// Changes the passwords of a user. Returns which are accepted then, as text.
+fn change(user: &mut User, requested: &api::ChangePassword) -> Result<&'static str, ApiError> {
+    let (old, next) = (user.password_sha256, user.next_password_sha256);
+    let invalid = |rule| Err(ApiError::invalid_field("/password", rule));
+    let (passwords, outcome) = match (requested.action, requested.password.as_deref().map(hash)) {
+        (PasswordAction::Rotate, new @ Some(_)) if new == old => return invalid("another one than the cluster has"),
+        (PasswordAction::Rotate, new @ Some(_)) if next.is_some() && new != next => {
+            let detail =
+                "a rotation is in progress, and applications may use either password: finish or abort it first";
+            return Err(ApiError::new(Code::RotationInProgress, detail));
+        }
+        (PasswordAction::Rotate, new @ Some(_)) => ((old, new), "a new password besides the old one"),
+        (PasswordAction::Replace, new @ Some(_)) => ((new, None), "only a new password"),
+        (PasswordAction::Finish, None) => ((next.or(old), None), "only the new password"),
+        (PasswordAction::Abort, None) => ((old, None), "only the old password"),
+        (PasswordAction::Rotate | PasswordAction::Replace, None) => return invalid(PASSWORD.rule),
+        (PasswordAction::Finish | PasswordAction::Abort, Some(_)) => return invalid("only with rotate and replace"),
+    };
+    (user.password_sha256, user.next_password_sha256) = passwords;
+    Ok(outcome)
+}
+
+/// Not the lock of the cluster: a password that has leaked must not have to wait for a replica that loads.
+fn lock(cluster: ClusterId) -> Lock {
+    Lock(format!("password/{cluster}"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChangePassword {
+    /// Generation of the desired states with the change.
+    generation: u64,
+}
+
+impl Workflow for ChangePassword {
+    const KIND: &'static str = "change-password";
+    const STEPS: &'static [&'static str] = &[APPLY];
+
+    fn locks(&self, cluster: Option<ClusterId>) -> Vec<Lock> {
+        Vec::from_iter(cluster.map(lock))
+    }
+
+    fn advance(&self, run: &mut Run<'_>) -> Progress {
+        match run.cluster().filter(|cluster| cluster.state != ClusterState::Deleting) {
+            Some(cluster) => rollout(run, cluster, APPLY, self.generation, "have it", |_, _| OnNode::Done),
+            None => Progress::failed("superseded", "the cluster was deleted"),
+        }
+    }
+
+    fn cancel(&self, _: &View) -> Result<Change, &'static str> {
+        Err(IRREVOCABLE)
+    }
+}

@@ -1,0 +1,311 @@
+//! Operation that changes a cluster while it serves.
+//! Guarantees that a request is refused as a whole, or that all its rows are written at once. The operation only waits: for the nodes to
+//! apply the settings, for replicas to start or stop, and for keys to be evicted. Primaries stay where they are, and so does the URL.
+
+mod checks;
+mod replicas;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tenure_admin::{self as api, ClusterChange};
+use tenure_control_model::{Change, Cluster, ClusterState, Lock, NodeReport, Plugin, Role, Write, size};
+use tenure_types::ClusterSpec;
+
+use super::create_cluster::{body, create};
+use super::plugins::{attaching, detaching};
+use super::waits::{OnNode, not_following, not_started, rollout, still_hosted};
+use crate::service::body::Field;
+use crate::service::{
+    Answer, ApiError, Argument, Body, Call, Code, DRY_RUN, Decision, Form, IF_MATCH, Reply, Request, Scope, Shape,
+};
+use crate::settings;
+use crate::snapshots::window_from;
+use crate::view::View;
+use crate::workflow::{self, Progress, Run, Workflow};
+
+const APPLY: &str = "apply on nodes";
+// The other steps are left out if the change doesn't need them.
+const START: &str = "start replicas";
+const STOP: &str = "stop replicas";
+const EVICT: &str = "evict keys";
+
+const SHARDS: &str = "cannot be changed";
+const TLS: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
+
+const FORCE: Argument = Argument(
+    "force",
+    Form::Flag,
+    "Switches to cluster mode although the application has used keys of different slots together within a week.",
+);
+
+pub(crate) const PATCH: Request = Request {
+    name: "update_cluster",
+    doc: "Changes a cluster while it serves.\n\n\
+          Settings that the body does not have stay as they are. A change that cannot work is refused as a whole. Tags and \
+          deletion protection need no operation, and can be changed while one is in progress.",
+    options: &[IF_MATCH, DRY_RUN, FORCE],
+    body: Body::Json(Shape::of::<api::UpdateCluster>()),
+    replies: &[
+        Reply::of::<ClusterChange>(202, "An operation has started, or is still in progress."),
+        Reply::of::<ClusterChange>(
+            200,
+            "There is nothing to wait for. With `dry_run`: the cluster as it would be.",
+        ),
+    ],
+    problems: &[507],
+    run: |call| Box::pin(patch(call)),
+    ..Request::change(Role::Admin, Scope::Tenant)
+};
+
+async fn patch(call: &Call) -> Result<Answer, ApiError> {
+    let fixed = |name, rule| Field {
+        name,
+        optional: true,
+        rule,
+        is_valid: |_| false,
+    };
+    let fixed = [fixed("shards", SHARDS), fixed("tls", TLS)];
+    let requested: api::UpdateCluster = call.read(&[settings::FIELDS, &fixed].concat())?;
+    // Looked up first, so that a wrong name of a cluster is reported as such.
+    call.cluster(&call.view)?;
+    let policy = Policy::of(call, requested.eviction_policy.as_deref()).await?;
+    call.decide(|view| plan(call, view, &policy, |before| settings::changed(before, &requested)))
+        .await
+}
+
+pub(crate) const PUT: Request = Request {
+    name: "put_cluster",
+    doc: "Creates a cluster, or changes it to match the body.\n\n\
+          The request can be repeated: it changes nothing if the cluster matches. Settings that the body does not have return \
+          to their defaults; if it has `restore`, those that come from the source stay. `restore` has no other effect on a \
+          cluster that exists. A password that the cluster does not accept replaces the ones that it has. Plugins that add \
+          commands stay attached.",
+    body: Body::Json(Shape::of::<api::CreateCluster>()),
+    run: |call| Box::pin(put(call)),
+    ..PATCH
+};
+
+async fn put(call: &Call) -> Result<Answer, ApiError> {
+    let requested = body::read(call)?;
+    if requested.name != call.name("cluster")? {
+        return Err(ApiError::invalid_field(
+            "/name",
+            "the name in the path: a cluster cannot be renamed",
+        ));
+    }
+    if call.cluster(&call.view).is_err() {
+        if call.get(IF_MATCH.0).is_some() {
+            let detail = "the cluster does not exist, so If-Match cannot have its etag";
+            return Err(ApiError::new(Code::PreconditionFailed, detail));
+        }
+        match create(call, requested.clone()).await {
+            // Another request was faster.
+            Err(error) if error.code == Code::AlreadyExists => {}
+            created => return created,
+        }
+    }
+    let inherits = requested
+        .restore
+        .as_ref()
+        .is_some_and(|restore| restore.cluster.is_some());
+    let default = (!inherits).then_some(ClusterSpec::default().eviction_policy.name());
+    let policy = Policy::of(call, requested.eviction_policy.as_deref().or(default)).await?;
+    let described = |view: &View, before: &Cluster| {
+        if before.state == ClusterState::Creating && view.holder_of(&Lock::cluster(before.id)).is_none() {
+            return Err(ApiError::not_active(before, "its creation has failed, so delete it"));
+        }
+        let mut after = body::described(before, &requested, inherits.then_some(&before.spec))?;
+        let (old, new) = (before.spec, after.spec);
+        if new.shards != old.shards {
+            return Err(ApiError::invalid_field(
+                "/shards",
+                format!("{}: it {SHARDS}", old.shards),
+            ));
+        }
+        if new.tls != old.tls {
+            return Err(ApiError::invalid_field("/tls", format!("{}: it {TLS}", old.tls)));
+        }
+        let hash = Some(settings::hash(&requested.password));
+        for user in &mut after.users {
+            if ![user.password_sha256, user.next_password_sha256].contains(&hash) {
+                (user.password_sha256, user.next_password_sha256) = (hash, None);
+            }
+        }
+        Ok(after)
+    };
+    call.decide(|view| plan(call, view, &policy, |before| described(view, before)))
+        .await
+}
+
+/// Requested eviction policy.
+enum Policy {
+    Unchanged,
+    BuiltIn,
+    Plugin(Plugin),
+}
+
+impl Policy {
+    async fn of(call: &Call, name: Option<&str>) -> Result<Self, ApiError> {
+        let plugin = settings::evicting_plugin(call, name).await?;
+        Ok(plugin.map_or(name.map_or(Self::Unchanged, |_| Self::BuiltIn), Self::Plugin))
+    }
+
+    /// Returns the change of the cluster's plugins.
+    fn change(&self, view: &View, cluster: &Cluster) -> Result<Change, ApiError> {
+        match (self, view.attachments_of(cluster.id).find(|plugin| plugin.evicts)) {
+            (Self::Plugin(plugin), _) => attaching(view, cluster, plugin),
+            (Self::BuiltIn, Some(attached)) => Ok(detaching(view, cluster, attached)),
+            (Self::BuiltIn | Self::Unchanged, _) => Ok(Change::default()),
+        }
+    }
+}
+
+/// Plans the change of a cluster to the row that `wanted` returns.
+fn plan(
+    call: &Call,
+    view: &View,
+    policy: &Policy,
+    wanted: impl Fn(&Cluster) -> Result<Cluster, ApiError>,
+) -> Result<Decision, ApiError> {
+    let before = &mut call.cluster(view)?.clone();
+    // Clusters of earlier builds have no mode, which is no difference.
+    before.spec.mode = Some(before.spec.mode());
+    call.require_match(before.revision)?;
+    if before.state == ClusterState::Deleting {
+        return Err(ApiError::not_active(before, "it is being deleted"));
+    }
+    let (mut after, mut change) = (wanted(before)?, policy.change(view, before)?);
+    let (old, new) = (before.spec, after.spec);
+    let concerns_nodes = new != old || after.users != before.users || !change.writes.is_empty();
+    if new.restore_window_seconds != old.restore_window_seconds {
+        after.window_from = Some(window_from(before, view.now));
+    }
+    if concerns_nodes || after != *before {
+        let message = format!(
+            "cluster {} changes: {}",
+            view.cluster_path(before),
+            differences(before, &after)
+        );
+        let event = view.event("cluster-updating", Some(before), message);
+        change
+            .writes
+            .extend([Write::cluster(after.clone()), Write::AddEvent(event)]);
+    }
+    if !concerns_nodes {
+        let running = view.holder_of(&Lock::cluster(before.id)).filter(|_| !call.is_dry_run());
+        return Decision::of_cluster(view, change, before.id, running);
+    }
+    call.require_idle(view, before, "only its tags and its deletion protection can be changed")?;
+    let evicts = checks::check_keys_fit(view, before, &new)?;
+    if call.get(FORCE.0) != Some("true") {
+        checks::check_mode(view, before, &new)?;
+    }
+    settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
+    change.writes.extend(replicas::removals(view, &after));
+    let remaining = view.after(&change);
+    checks::check_nodes_fit(view, &remaining, before, &new)?;
+    if new.replicas > old.replicas {
+        change.writes.extend(replicas::additions(&remaining, &after)?);
+    }
+    if call.is_dry_run() {
+        return Decision::of_cluster(view, change, before.id, None);
+    }
+    // The change creates the next generation. It is refused if another change did so first.
+    let rollout = Some(view.generation + 1);
+    let mut operation = workflow::new(view, Some(before), &UpdateCluster { rollout });
+    operation.steps.retain(|step| match step.name.as_str() {
+        START => new.replicas > old.replicas,
+        STOP => new.replicas < old.replicas,
+        EVICT => evicts,
+        _ => true,
+    });
+    Decision::start(view, change, &operation)
+}
+
+/// Returns the differences between two rows for an event, such as `replicas from 1 to 2, the password`.
+fn differences(before: &Cluster, after: &Cluster) -> String {
+    let settings = |cluster: &Cluster| {
+        let mut settings = serde_json::to_value(cluster.spec).unwrap_or_default();
+        settings["archive_bytes_max"] = cluster.spec.archive_bytes().into();
+        settings["deletion_protection"] = cluster.is_protected.into();
+        settings
+    };
+    let (old, new) = (settings(before), settings(after));
+    let text = |value: &Value| value.to_string().replace('"', "");
+    let changed = new
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, value)| old[name] != **value);
+    let mut all =
+        Vec::from_iter(changed.map(|(name, value)| format!("{name} from {} to {}", text(&old[name]), text(value))));
+    all.extend((before.tags != after.tags).then(|| "its tags".to_owned()));
+    all.extend((before.users != after.users).then(|| "its password".to_owned()));
+    if all.is_empty() {
+        "its eviction policy".to_owned()
+    } else {
+        all.join(", ")
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct UpdateCluster {
+    /// Generation of the desired states with the change. `None` once the nodes have applied it.
+    rollout: Option<u64>,
+}
+
+impl Workflow for UpdateCluster {
+    const KIND: &'static str = "update-cluster";
+    const STEPS: &'static [&'static str] = &[APPLY, START, STOP, EVICT];
+
+    fn advance(&self, run: &mut Run<'_>) -> Progress {
+        let view = run.view;
+        let Some(cluster) = run.cluster() else {
+            return Progress::failed("superseded", "the cluster was deleted");
+        };
+        let mut done = "done".to_owned();
+        if let Some(generation) = self.rollout {
+            let policy = view
+                .attachments_of(cluster.id)
+                .find(|plugin| plugin.attached_at == run.operation.created_at);
+            let state_on = |report: &NodeReport, tenant| {
+                policy.map_or(OnNode::Done, |policy| {
+                    report.plugin(tenant, &cluster.name, policy).into()
+                })
+            };
+            match rollout(run, cluster, APPLY, generation, "have it", state_on) {
+                Progress::Done(detail) => done = detail,
+                other @ (Progress::At(..) | Progress::Failed(_)) => return other,
+            }
+            run.remember(&Self { rollout: None });
+        }
+        let mut added = view
+            .members_of_cluster(cluster.id)
+            .filter(|replica| replica.since >= run.operation.created_at);
+        let starting =
+            added.find_map(|replica| not_started(view, cluster, replica).or_else(|| not_following(view, replica)));
+        let waits = [
+            (START, starting),
+            (STOP, still_hosted(view, cluster)),
+            (EVICT, evicting(view, cluster)),
+        ];
+        for (step, waiting) in waits.into_iter().filter(|(step, _)| run.has_step(step)) {
+            if let Some(waiting) = waiting {
+                return Progress::At(step, waiting);
+            }
+        }
+        run.event("cluster-updated", format!("cluster {} was changed", cluster.name));
+        Progress::Done(done)
+    }
+
+    /// Only the wait ends. The cluster keeps the new settings.
+    fn cancel(&self, _: &View) -> Result<Change, &'static str> {
+        Ok(Change::default())
+    }
+}
+
+/// Returns a shard that is still above its memory limit, as a message. One that is written to is always a little above it.
+fn evicting(view: &View, cluster: &Cluster) -> Option<String> {
+    let ((shard, used), limit) = (checks::fullest(view, cluster)?, cluster.spec.memory_bytes);
+    (used > limit + limit / 16).then(|| format!("shard {} uses {} of {}", shard.name, size(used), size(limit)))
+}

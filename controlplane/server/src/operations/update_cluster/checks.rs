@@ -1,0 +1,88 @@
+//! Checks of new settings against the state of a cluster and its nodes. Each error has the figures.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tenure_control_model::{Cluster, Inventory, Shard, size};
+use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy};
+
+use crate::observed::since;
+use crate::service::{ApiError, Code};
+use crate::show::{data_node, time};
+use crate::view::View;
+
+/// Time for which keys of different slots must not have met before a switch to cluster mode. Covers weekly jobs.
+const SLOTS_CROSSED_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Returns the shard of a cluster that uses most memory, and how much, as its primary or else its replicas last reported.
+pub(super) fn fullest<'v>(view: &'v View, cluster: &Cluster) -> Option<(&'v Shard, u64)> {
+    let used = |shard: &'v Shard| {
+        let of_primary = view.owned(shard).and_then(|(_, owner)| view.seen(shard, owner.node));
+        let of_others = view
+            .members_of(shard.id)
+            .filter_map(|replica| view.last_seen(shard, replica.node));
+        let seen = of_primary.or_else(|| of_others.max_by_key(|seen| seen.memory_bytes))?;
+        Some((shard, seen.memory_bytes))
+    };
+    view.shards_of(cluster.id)
+        .filter_map(used)
+        .max_by_key(|(_, used)| *used)
+}
+
+/// Checks that the keys fit into less memory, or can be evicted. Returns whether some may have to be.
+pub(super) fn check_keys_fit(view: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<bool, ApiError> {
+    let is_lower = new.memory_bytes < cluster.spec.memory_bytes;
+    let Some((shard, used)) = fullest(view, cluster).filter(|(_, used)| is_lower && *used > new.memory_bytes) else {
+        return Ok(false);
+    };
+    let evicts = match new.eviction_policy {
+        EvictionPolicy::NoEviction => "nothing",
+        policy if policy.is_volatile() => "only keys with an expiry",
+        _ => return Ok(true),
+    };
+    let detail = format!(
+        "shard {} uses {}, which is more than {}, and {} evicts {evicts}: delete keys first, or choose an allkeys- policy",
+        shard.name,
+        size(used),
+        size(new.memory_bytes),
+        new.eviction_policy
+    );
+    Err(ApiError::new(Code::MemoryInUse, detail))
+}
+
+/// Checks that the application is likely to work in the new mode.
+pub(super) fn check_mode(view: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<(), ApiError> {
+    let is_stricter = (cluster.spec.mode(), new.mode()) == (ClusterMode::Standalone, ClusterMode::Cluster);
+    let is_recent = |at: &_| is_stricter && since(*at, view.now) < SLOTS_CROSSED_WITHIN;
+    let Some(at) = cluster.slots_crossed_at.filter(is_recent) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "the application used keys of different slots together at {}, which fails with CROSSSLOT in cluster mode: give such keys \
+         a common hash tag, then force the change",
+        time(at)
+    );
+    Err(ApiError::new(Code::SlotsCrossed, detail))
+}
+
+/// Checks that the nodes of a cluster have the memory for the new settings. `after` is the view with them.
+pub(super) fn check_nodes_fit(view: &View, after: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<(), ApiError> {
+    if new.reserved_bytes() <= cluster.spec.reserved_bytes() {
+        return Ok(());
+    }
+    let nodes = BTreeSet::from_iter(after.members_of_cluster(cluster.id).map(|replica| replica.node));
+    let (now, then) = (Inventory::of(view, |_| true), Inventory::of(after, |_| true));
+    let mut both = now.memory().zip(then.memory());
+    let Some((now, then)) = both.find(|(_, then)| nodes.contains(&then.node) && then.promised_bytes > then.bytes)
+    else {
+        return Ok(());
+    };
+    let detail = format!(
+        "{} for each shard needs {} more on {}, which has {} free",
+        size(new.memory_bytes),
+        size(then.promised_bytes.saturating_sub(now.promised_bytes)),
+        data_node(now.node),
+        size(now.bytes.saturating_sub(now.promised_bytes))
+    );
+    Err(ApiError::new(Code::NoCapacity, detail))
+}

@@ -1,0 +1,152 @@
+//! Conditions that several operations wait for. Each function returns what is still missing, as a message.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tenure_control_model::{Cluster, Loading, NodeReport, PluginStanding, Replica, ReplicaState, Shard, Standing};
+use tenure_types::{NodeId, TenantId};
+
+use crate::show::data_node;
+use crate::view::View;
+use crate::workflow::{Progress, Run};
+
+/// Timeout of a rollout. It is limited, because its operation blocks others.
+pub(super) const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Reason why a rollout cannot be cancelled.
+pub(super) const IRREVOCABLE: &str =
+    "the nodes have the change already; it ends within a minute, and can then be reverted";
+
+/// State of a change on one node.
+pub(super) enum OnNode {
+    Done,
+    NotYet,
+    /// The node tries again by itself. Error code and reason.
+    Refused(&'static str, String),
+}
+
+impl From<PluginStanding<'_>> for OnNode {
+    fn from(standing: PluginStanding<'_>) -> Self {
+        match standing {
+            // A plugin in quarantine was loaded, and failed only afterwards.
+            PluginStanding::Runs | PluginStanding::Quarantined(_) => Self::Done,
+            PluginStanding::Refused(reason) => Self::Refused("plugin-refused", reason.to_owned()),
+            PluginStanding::NotYet => Self::NotYet,
+        }
+    }
+}
+
+/// Returns the progress of a step that waits until all nodes of a cluster have applied a generation, except those that are lost.
+/// `state_on` gets the report of each node that has. `done` completes "2 of 3 nodes".
+pub(super) fn rollout(
+    run: &Run<'_>,
+    cluster: &Cluster,
+    step: &'static str,
+    generation: u64,
+    done: &str,
+    state_on: impl Fn(&NodeReport, TenantId) -> OnNode,
+) -> Progress {
+    let view = run.view;
+    let Some(tenant) = view.tenant(cluster.tenant).map(|tenant| tenant.number) else {
+        return Progress::failed("superseded", "the tenant no longer exists");
+    };
+    let state_on = |report: &NodeReport| {
+        let mut refusals = report.refusals.iter();
+        match refusals.find(|refusal| refusal.is_of_whole(tenant, &cluster.name)) {
+            Some(refusal) => OnNode::Refused("node-refused", refusal.reason.clone()),
+            None => state_on(report, tenant),
+        }
+    };
+    let (mut finished, mut lost) = (0, Vec::new());
+    let (mut waiting, mut refused) = (None, None);
+    let nodes = BTreeSet::from_iter(view.members_of_cluster(cluster.id).map(|replica| replica.node));
+    for node in &nodes {
+        let name = data_node(*node);
+        let report = view
+            .report_of(*node)
+            .filter(|report| report.applied_generation >= generation);
+        match report.map_or(OnNode::NotYet, state_on) {
+            OnNode::Done => finished += 1,
+            // The node applies the change when it returns.
+            OnNode::NotYet if is_lost(view, *node) => lost.push(name),
+            OnNode::NotYet if view.is_alive(*node) => waiting = waiting.or(Some(format!("waiting for {name}"))),
+            OnNode::NotYet => waiting = waiting.or(Some(format!("{name} is not responding"))),
+            OnNode::Refused(code, reason) => refused = refused.or(Some((code, format!("{name} failed: {reason}")))),
+        }
+    }
+    let all = nodes.len();
+    // At least one node must have applied the change.
+    let nothing_done = || {
+        let reason = if lost.is_empty() {
+            "the cluster has no replicas yet".to_owned()
+        } else {
+            format!("not responding: {}", lost.join(", "))
+        };
+        (finished == 0).then_some(reason)
+    };
+    match refused.or(waiting.or_else(nothing_done).map(|detail| ("too-slow", detail))) {
+        Some((code, detail)) if run.is_late(ROLLOUT_TIMEOUT) => Progress::failed(code, detail),
+        Some((_, detail)) => Progress::At(step, format!("{finished} of {all} nodes {done}; {detail}")),
+        None if lost.is_empty() => Progress::Done(format!("{finished} of {all} nodes {done}")),
+        None => Progress::Done(format!(
+            "{finished} of {all} nodes {done}; not responding, and updated when they return: {}",
+            lost.join(", ")
+        )),
+    }
+}
+
+/// Waits until the node of a replica reports it.
+pub(super) fn not_started(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
+    let shard = view
+        .shard(replica.shard)
+        .filter(|shard| view.seen(shard, replica.node).is_none())?;
+    let (name, node) = (&shard.name, data_node(replica.node));
+    let refusal = view
+        .report_of(replica.node)
+        .and(view.last_refusal(cluster, shard, replica.node));
+    Some(match refusal {
+        Some(reason) => format!("{node} could not start shard {name}: {reason}"),
+        None if view.is_alive(replica.node) => format!("{node} has not started shard {name} yet"),
+        None => format!("{node}, which should host shard {name}, is not responding"),
+    })
+}
+
+/// Waits until a replica follows its shard, or is its primary.
+pub(super) fn not_following(view: &View, replica: &Replica) -> Option<String> {
+    let shard = view
+        .shard(replica.shard)
+        .filter(|shard| !follows(view, shard, replica.node))?;
+    let (node, loaded) = (data_node(replica.node), loaded(view, shard, [replica.node]));
+    Some(format!("{node} does not follow shard {} yet{loaded}", shard.name))
+}
+
+/// Whether the replica on a node follows its shard, or is its primary.
+pub(super) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
+    let standing = view.seen(shard, node).map(|seen| seen.standing);
+    matches!(standing, Some(Standing::Primary | Standing::Replica))
+}
+
+/// Waits until the nodes have removed the leaving replicas of a cluster, or are lost.
+pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
+    let mut replicas = view.shards_of(cluster.id).flat_map(|shard| view.replicas_of(shard.id));
+    let hosting = replicas.find(|replica| {
+        replica.state == ReplicaState::Leaving && !is_lost(view, replica.node) && !view.is_removed(replica)
+    })?;
+    Some(format!("{} still hosts a replica", data_node(hosting.node)))
+}
+
+/// Returns how much of its data a shard has loaded on the most advanced of these nodes. Empty if one of them does not
+/// report that: it may have everything.
+pub(super) fn loaded(view: &View, shard: &Shard, nodes: impl IntoIterator<Item = NodeId>) -> String {
+    let seen = nodes.into_iter().filter_map(|node| view.seen(shard, node));
+    let percentages: Option<Vec<_>> = seen.map(|seen| seen.loading.map(Loading::percent)).collect();
+    match percentages.and_then(|percentages| percentages.into_iter().max()) {
+        // Rounded down to tens: each change is written to the database and shown to the waiting client.
+        Some(percent) => format!(", {} % of its data is loaded", percent / 10 * 10),
+        None => String::new(),
+    }
+}
+
+fn is_lost(view: &View, node: NodeId) -> bool {
+    view.silence_of(node) > view.options.rescue_after
+}
