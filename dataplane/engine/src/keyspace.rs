@@ -31,6 +31,9 @@ use crate::collections::memory::class_bytes;
 use crate::collections::split_table::SplitTable;
 use crate::eviction::{Access, Candidate, Guest, Keys, Moved, QueuePolicy, Tracking};
 
+/// Number of keys that are compared for an eviction while the queues of a new policy fill. As `maxmemory-samples` of Redis.
+const SAMPLES_BEFORE_QUEUES: usize = 5;
+
 /// Keys of one shard, with their values.
 #[derive(Debug, Clone)]
 pub struct Keyspace {
@@ -370,12 +373,15 @@ impl Keyspace {
             let moved = self.queued.as_mut().and_then(|queued| queued.drop_record(record));
             self.renumber(moved);
         }
-        // Keys that are older than the policy may be in no queue yet.
-        let mut found = None;
-        let only_volatile = self.queued.as_ref().is_some_and(|queued| queued.only_volatile());
-        self.candidates(only_volatile)
-            .sample(1, random, |key| found = Some(key.id()));
-        self.key_at(found?)
+        // Until all keys are in the queues, the least recently used of a few is evicted.
+        let (queued, mut ids) = (self.queued.as_ref()?, Vec::new());
+        self.candidates(queued.only_volatile())
+            .sample(SAMPLES_BEFORE_QUEUES, random, |key| ids.push(key.id()));
+        let idle = |id: &u64| {
+            let position = KeyPosition::new(*id);
+            Some(queued.idle(position, self.entry_at(position)?, queued.now()))
+        };
+        self.key_at(ids.into_iter().max_by_key(idle)?)
     }
 
     /// Returns the key that a sampler chose, with its position.

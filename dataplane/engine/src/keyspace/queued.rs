@@ -60,9 +60,15 @@ impl Queued {
         self.queues.remove(record)
     }
 
-    /// Chooses the key to evict, by the guest if there is one.
+    pub(super) fn now(&self) -> WallTime {
+        self.now
+    }
+
+    /// Chooses the key to evict, by the guest if there is one. Chooses none while keys are still entering the queues: evictions would
+    /// empty them, and then take every key that enters, however often it is used.
     pub(super) fn choose(&mut self, guest: Option<&mut Guest>, random: &mut Random) -> Option<(u64, u32)> {
         match guest {
+            _ if self.adopted.is_some() => None,
             Some(guest) => guest.choose(&mut self.queues, self.now, random),
             None => self.queues.choose(random, self.now),
         }

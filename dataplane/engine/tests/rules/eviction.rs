@@ -253,6 +253,26 @@ fn a_policy_can_change_while_keys_are_evicted() {
 }
 
 #[test]
+fn keys_in_use_stay_while_the_queues_of_a_new_policy_fill() {
+    for policy in [
+        EvictionPolicy::AllKeysSieve,
+        EvictionPolicy::AllKeysS3Fifo,
+        EvictionPolicy::AllKeysGdsf,
+    ] {
+        let mut image = with_policy(EvictionPolicy::AllKeysLru);
+        image.set_limits(Some(1), policy);
+        let mut random = Random::new(1);
+        for turn in 0..3 {
+            image.begin_turn(at(KEYS + turn), Mode::Primary);
+            (1_900..KEYS).for_each(|number| _ = image.entry(key(number).as_bytes()).unwrap());
+            image.make_room(&mut random, 400, None).unwrap();
+        }
+        let in_use = left(&mut image).into_iter().filter(|number| *number >= 1_900).count();
+        assert!(in_use >= 80, "{policy}: {in_use}");
+    }
+}
+
+#[test]
 fn chance_takes_all_alike() {
     let mut image = with_policy(EvictionPolicy::AllKeysRandom);
     let left = halve(&mut image);

@@ -415,7 +415,7 @@ shard 0001, slots 0-16383: epoch 3, owner data-1, last contact 120 ms ago, prefe
         cluster.plugins[0].evicts = true;
         let shown = text(&cluster, &[]);
         assert!(
-            shown.contains("\neviction   plugin:ratelimit; noeviction while the plugin does not run\n"),
+            shown.contains("\neviction   plugin:ratelimit@1.0.0; noeviction while the plugin does not run\n"),
             "{shown}"
         );
     }
