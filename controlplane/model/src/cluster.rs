@@ -29,6 +29,8 @@ pub struct Cluster {
     pub is_protected: bool,
     /// Beginning of the restore window when it was last changed. A longer window doesn't bring earlier moments back.
     pub window_from: Option<WallTime>,
+    /// Last time that the memory limit was lowered.
+    pub lowered: Option<Lowered>,
     /// Seed for hashing keys. Only sent to data nodes.
     pub seed: u64,
     /// Users that can log in.
@@ -45,6 +47,15 @@ pub struct Cluster {
     pub created_at: WallTime,
     /// Revision of the row. Changes of `slots_crossed_at` are not counted.
     pub revision: Revision,
+}
+
+/// Memory that the earlier moments of a cluster may need, since its limit was lowered. Stored as JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lowered {
+    /// Time from which the keys fit into the lower limit.
+    pub at: WallTime,
+    /// Highest limit in the restore window before that time, in bytes.
+    pub from_bytes: u64,
 }
 
 /// Lifecycle state of a cluster. Conditions describe its current health.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tenure_types::{ClusterSpec, TenantId, WallTime};
 
-use crate::{ClusterId, Moments, Removal, SlotRange, World, removals_over_quota};
+use crate::{ClusterId, Lowered, Moments, Removal, SlotRange, World, removals_over_quota};
 
 /// Last snapshot of a deleted shard, with everything that a restore needs to know. Stored as JSON, so a new field needs a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +14,8 @@ pub struct FinalSnapshot {
     pub cluster: ClusterId,
     /// Settings of the cluster.
     pub spec: ClusterSpec,
+    /// Last time that its memory limit was lowered.
+    pub lowered: Option<Lowered>,
     /// Port of the cluster's URL.
     pub port: Option<u16>,
     /// Names and versions of the cluster's plugins.

@@ -31,7 +31,9 @@ mod world;
 
 pub use access::{ApiKey, Role};
 pub use change::{Change, Expect, Write};
-pub use cluster::{Beginning, Certificate, Cluster, ClusterState, Origin, Replica, ReplicaState, Shard, SlotRange};
+pub use cluster::{
+    Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replica, ReplicaState, Shard, SlotRange,
+};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
 pub use gateway::{Gateway, SharedPort, free_client_port};

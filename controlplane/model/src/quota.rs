@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, StreamId};
 
-use crate::{Cluster, Tenant, World};
+use crate::{Cluster, Tenant, World, size};
 
 /// Quota that a new or larger cluster would exceed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the tenant has {used} {unit}, and the cluster needs {needed} more, but its quota {name} is {quota}: delete a cluster, or ask \
+    "the tenant has {used} {unit}, and the cluster needs {needed} more, but its quota {name} is {quota}: delete or shrink a cluster, or ask \
      the operator for `tenure tenant update --{option}`"
 )]
 pub struct QuotaExceeded {
@@ -20,9 +20,9 @@ pub struct QuotaExceeded {
     /// Option of the command line that changes the setting.
     option: &'static str,
     unit: &'static str,
-    quota: u64,
-    used: u64,
-    needed: u64,
+    quota: String,
+    used: String,
+    needed: String,
 }
 
 /// Checks that a tenant may have a cluster with the settings `new`: a further one, or in place of one with the settings `old`.
@@ -33,7 +33,7 @@ pub fn check_quotas(
     old: Option<&ClusterSpec>,
 ) -> Result<(), QuotaExceeded> {
     let own = || world.clusters_of(tenant.id);
-    let check = |name, option, unit, quota: u64, of: fn(&ClusterSpec) -> u64, excess| {
+    let check = |name, option, unit, text: fn(u64) -> String, quota: u64, of: fn(&ClusterSpec) -> u64, excess| {
         let used = own().map(|cluster| of(&cluster.spec)).fold(excess, u64::saturating_add);
         let needed = of(new).saturating_sub(old.map_or(0, of));
         if needed == 0 || used.saturating_add(needed) <= quota {
@@ -43,9 +43,9 @@ pub fn check_quotas(
             name,
             option,
             unit,
-            quota,
-            used,
-            needed,
+            quota: text(quota),
+            used: text(used),
+            needed: text(needed),
         })
     };
     let (replicas_max, bytes_max) = (tenant.spec.replicas_max.into(), tenant.spec.memory_bytes_max);
@@ -53,6 +53,7 @@ pub fn check_quotas(
         "replicas_max",
         "replicas-max",
         "primaries and replicas",
+        |count| count.to_string(),
         replicas_max,
         members,
         0,
@@ -60,7 +61,8 @@ pub fn check_quotas(
     check(
         "memory_bytes_max",
         "memory-max",
-        "bytes of memory",
+        "of memory",
+        size,
         bytes_max,
         reserved_bytes,
         own()

@@ -114,6 +114,7 @@ pub(crate) fn world() -> World {
             is_protected: false,
             tags: Default::default(),
             window_from: None,
+            lowered: None,
         }]
         .into(),
         shards: vec![shard(1, 1), shard(2, 2)].into(),

@@ -157,6 +157,13 @@ impl View {
         })
     }
 
+    /// Whether the owner of a shard may be in contact with the log, even if this process cannot reach its node.
+    pub(crate) fn may_be_heard(&self, shard: &Shard) -> bool {
+        let is_heard =
+            |seen: &StreamSeen| !seen.released && seen.lease.is_some_and(|lease| seen.silent < lease.as_duration());
+        self.stream(shard).is_none_or(is_heard)
+    }
+
     /// Returns a replica that could own the shard next, but could not follow `primary` because of its older engine.
     pub(crate) fn left_behind_by(&self, shard: &Shard, primary: NodeId) -> Option<LeftBehind> {
         let owner = self.owned(shard).map(|(_, owner)| owner.node);

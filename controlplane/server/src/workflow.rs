@@ -54,8 +54,7 @@ pub(crate) fn new<W: Workflow>(view: &View, cluster: Option<&Cluster>, workflow:
         tenant: cluster.map(|cluster| cluster.tenant),
         cluster: cluster.map(|cluster| cluster.id),
         kind: W::KIND.to_owned(),
-        // Numbers and text, which always serialize.
-        parameters: serde_json::to_string(workflow).unwrap_or_default(),
+        parameters: parameters(workflow),
         target: workflow.target(view, path.unwrap_or_default()),
         locks: workflow.locks(cluster.map(|cluster| cluster.id)),
         state: OperationState::Pending,
@@ -65,6 +64,11 @@ pub(crate) fn new<W: Workflow>(view: &View, cluster: Option<&Cluster>, workflow:
         finished_at: None,
         revision: Revision::FIRST,
     }
+}
+
+/// Returns the parameters of a workflow as they are stored. They are numbers and text, which always serialize.
+pub(crate) fn parameters(workflow: &impl Workflow) -> String {
+    serde_json::to_string(workflow).unwrap_or_default()
 }
 
 /// Returns the workflow of an operation, if it is of this kind.

@@ -23,6 +23,7 @@ SELECT
     tags,
     is_protected,
     window_from,
+    lowered,
     port,
     slots_crossed_at,
     revision
@@ -45,11 +46,12 @@ INSERT INTO clusters (
     tags,
     is_protected,
     window_from,
+    lowered,
     port,
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -68,8 +70,9 @@ SET
     tags = $12,
     is_protected = $13,
     window_from = $14,
+    lowered = $15,
     revision = revision + 1
-WHERE id = $1 AND revision = $15";
+WHERE id = $1 AND revision = $16";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -144,6 +147,7 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         cluster.tags.clone(),
         cluster.is_protected,
         cluster.window_from,
+        cluster.lowered,
     ]
 }
 
@@ -158,6 +162,7 @@ fn cluster(row: &Row) -> Result<Cluster, SqlError> {
         tags: row.get("tags")?,
         is_protected: row.get("is_protected")?,
         window_from: row.get("window_from")?,
+        lowered: row.get("lowered")?,
         seed: row.get("seed")?,
         users,
         certificate: certificate(row)?,

@@ -5,14 +5,15 @@
 //! 2^64 − 1 becomes −1. SQL therefore cannot sort columns that may exceed 2^63 − 1, and such lists are sorted in Rust. Times and revisions
 //! never get that large.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Name, OperationId, PluginId, PluginVersion, Revision, ShardId,
-    TenantKey,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Lowered, Name, OperationId, PluginId,
+    PluginVersion, Revision, ShardId, TenantKey,
 };
 use tenure_types::{ClusterSpec, Epoch, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
 
@@ -241,7 +242,7 @@ macro_rules! as_json {
     )+};
 }
 
-as_json!(ClusterSpec, TenantSpec, tenure_control_model::FinalSnapshot, std::collections::BTreeMap<String, String>);
+as_json!(ClusterSpec, TenantSpec, FinalSnapshot, Lowered, BTreeMap<String, String>);
 
 /// Format of stored lists. A change of the items that is incompatible with stored ones needs the next number.
 const FORMAT: u32 = 1;

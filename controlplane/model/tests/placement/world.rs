@@ -109,6 +109,7 @@ fn cluster_row(id: u128, tenant: u128, memory_mib: u64) -> Cluster {
         is_protected: false,
         tags: Default::default(),
         window_from: None,
+        lowered: None,
     }
 }
 

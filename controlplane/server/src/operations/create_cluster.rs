@@ -71,6 +71,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         tags: BTreeMap::new(),
         is_protected: false,
         window_from: None,
+        lowered: None,
         seed: rand::random(),
         users: vec![User::new("default", Some(settings::hash(&requested.password)))],
         certificate: None,

@@ -1,7 +1,8 @@
 //! Operation that deletes a cluster: stops its replicas, makes a final snapshot, deletes its streams, then its rows.
 //!
 //! 1. The rows of the replicas say `Leaving`, so nodes no longer host them.
-//! 2. Each node reports that it has removed its replicas, or is lost for long enough. The time of that is stored.
+//! 2. Each node reports that it has removed its replicas, or is lost for long enough. For a final snapshot, the log must not hear a lost
+//!    one either. The time of that is stored.
 //! 3. The snapshotter makes a snapshot of each shard that begins after that time, so it has every acknowledged write.
 //! 4. The streams are deleted in the log, so that a node that returns can never serve them again.
 //! 5. The rows are deleted. The snapshotter removes the files in the object store when they expire.
@@ -14,7 +15,8 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
 use tenure_control_model::{
-    Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Origin, Removal, Role, Shard, Write,
+    Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Operation, Origin, Removal, Role, Shard,
+    Write,
 };
 use tenure_log::Delete;
 use tenure_types::{Lsn, WallTime};
@@ -22,6 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::waits::still_hosted;
 use crate::service::{ApiError, Argument, Call, Code, Decision, Form, IF_MATCH, Reply, Request, Scope};
+use crate::show::data_node;
 use crate::snapshots::{first_moment, lacking, next_begin, obstacle};
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
@@ -40,6 +43,8 @@ const STOP: &str = "stop replicas";
 const SNAPSHOT: &str = "make final snapshot";
 const DELETE: &str = "delete streams";
 
+const HINT: &str = "wait, or delete the cluster again without a final snapshot";
+
 const FINAL_SNAPSHOT: Argument = Argument(
     "final_snapshot",
     Form::Flag,
@@ -56,7 +61,7 @@ pub(crate) const REQUEST: Request = Request {
     name: "delete_cluster",
     doc: "Deletes a cluster and its data.\n\n\
           A creation in progress is cancelled. If the cluster is already being deleted, the response has the running \
-          operation. With `final_snapshot=false`, one that waits for its snapshot is replaced.",
+          operation, which takes over `retain_seconds`. With `final_snapshot=false`, one with a final snapshot is replaced.",
     options: &[IF_MATCH, FINAL_SNAPSHOT, RETAIN],
     replies: &[Reply::of::<ClusterChange>(202, "The deletion has started.")],
     run: |call| Box::pin(call.decide(|view| plan(call, view))),
@@ -78,9 +83,21 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let superseded = |operation, why| Write::operation(Progress::failed("superseded", why).of(operation, view.now));
     match (cluster.state, view.holder_of(&Lock::cluster(cluster.id))) {
         (ClusterState::Deleting, Some(running)) => {
-            let from = workflow::of::<DeleteCluster>(running).filter(|running| running.has_final_snapshot);
-            let waits = from.is_some_and(|running| running.waiting_for_snapshot(view, cluster).is_some());
-            if !waits || call.get(FINAL_SNAPSHOT.0) != Some("false") {
+            let old = workflow::of::<DeleteCluster>(running).unwrap_or_default();
+            let is_wanted = call.get(FINAL_SNAPSHOT.0).map(|flag| flag == "true");
+            if !old.has_final_snapshot && (is_wanted == Some(true) || deletion.retain_seconds.is_some()) {
+                return Err(ApiError::in_progress(running));
+            }
+            if !old.has_final_snapshot || is_wanted != Some(false) {
+                let retain_seconds = deletion.retain_seconds.or(old.retain_seconds);
+                let parameters = workflow::parameters(&DeleteCluster { retain_seconds, ..old });
+                let is_other = retain_seconds != old.retain_seconds;
+                change.writes.extend(is_other.then(|| {
+                    Write::operation(Operation {
+                        parameters,
+                        ..running.clone()
+                    })
+                }));
                 return Decision::of_cluster(view, change, cluster.id, Some(running));
             }
             change = change.with(superseded(running, "the cluster is deleted without a final snapshot"));
@@ -162,7 +179,8 @@ impl Workflow for DeleteCluster {
         let (view, done) = (run.view, Progress::Done("its streams are deleted".to_owned()));
         let Some(cluster) = run.cluster() else { return done };
         if self.stopped_at.is_none() {
-            if let Some(waiting) = still_hosted(view, cluster) {
+            let serving = || still_served(view, cluster).filter(|_| self.has_final_snapshot);
+            if let Some(waiting) = still_hosted(view, cluster).or_else(serving) {
                 return Progress::At(STOP, waiting);
             }
             let stopped_at = Some(next_begin(view, cluster.id, view.now));
@@ -204,7 +222,7 @@ impl DeleteCluster {
             .next()
             .filter(|_| self.has_final_snapshot)?;
         Some(match obstacle(view, shard, view.now) {
-            Some(obstacle) => format!("{obstacle}; wait, or delete the cluster again without a final snapshot"),
+            Some(obstacle) => format!("{obstacle}; {HINT}"),
             None => format!("shard {} has no final snapshot yet", shard.name),
         })
     }
@@ -235,6 +253,7 @@ impl DeleteCluster {
                 final_snapshot: newest.map(|newest| FinalSnapshot {
                     cluster: cluster.id,
                     spec: cluster.spec,
+                    lowered: cluster.lowered,
                     port: cluster.port,
                     plugins: view.plugins_of(cluster.id),
                     slots: shard.slots.clone(),
@@ -252,6 +271,19 @@ impl DeleteCluster {
     }
 }
 
+/// Returns a node that only this process cannot reach, and that may still acknowledge writes, as a message.
+fn still_served(view: &View, cluster: &Cluster) -> Option<String> {
+    view.shards_of(cluster.id).find_map(|shard| {
+        let (_, owner) = view.owned(shard)?;
+        let is_unconfirmed = view
+            .replicas_of(shard.id)
+            .any(|replica| replica.node == owner.node && !view.is_removed(replica));
+        let (node, name) = (data_node(owner.node), &shard.name);
+        (is_unconfirmed && view.may_be_heard(shard))
+            .then(|| format!("{node} is not responding, but may still serve shard {name}; {HINT}"))
+    })
+}
+
 /// Whether the platform has ever had a snapshotter.
 fn has_objects(view: &View) -> bool {
     view.object_store.is_some() || !view.snapshotters.is_empty()
@@ -267,7 +299,7 @@ fn restoring_from<'a>(view: &'a View, source: &Cluster) -> Option<&'a Cluster> {
     };
     let mut remaining = view
         .clusters_of(source.tenant)
-        .filter(|other| other.state != ClusterState::Deleting);
+        .filter(|other| other.state == ClusterState::Creating && view.operations_of(other.id).next().is_some());
     remaining.find(|other| view.shards_of(other.id).any(is_waiting))
 }
 
@@ -298,6 +330,23 @@ mod tests {
         );
         world.nodes[1].seen_at = before(10_001);
         assert_eq!(waiting(&world), None);
+    }
+
+    #[test]
+    fn a_final_snapshot_waits_for_a_lost_node_that_the_log_still_hears() {
+        let (mut world, mut observed) = (world(), observed());
+        let waits = |world: &_, observed: &_| {
+            still_served(&View::of(world, observed, &Options::default()), &world_cluster(world))
+        };
+        world.nodes[0].seen_at = before(60_000);
+        world.reports[1].replicas = Default::default();
+        assert!(
+            waits(&world, &observed)
+                .unwrap()
+                .starts_with("data-1 is not responding, but may still serve shard 0001")
+        );
+        observed.streams.values_mut().next().unwrap().silent = Duration::from_secs(60);
+        assert_eq!(waits(&world, &observed), None);
     }
 
     #[test]

@@ -1,6 +1,11 @@
 //! Operation that changes a cluster while it serves.
-//! Guarantees that a request is refused as a whole, or that all its rows are written at once. The operation only waits: for the nodes to
-//! apply the settings, for replicas to start or stop, and for keys to be evicted. Primaries stay where they are, and so does the URL.
+//! Guarantees that a request is refused as a whole, or that all its settings are written at once. Primaries stay where they are, and so
+//! does the URL.
+//!
+//! 1. The request writes the settings, and places new replicas.
+//! 2. The nodes apply them. That also shows which nodes work: a primary may have died just before the request.
+//! 3. Surplus replicas are removed, also if the operation fails or is cancelled.
+//! 4. The operation waits for replicas to start or stop, and for keys to be evicted.
 
 mod checks;
 mod replicas;
@@ -8,7 +13,9 @@ mod replicas;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tenure_admin::{self as api, ClusterChange};
-use tenure_control_model::{Change, Cluster, ClusterState, Lock, NodeReport, Plugin, Role, Write, size};
+use tenure_control_model::{
+    Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Write, size,
+};
 use tenure_types::ClusterSpec;
 
 use super::create_cluster::{body, create};
@@ -31,6 +38,12 @@ const EVICT: &str = "evict keys";
 
 const SHARDS: &str = "cannot be changed";
 const TLS: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
+
+const IF_NONE_MATCH: Argument = Argument(
+    "If-None-Match",
+    Form::Etags,
+    "With `*`, only a cluster that does not exist is created.",
+);
 
 const FORCE: Argument = Argument(
     "force",
@@ -80,6 +93,7 @@ pub(crate) const PUT: Request = Request {
           to their defaults; if it has `restore`, those that come from the source stay. `restore` has no other effect on a \
           cluster that exists. A password that the cluster does not accept replaces the ones that it has. Plugins that add \
           commands stay attached.",
+    options: &[IF_MATCH, IF_NONE_MATCH, DRY_RUN, FORCE],
     body: Body::Json(Shape::of::<api::CreateCluster>()),
     run: |call| Box::pin(put(call)),
     ..PATCH
@@ -104,6 +118,12 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
             created => return created,
         }
     }
+    if call.get(IF_NONE_MATCH.0).is_some_and(|etags| etags.trim() == "*") {
+        return Err(ApiError::new(
+            Code::PreconditionFailed,
+            "the cluster exists, but If-None-Match is *",
+        ));
+    }
     let inherits = requested
         .restore
         .as_ref()
@@ -112,18 +132,21 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
     let policy = Policy::of(call, requested.eviction_policy.as_deref().or(default)).await?;
     let described = |view: &View, before: &Cluster| {
         if before.state == ClusterState::Creating && view.holder_of(&Lock::cluster(before.id)).is_none() {
-            return Err(ApiError::not_active(before, "its creation has failed, so delete it"));
+            call.require_idle(view, before, "")?;
         }
         let mut after = body::described(before, &requested, inherits.then_some(&before.spec))?;
         let (old, new) = (before.spec, after.spec);
         if new.shards != old.shards {
             return Err(ApiError::invalid_field(
                 "/shards",
-                format!("{}: it {SHARDS}", old.shards),
+                format!("{SHARDS}; the cluster has {}", old.shards),
             ));
         }
         if new.tls != old.tls {
-            return Err(ApiError::invalid_field("/tls", format!("{}: it {TLS}", old.tls)));
+            return Err(ApiError::invalid_field(
+                "/tls",
+                format!("{TLS}; the cluster has {}", old.tls),
+            ));
         }
         let hash = Some(settings::hash(&requested.password));
         for user in &mut after.users {
@@ -180,6 +203,16 @@ fn plan(
     if new.restore_window_seconds != old.restore_window_seconds {
         after.window_from = Some(window_from(before, view.now));
     }
+    if new.memory_bytes < old.memory_bytes {
+        let earlier = before
+            .lowered
+            .filter(|lowered| lowered.at > window_from(before, view.now));
+        let from_bytes = earlier.map_or(0, |lowered| lowered.from_bytes).max(old.memory_bytes);
+        after.lowered = Some(Lowered {
+            at: view.now,
+            from_bytes,
+        });
+    }
     if concerns_nodes || after != *before {
         let message = format!(
             "cluster {} changes: {}",
@@ -195,24 +228,30 @@ fn plan(
         let running = view.holder_of(&Lock::cluster(before.id)).filter(|_| !call.is_dry_run());
         return Decision::of_cluster(view, change, before.id, running);
     }
-    call.require_idle(view, before, "only its tags and its deletion protection can be changed")?;
+    call.require_idle(view, before, "it cannot be changed")?;
     let evicts = checks::check_keys_fit(view, before, &new)?;
     if call.get(FORCE.0) != Some("true") {
         checks::check_mode(view, before, &new)?;
     }
     settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
-    change.writes.extend(replicas::removals(view, &after));
-    let remaining = view.after(&change);
-    checks::check_nodes_fit(view, &remaining, before, &new)?;
+    let changed = view.after(&change);
+    checks::check_nodes_fit(view, &changed, before, &new)?;
     if new.replicas > old.replicas {
-        change.writes.extend(replicas::additions(&remaining, &after)?);
+        change.writes.extend(replicas::additions(&changed, &after)?);
     }
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, before.id, None);
     }
     // The change creates the next generation. It is refused if another change did so first.
     let rollout = Some(view.generation + 1);
-    let mut operation = workflow::new(view, Some(before), &UpdateCluster { rollout });
+    let mut operation = workflow::new(
+        view,
+        Some(before),
+        &UpdateCluster {
+            rollout,
+            cluster: before.id,
+        },
+    );
     operation.steps.retain(|step| match step.name.as_str() {
         START => new.replicas > old.replicas,
         STOP => new.replicas < old.replicas,
@@ -252,6 +291,7 @@ fn differences(before: &Cluster, after: &Cluster) -> String {
 pub(crate) struct UpdateCluster {
     /// Generation of the desired states with the change. `None` once the nodes have applied it.
     rollout: Option<u64>,
+    cluster: ClusterId,
 }
 
 impl Workflow for UpdateCluster {
@@ -273,11 +313,20 @@ impl Workflow for UpdateCluster {
                     report.plugin(tenant, &cluster.name, policy).into()
                 })
             };
-            match rollout(run, cluster, APPLY, generation, "have it", state_on) {
-                Progress::Done(detail) => done = detail,
-                other @ (Progress::At(..) | Progress::Failed(_)) => return other,
+            let progress = rollout(run, cluster, APPLY, generation, "have it", state_on);
+            if !matches!(progress, Progress::At(..)) {
+                replicas::removals(view, cluster)
+                    .into_iter()
+                    .for_each(|write| run.write(write));
             }
-            run.remember(&Self { rollout: None });
+            let Progress::Done(detail) = progress else {
+                return progress;
+            };
+            run.remember(&Self { rollout: None, ..*self });
+            if run.has_step(STOP) {
+                return Progress::At(STOP, "starting".to_owned());
+            }
+            done = detail;
         }
         let mut added = view
             .members_of_cluster(cluster.id)
@@ -294,13 +343,28 @@ impl Workflow for UpdateCluster {
                 return Progress::At(step, waiting);
             }
         }
+        if run.has_step(EVICT) {
+            let lowered = cluster.lowered.map(|lowered| Lowered {
+                at: view.now,
+                ..lowered
+            });
+            run.write(Write::cluster(Cluster {
+                lowered,
+                ..cluster.clone()
+            }));
+        }
         run.event("cluster-updated", format!("cluster {} was changed", cluster.name));
         Progress::Done(done)
     }
 
     /// Only the wait ends. The cluster keeps the new settings.
-    fn cancel(&self, _: &View) -> Result<Change, &'static str> {
-        Ok(Change::default())
+    fn cancel(&self, view: &View) -> Result<Change, &'static str> {
+        let writes = view
+            .cluster(self.cluster)
+            .map(|cluster| replicas::removals(view, cluster));
+        Ok(Change {
+            writes: writes.unwrap_or_default(),
+        })
     }
 }
 

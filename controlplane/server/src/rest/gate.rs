@@ -17,7 +17,7 @@ use super::connection::Connection;
 use super::trace::Admitted;
 use super::{Rest, location, query};
 use crate::service::rate::Caller;
-use crate::service::{self, Answer, ApiError, Code, IF_MATCH, IdempotencyKey, Input, Origin, Token};
+use crate::service::{self, Answer, ApiError, Argument, Code, Form, IdempotencyKey, Input, Origin, Token};
 
 /// Maximum size of a JSON body.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
@@ -77,7 +77,9 @@ async fn input(
         false => Vec::new(),
     };
     arguments.extend(query::read(&parts.uri, request.options)?);
-    arguments.extend(if_match_of(&parts.headers)?.map(|etags| (IF_MATCH.0.to_owned(), etags)));
+    for Argument(name, ..) in request.options.iter().filter(|option| option.1 == Form::Etags) {
+        arguments.extend(etags_in(&parts.headers, name)?.map(|etags| ((*name).to_owned(), etags)));
+    }
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
     Ok(Input {
         arguments,
@@ -113,13 +115,9 @@ fn token_of(headers: &HeaderMap) -> Option<Token> {
     token.parse().ok().filter(|_| scheme.eq_ignore_ascii_case("bearer"))
 }
 
-fn if_match_of(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
-    let values: Result<Vec<&str>, _> = headers
-        .get_all(header::IF_MATCH)
-        .iter()
-        .map(HeaderValue::to_str)
-        .collect();
-    let invalid = |_| ApiError::invalid_field("If-Match", "an etag as returned by the API, such as \"3\"");
+fn etags_in(headers: &HeaderMap, name: &str) -> Result<Option<String>, ApiError> {
+    let values: Result<Vec<&str>, _> = headers.get_all(name).iter().map(HeaderValue::to_str).collect();
+    let invalid = |_| ApiError::invalid_field(name, "an etag as returned by the API, such as \"3\"");
     let values = values.map_err(invalid)?;
     Ok((!values.is_empty()).then(|| values.join(",")))
 }

@@ -93,10 +93,11 @@ impl Call {
         if let Some(holder) = world.holder_of(&Lock::cluster(cluster.id)) {
             return Err(ApiError::in_progress(holder));
         }
-        if cluster.state != ClusterState::Active {
-            return Err(ApiError::not_active(cluster, consequence));
+        match cluster.state {
+            ClusterState::Active => Ok(()),
+            ClusterState::Creating => Err(ApiError::not_active(cluster, "its creation has failed, so delete it")),
+            ClusterState::Deleting => Err(ApiError::not_active(cluster, consequence)),
         }
-        Ok(())
     }
 
     /// Checks that [`IF_MATCH`], if it was given, has this revision.

@@ -12,7 +12,7 @@ use tenure_log::Log;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use super::{Progress, Workflow, of};
+use super::{Progress, Workflow, of, parameters};
 use crate::view::View;
 
 /// Driver of all operations, with their tasks.
@@ -138,7 +138,7 @@ impl<'a> Run<'a> {
 
     /// Replaces the parameters of the operation, for a fact that later views won't show.
     pub(crate) fn remember(&mut self, workflow: &impl Workflow) {
-        self.parameters = serde_json::to_string(workflow).ok();
+        self.parameters = Some(parameters(workflow));
     }
 
     /// Whether the operation has this step. Its request may have left it out.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, AuditId, AuditRow, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState,
     Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, FinalSnapshot, Gateway,
-    Loading, Lock, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId, OperationState,
-    Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal, Replica, ReplicaSeen,
-    ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot, SnapshotFailure,
-    Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
+    Loading, Lock, Lowered, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId,
+    OperationState, Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal,
+    Replica, ReplicaSeen, ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot,
+    SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
 };
 use tenure_types::{
     ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User, WallTime,
@@ -90,6 +90,10 @@ pub(super) fn cluster(number: u64) -> Cluster {
         revision: Revision::FIRST,
         is_protected: true,
         tags: [("team".to_owned(), "\"ü\"".to_owned())].into(),
+        lowered: Some(Lowered {
+            at: at(4),
+            from_bytes: u64::MAX,
+        }),
         window_from: Some(at(1_700_000_000_003)),
     }
 }
@@ -298,6 +302,7 @@ pub(super) fn removal(stream: u64) -> Removal {
         final_snapshot: Some(FinalSnapshot {
             cluster: ClusterId::new(u128::MAX),
             spec: cluster(1).spec,
+            lowered: cluster(1).lowered,
             port: Some(20_000),
             plugins: vec![("gdsf".to_owned(), "1.0.0".to_owned())],
             slots: vec![SlotRange { first: 0, last: 9 }],

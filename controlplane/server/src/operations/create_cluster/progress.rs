@@ -1,9 +1,9 @@
 //! Workflow that follows the creation of a cluster until every shard has a primary and every replica follows.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Beginning, Change, Cluster, ClusterState, PluginStanding, Replica, Shard, Write};
+use tenure_control_model::{Beginning, Change, Cluster, ClusterState, Replica, Shard, Write};
 
-use crate::operations::waits::{loaded, not_following, not_started};
+use crate::operations::waits::{OnNode, ROLLOUT_TIMEOUT, loaded, not_following, not_started};
 use crate::show::data_node;
 use crate::snapshots::{final_failure, obstacle};
 use crate::view::View;
@@ -28,6 +28,14 @@ impl Workflow for CreateCluster {
         };
         let progress = progress(run.view, cluster);
         if matches!(progress, Progress::Done(_)) {
+            // The cluster shows a plugin that takes longer, and the nodes keep trying.
+            let mut members = run
+                .view
+                .members_of_cluster(cluster.id)
+                .filter(|_| !run.is_late(ROLLOUT_TIMEOUT));
+            if let Some(waiting) = members.find_map(|replica| not_loaded(run.view, cluster, replica)) {
+                return Progress::At(ELECT, waiting);
+            }
             run.write(Write::cluster(Cluster {
                 state: ClusterState::Active,
                 ..cluster.clone()
@@ -65,18 +73,15 @@ fn progress(view: &View, cluster: &Cluster) -> Progress {
     if let Some(waiting) = members().find_map(|replica| not_following(view, replica)) {
         return Progress::At(ELECT, waiting);
     }
-    if let Some(waiting) = members().find_map(|replica| not_loaded(view, cluster, replica)) {
-        return Progress::At(ELECT, waiting);
-    }
     Progress::Done("every shard has a primary, and every replica follows".to_owned())
 }
 
-/// Returns a plugin that the node of a replica has not tried to load yet, as a message. The cluster shows those that were refused.
+/// Returns a plugin that the node of a replica does not run yet, as a message.
 fn not_loaded(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
     let (report, tenant) = (view.report_of(replica.node)?, view.tenant(cluster.tenant)?);
     let mut plugins = view.attachments_of(cluster.id);
-    let plugin =
-        plugins.find(|plugin| report.plugin(tenant.number, &cluster.name, plugin) == PluginStanding::NotYet)?;
+    let is_missing = |plugin: &&_| !matches!(report.plugin(tenant.number, &cluster.name, plugin).into(), OnNode::Done);
+    let plugin = plugins.find(is_missing)?;
     Some(format!("{} is loading plugin {}", data_node(replica.node), plugin.name))
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tenure_admin::CreateCluster;
 use tenure_control_model::{
-    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Origin, Shard, SlotRange, Tenant, slots_of,
+    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Lowered, Origin, Shard, SlotRange, Tenant, slots_of,
 };
 use tenure_log::StreamStatus;
 use tenure_types::{ClusterSpec, Lsn, StreamId, WallTime};
@@ -36,6 +36,7 @@ pub(super) struct Source {
     pub(super) plugins: Vec<(String, String)>,
     /// Oldest engine version that can read the data.
     pub(super) engine_min: u16,
+    lowered: Option<Lowered>,
     /// Earliest time that can be restored.
     first: WallTime,
     shards: Vec<SourceShard>,
@@ -62,6 +63,7 @@ impl Source {
             name: cluster.name.to_string(),
             spec: cluster.spec,
             port: cluster.port,
+            lowered: cluster.lowered,
             plugins: view.plugins_of(cluster.id),
             engine_min: shards().map(|shard| view.engine_needed(shard)).max().unwrap_or(0),
             first: first_moment(view, cluster, view.now),
@@ -81,6 +83,7 @@ impl Source {
             name: removal.cluster.clone(),
             spec: snapshot.spec,
             port: snapshot.port,
+            lowered: snapshot.lowered,
             plugins: snapshot.plugins.clone(),
             engine_min: shards
                 .iter()
@@ -98,7 +101,10 @@ impl Source {
         let live = id.map_or_else(|| view.cluster_named(tenant.id, name), |id| view.cluster(id));
         match live.filter(|cluster| cluster.tenant == tenant.id) {
             Some(cluster) if cluster.state == ClusterState::Active => Ok(Self::live(view, cluster)),
-            Some(cluster) => Err(ApiError::not_active(cluster, "no cluster can be restored from it")),
+            Some(cluster) => Err(ApiError::not_active(
+                cluster,
+                "wait until it is, or until its deletion is complete",
+            )),
             None => {
                 let is_it = |cluster: &&DeletedCluster<'_>| {
                     cluster.first.0.cluster == name || Some(cluster.first.1.cluster) == id
@@ -139,7 +145,7 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
         let rule = "either at or lsns, not both";
         return Err(ApiError::invalid_field("/restore/lsns", rule));
     }
-    let source = Source::find(view, tenant, name)?;
+    let mut source = Source::find(view, tenant, name)?;
     if let Some(shards) = requested.shards.filter(|shards| *shards != source.spec.shards) {
         let rule = format!(
             "{}, as the cluster {name:?} has, or absent: not {shards}",
@@ -152,6 +158,11 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
     if requested.memory_bytes.is_some_and(|bytes| bytes < needed) {
         let rule = format!("at least {needed}, as the cluster {name:?} has, or absent");
         return Err(ApiError::invalid_field("/memory_bytes", rule));
+    }
+    // Only the default: the data may have been smaller. The snapshotter checks that it fits.
+    let at = restore.at.as_deref().and_then(time_of);
+    if let Some(lowered) = source.lowered.filter(|lowered| at.is_some_and(|at| at < lowered.at)) {
+        source.spec.memory_bytes = lowered.from_bytes.max(needed);
     }
     Ok(Some(source))
 }

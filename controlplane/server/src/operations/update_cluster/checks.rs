@@ -35,10 +35,14 @@ pub(super) fn check_keys_fit(view: &View, cluster: &Cluster, new: &ClusterSpec) 
     let Some((shard, used)) = fullest(view, cluster).filter(|(_, used)| is_lower && *used > new.memory_bytes) else {
         return Ok(false);
     };
-    let evicts = match new.eviction_policy {
-        EvictionPolicy::NoEviction => "nothing",
-        policy if policy.is_volatile() => "only keys with an expiry",
-        _ => return Ok(true),
+    let is_volatile = new.eviction_policy.is_volatile();
+    if !is_volatile && new.eviction_policy != EvictionPolicy::NoEviction {
+        return Ok(true);
+    }
+    let evicts = if is_volatile {
+        "only keys with an expiry"
+    } else {
+        "nothing"
     };
     let detail = format!(
         "shard {} uses {}, which is more than {}, and {} evicts {evicts}: delete keys first, or choose an allkeys- policy",

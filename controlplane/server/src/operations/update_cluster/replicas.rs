@@ -28,7 +28,15 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
     };
     let placed = complete(&Inventory::of(view, |node| view.is_alive(node.id)), &request, &members);
     let placed = placed.map_err(|no_capacity| {
-        let detail = format!("each replica needs a node of its own, and for the new ones {no_capacity}");
+        let (replicas, nodes) = (usize::from(cluster.spec.replicas), no_capacity.nodes);
+        let detail = if replicas >= nodes {
+            format!(
+                "{replicas} replicas and the primary need {} nodes, but the platform has {nodes}",
+                replicas + 1
+            )
+        } else {
+            format!("for its new replicas, {no_capacity}")
+        };
         ApiError::new(Code::NoCapacity, detail)
     })?;
     let added = shards()
@@ -60,12 +68,8 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
 /// possible. The oldest win, so that a change back removes the replicas that were added.
 fn best_first<'v>(view: &'v View, shard: &Shard) -> Vec<&'v Replica> {
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
-    // An owner that only this process cannot reach still serves clients.
-    let is_heard = view
-        .stream(shard)
-        .is_none_or(|seen| seen.lease.is_some_and(|lease| seen.silent < lease.as_duration()));
     let rank = |replica: &Replica| {
-        let is_primary = owner == Some(replica.node) && is_heard;
+        let is_primary = owner == Some(replica.node) && view.may_be_heard(shard);
         (
             !is_primary,
             !follows(view, shard, replica.node),

@@ -135,6 +135,8 @@ async fn a_deleted_cluster_is_restored_by_its_tenant_until_it_expires() {
             ..shard.clone()
         }))
         .await;
+    // The last request decides.
+    platform.delete(SHOP).await;
     platform.delete_shop("?retain_seconds=3600").await;
     let (deleted_at, id) = (platform.clock.wall(), shop.id.to_string());
     assert_eq!(platform.get(DELETED).await.body["items"][0]["id"], id);

@@ -108,9 +108,13 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
         (
             json!({"memory_bytes": 33 * 1024 * MIB}),
             "quota-exceeded",
-            "its quota memory_bytes_max is 68719476736",
+            "its quota memory_bytes_max is 64 GiB",
         ),
-        (json!({"replicas": 3}), "no-capacity", "needs 2 nodes"),
+        (
+            json!({"replicas": 3}),
+            "no-capacity",
+            "3 replicas and the primary need 4 nodes, but the platform has 3",
+        ),
         (json!({"mode": "cluster"}), "slots-crossed", "CROSSSLOT"),
         (json!({"request_bytes_max": 65 * MIB}), "invalid", "at most 67108864"),
         (
@@ -237,6 +241,10 @@ async fn fewer_replicas_keep_the_primary_and_those_that_follow() {
         let platform = TestPlatform::with_shop().await;
         platform.advance(Duration::from_millis(1), &[]).await;
         platform.update(json!({"replicas": 2})).await;
+        platform.patch(SHOP, &json!({"replicas": replicas})).await;
+        // Node 1 was the primary at the request, but may be dead.
+        platform.drive().await;
+        assert_eq!(platform.members().await, [1, 2, 3]);
         platform.report_all(NodeId::new(primary)).await;
         if loading > 0 {
             platform
@@ -245,10 +253,63 @@ async fn fewer_replicas_keep_the_primary_and_those_that_follow() {
                 })
                 .await;
         }
-        platform.patch(SHOP, &json!({"replicas": replicas})).await;
+        assert_eq!(platform.drive().await.unwrap(), "stop replicas: starting");
         assert_eq!(platform.members().await, remaining);
         assert!(remaining.contains(&platform.world().await.shards[0].preferred.get()));
     }
+}
+
+#[tokio::test]
+async fn surplus_replicas_are_removed_however_the_operation_ends() {
+    for is_cancelled in [true, false] {
+        let platform = TestPlatform::with_shop().await;
+        let reply = platform.patch(SHOP, &json!({"replicas": 0})).await;
+        if is_cancelled {
+            platform
+                .post(&format!("{}/cancel", reply.header("location")), &json!({}))
+                .await;
+        }
+        platform.advance(Duration::from_secs(61), &[1, 2]).await;
+        assert_eq!((platform.drive().await, platform.members().await), (None, vec![1]));
+    }
+}
+
+#[tokio::test]
+async fn a_moment_from_before_the_memory_was_lowered_is_restored_with_the_memory_of_that_time() {
+    let platform = TestPlatform::with_shop().await;
+    let moment = async || {
+        platform.advance(Duration::from_secs(1), &[1, 2, 3]).await;
+        let at = crate::show::time(platform.clock.wall());
+        platform.advance(Duration::from_secs(1), &[1, 2, 3]).await;
+        at
+    };
+    let before = moment().await;
+    platform.update(json!({"memory_bytes": 128 * MIB})).await;
+    platform.report_used(100 * MIB).await;
+    platform
+        .patch(
+            SHOP,
+            &json!({"memory_bytes": 2 * MIB, "eviction_policy": "allkeys-lru"}),
+        )
+        .await;
+    let evicting = moment().await;
+    platform.report_all(NodeId::new(1)).await;
+    assert_eq!(platform.drive().await, None);
+    for (name, at, memory) in [("a", before, 256), ("b", evicting, 256), ("c", moment().await, 2)] {
+        let reply = platform.restore_as(name, json!({"cluster": "shop", "at": at})).await;
+        assert_eq!(
+            reply.body["cluster"]["spec"]["memory_bytes"],
+            memory * MIB,
+            "{name}: {}",
+            reply.text
+        );
+    }
+    // Restores that have failed don't keep their source.
+    assert_eq!(platform.delete(SHOP).await.code(), "in-use");
+    platform.finish().await;
+    let refused = platform.patch(&format!("{CLUSTERS}/a"), &json!({"replicas": 2})).await;
+    assert!(refused.text.contains("its creation has failed"), "{}", refused.text);
+    assert_eq!(platform.delete(SHOP).await.is(), (202, ""));
 }
 
 #[tokio::test]
@@ -356,6 +417,8 @@ async fn a_put_can_be_repeated_and_converges() {
         platform.report_all(NodeId::new(1)).await;
         let reply = platform.put_cluster(body).await;
         assert!(reply.status.is_success(), "{}", reply.text);
+        platform.report_all(NodeId::new(1)).await;
+        platform.drive().await;
         platform.finish().await;
         let before = platform.world().await;
         assert_eq!(platform.put_cluster(body).await.is(), (200, ""));
@@ -392,13 +455,17 @@ async fn a_put_refuses_what_cannot_be_changed_and_keeps_what_a_source_gave() {
         let reply = platform.send("PUT", SHOP, &platform.owner, &[], Some(&body)).await;
         assert_eq!(reply.body["errors"][0]["field"], format!("/{field}"), "{}", reply.text);
     }
-    for name in ["shop", "absent"] {
+    for (name, header) in [
+        ("shop", ("if-match", "\"77\"")),
+        ("absent", ("if-match", "*")),
+        ("shop", ("if-none-match", "*")),
+    ] {
         let (path, body) = (
             format!("{CLUSTERS}/{name}"),
             json!({"name": name, "password": PASSWORD}),
         );
         let reply = platform
-            .send("PUT", &path, &platform.owner, &[("if-match", "\"77\"")], Some(&body))
+            .send("PUT", &path, &platform.owner, &[header], Some(&body))
             .await;
         assert_eq!(reply.code(), "precondition-failed");
     }

@@ -76,6 +76,7 @@ fn hint(problem: &Problem) -> String {
         return format!("try again after {secs} s");
     }
     let text = match (problem.code.as_str(), problem.status) {
+        ("already-exists", _) if problem.detail.contains("being deleted") => "tenure operation list shows the deletion",
         ("already-exists", _) => "choose another name; the list command shows those in use",
         ("in-use", _) => {
             "remove what uses it first: tenure cluster list shows clusters, tenure plugin list which plugins they run"
@@ -84,7 +85,7 @@ fn hint(problem: &Problem) -> String {
         ("too-many-plugins", _) => "tenure plugin list shows unused versions, tenure plugin delete removes them",
         ("database-behind", _) => "ops/docs/control-plane.md describes how to restore or accept a database",
         (_, 413) => "strip debug sections from the module: the limit is 4 MiB",
-        ("not-active", _) => "wait until the cluster is ACTIVE: tenure cluster show NAME",
+        ("not-active", _) => "tenure cluster show NAME has its state, and tenure operation list what happened to it",
         ("deletion-protected", _) => "tenure cluster update NAME --deletion-protection off",
         ("memory-in-use", _) => "request more --memory, or add --eviction-policy allkeys-lru to evict the rest",
         ("slots-crossed", _) => "add --force if the application no longer does that",

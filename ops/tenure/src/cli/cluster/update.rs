@@ -109,16 +109,10 @@ fn differences(before: &Cluster, ClusterChange { cluster, shards, .. }: &Cluster
         let mut note = |text| consequences.push(&[format!("shard {} {text}", shard.name)]);
         for replica in &shard.replicas {
             let (node, excess) = (&replica.node, replica.memory_bytes.saturating_sub(limit));
-            match (
-                before.endpoints.contains(&replica.address),
-                cluster.endpoints.contains(&replica.address),
-            ) {
-                (false, true) => note(format!("gets a replica on {node}")),
-                (true, false) => note(format!("loses its replica on {node}")),
-                _ if replica.role == ReplicaRole::Primary && limit < before.spec.memory_bytes && excess > 0 => {
-                    note(format!("evicts about {} of keys", size::text(excess)));
-                }
-                _ => {}
+            if !before.endpoints.contains(&replica.address) && replica.role != ReplicaRole::Leaving {
+                note(format!("gets a replica on {node}"));
+            } else if replica.role == ReplicaRole::Primary && limit < before.spec.memory_bytes && excess > 0 {
+                note(format!("evicts about {} of keys", size::text(excess)));
             }
         }
     }

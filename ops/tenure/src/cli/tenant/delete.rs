@@ -22,9 +22,10 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let name = &arguments.name;
-    arguments
-        .confirm
-        .ask(&format!("delete tenant {name} and its API keys"), name)?;
+    arguments.confirm.ask(
+        &format!("delete tenant {name}, its API keys and the way to restore its deleted clusters"),
+        name,
+    )?;
     client.send(calls::delete_tenant(name))?;
     say(&format!("tenant {name} is deleted"));
     Ok(())
