@@ -303,7 +303,7 @@ impl Workflow for UpdateCluster {
         let Some(cluster) = run.cluster() else {
             return Progress::failed("superseded", "the cluster was deleted");
         };
-        let mut done = "done".to_owned();
+        let mut done = String::new();
         if let Some(generation) = self.rollout {
             let policy = view
                 .attachments_of(cluster.id)
