@@ -46,7 +46,7 @@ use std::time::Duration;
 use tenure_engine::{CommandError, Image};
 use tenure_ownership::{Pipeline, Standing, Ticket};
 use tenure_scripts::{Compiler, UNPAUSED_MAX};
-use tenure_types::{BootTime, Incarnation, Owner, StreamId};
+use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
 use self::invalidate::send_invalidations;
@@ -368,8 +368,9 @@ impl Replica {
     pub(crate) fn apply_limits(&self) {
         let spec = self.cluster().spec;
         let State { image, evictor, .. } = &mut *self.state.borrow_mut();
-        // A lower limit doesn't apply to existing keys at once, or writes would fail until enough were evicted. `maintain` approaches it.
-        let current = image.options().memory_bytes_max.unwrap_or(usize::MAX);
+        // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
+        let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;
+        let current = image.options().memory_bytes_max.filter(|_| evicts).unwrap_or(0);
         self.limit_memory(image, current.min(image.memory_bytes()));
         image.set_request_bytes_max(limit(spec.request_bytes_max));
         self.frontend.apply_limits();

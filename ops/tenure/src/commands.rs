@@ -25,7 +25,7 @@ pub(crate) enum Command {
     Server(Server),
     /// Manage clusters.
     #[command(subcommand)]
-    Cluster(cluster::Cluster),
+    Cluster(Box<cluster::Cluster>),
     /// Manage snapshots of clusters.
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),

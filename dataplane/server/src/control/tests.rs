@@ -226,7 +226,7 @@ async fn reports_show_that_the_control_plane_sends_an_outdated_state() {
     let newest = desired(5, []);
     let test = async {
         assert!(sent.recv().await.is_some(), "the introduction");
-        assert_eq!(report(&mut sent).await, Report::default());
+        assert_eq!(report(&mut sent).await, first_report());
         // Neither side has a state, so nothing is outdated.
         control.accept(desired(0, [])).await.unwrap();
         assert_eq!(*control.received.refused.borrow(), None);
@@ -454,7 +454,7 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
         };
         let message = Some(up::Message::Hello(expected));
         assert_eq!(hello, Some(Up { message }));
-        assert_eq!(report(&mut sent).await, Report::default());
+        assert_eq!(report(&mut sent).await, first_report());
         control.accept(desired(9, [good.clone(), bad])).await.unwrap();
         let is_primary = |report: &Report| {
             let standing = i32::from(wire::Standing::Primary);
@@ -612,4 +612,12 @@ async fn reported_engine_versions_are_valid_until_the_session_ends() {
     })
     .await;
     node.stop().await;
+}
+
+/// Returns the report of a node without a desired state.
+fn first_report() -> Report {
+    Report {
+        applied_generation: Some(0),
+        ..Report::default()
+    }
 }

@@ -465,7 +465,7 @@ async fn an_eviction_plugin_can_be_set_at_creation_and_replaced_later() {
     let load = tokio::spawn(write_until(client.clone(), is_over));
     shell.succeeds(&["plugin", "attach", "cache", "lru", "--wait"]);
     let shown = shell.succeeds(&["cluster", "show", "cache"]);
-    let eviction = "\neviction   plugin:lru; allkeys-lru while the plugin does not run\n";
+    let eviction = "\neviction   plugin:lru@1.0.0; allkeys-lru while the plugin does not run\n";
     assert!(!shown.contains("gdsf") && shown.contains(eviction), "{shown}");
     assert_eq!(policy_of(&client).await, "plugin:lru");
     shell.succeeds(&["plugin", "attach", "cache", "gdsf", "--wait"]);
