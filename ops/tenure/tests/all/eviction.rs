@@ -10,6 +10,7 @@ use tenure_simulator::{Cache, Format, Trace};
 use tenure_types::EvictionPolicy;
 
 use crate::support::shard::Shards;
+use crate::support::wait::TIMEOUT;
 
 /// Memory of the cluster: a tenth of the size of all objects in the trace.
 const MEMORY_BYTES: u64 = 1_400 << 10;
@@ -47,12 +48,8 @@ async fn replay(policy: EvictionPolicy, trace: &Trace) -> u64 {
     })
     .await;
     shards.until_a_write_is_acknowledged().await;
-    let (_, address) = shards.addresses()[0];
-    let mut connection = shards
-        .client_of(address)
-        .get_multiplexed_async_connection()
-        .await
-        .unwrap();
+    let mut connection = shards.connection_to(0).await;
+    connection.set_response_timeout(TIMEOUT);
     let mut missed = 0;
     for requests in trace.requests.chunks(PIPELINED) {
         let mut pipeline = pipe();

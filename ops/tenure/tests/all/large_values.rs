@@ -59,7 +59,7 @@ async fn connect(shards: &Shards, node: NodeId) -> RedisResult<MultiplexedConnec
         .into_iter()
         .find(|(other, _)| *other == node)
         .unwrap();
-    let mut connection = shards.client_of(address).get_multiplexed_async_connection().await?;
+    let mut connection = shards.connection_at(address).await?;
     connection.set_response_timeout(TIMEOUT);
     Ok(connection)
 }

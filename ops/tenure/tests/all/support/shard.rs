@@ -126,7 +126,11 @@ impl Shards {
     /// Does the same as [`connection_to`](Self::connection_to), but may fail.
     pub(crate) async fn try_connection_to(&self, replica: usize) -> redis::RedisResult<MultiplexedConnection> {
         let cluster = self.data.cluster("demo").unwrap();
-        let address = cluster.shards[0].replicas[replica].address;
+        self.connection_at(cluster.shards[0].replicas[replica].address).await
+    }
+
+    /// Connects to one address.
+    pub(crate) async fn connection_at(&self, address: SocketAddr) -> redis::RedisResult<MultiplexedConnection> {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CLIENT_TIMEOUT))
             .set_response_timeout(Some(CLIENT_TIMEOUT));
@@ -152,8 +156,7 @@ impl Shards {
     /// Reads a key from a node, which may be a replica. Returns `None` also if the node does not respond.
     pub(crate) async fn read_at(&self, node: NodeId, key: &str) -> Option<String> {
         let (_, address) = self.addresses().into_iter().find(|(other, _)| *other == node)?;
-        let connecting = self.client_of(address);
-        let mut connection = connecting.get_multiplexed_async_connection().await.ok()?;
+        let mut connection = self.connection_at(address).await.ok()?;
         redis::cmd("READONLY").query_async::<()>(&mut connection).await.ok()?;
         redis::cmd("GET").arg(key).query_async(&mut connection).await.ok()?
     }
@@ -222,7 +225,7 @@ impl Shards {
     pub(crate) async fn wait_until_replica(&self, node: NodeId) {
         let (_, address) = self.addresses().into_iter().find(|(other, _)| *other == node).unwrap();
         until_true("the node is a replica", async || {
-            let Ok(mut connection) = self.client_of(address).get_multiplexed_async_connection().await else {
+            let Ok(mut connection) = self.connection_at(address).await else {
                 return false;
             };
             let role: redis::RedisResult<Vec<redis::Value>> = redis::cmd("ROLE").query_async(&mut connection).await;
