@@ -347,6 +347,9 @@ pub struct Replica {
     pub memory_bytes: u64,
     /// Number of client connections.
     pub clients: u64,
+    /// Node whose replica this one is going to replace. Absent unless a move is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
     /// Reason why this node was chosen for the replica.
     pub why: String,
     /// Problem that keeps the node from serving the replica. Absent if there is none.

@@ -33,7 +33,7 @@ pub use cluster::{
 pub use discovery::ScrapeTarget;
 pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, WhoAmI};
 pub use log::{Lease, LogGroup, LogGroups};
-pub use node::{Node, NodePolicy, NodeReplica};
+pub use node::{DrainNode, Move, MoveKind, Moves, Node, NodePolicy, NodeReplica, Rebalance};
 pub use operation::{Operation, OperationError, OperationState, Step, StepState};
 pub use page::List;
 pub use plugin::{AttachPlugin, ClusterPlugin, Plugin, PluginProblem, PluginProblemKind, PluginState};

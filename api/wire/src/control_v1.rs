@@ -104,6 +104,9 @@ pub struct Report {
     /// Generation that the node has applied, except for the refusals. Absent: the stored one.
     #[prost(uint64, optional, tag = "5")]
     pub applied_generation: ::core::option::Option<u64>,
+    /// Number of client connections that the node forwards.
+    #[prost(uint64, tag = "6")]
+    pub forwarded_clients: u64,
 }
 /// State of a plugin that is attached to a cluster on the node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -247,6 +250,9 @@ pub struct Gateway {
     /// Host of all URLs, which replicas name to clients that must connect again. Empty: none is configured.
     #[prost(string, tag = "4")]
     pub host: ::prost::alloc::string::String,
+    /// Whether this node opens none of these ports, and sends away the clients that it forwards.
+    #[prost(bool, tag = "5")]
+    pub is_closed: bool,
 }
 /// Stable address of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -51,6 +51,15 @@ impl World {
             Write::PutGateway(gateway) => self.gateway = gateway.clone(),
             Write::PutNode(row, expect) => self.put_node(revised!(row, expect)),
             Write::RenewNode(id, at) => self.nodes.update(*id, |row| row.id, |row| row.seen_at = *at),
+            Write::PutNodePolicy(id, policy, revision) => {
+                let set = |row: &mut Node| (row.policy, row.revision) = (*policy, revision.next());
+                self.nodes.update(*id, |row| row.id, set);
+            }
+            Write::DeleteNode(id, _) => {
+                self.reports.delete(|row| row.node == *id);
+                self.nodes.delete(|row| row.id == *id);
+            }
+            Write::PutReport(row) if self.nodes.find(row.node, |node| node.id).is_none() => {}
             Write::PutReport(row) => self.reports.put(row.clone(), |row| row.node),
             Write::PutOperation(row, _) if row.state.is_over() => self.operations.delete(|other| other.id == row.id),
             Write::PutOperation(row, expect) => self.operations.put(revised!(row, expect), |row| row.id),

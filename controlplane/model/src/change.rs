@@ -4,9 +4,9 @@
 use tenure_types::WallTime;
 
 use crate::{
-    ApiKey, ApiKeyId, Attachment, AuditRow, Cluster, ClusterId, Event, FailoverAttempt, Gateway, Node, NodeReport,
-    Operation, Plugin, PluginId, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot,
-    SnapshotFailure, Snapshotter, Tenant, TenantKey,
+    ApiKey, ApiKeyId, Attachment, AuditRow, Cluster, ClusterId, Event, FailoverAttempt, Gateway, Node, NodePolicy,
+    NodeReport, Operation, Plugin, PluginId, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId,
+    Snapshot, SnapshotFailure, Snapshotter, Tenant, TenantKey,
 };
 
 /// Rows to write in one transaction.
@@ -59,9 +59,13 @@ pub enum Write {
     /// Begins a new generation.
     PutGateway(Gateway),
     PutNode(Node, Expect),
+    /// Sets the policy of a node that has this revision. Begins a new generation.
+    PutNodePolicy(tenure_types::NodeId, NodePolicy, Revision),
+    /// Deletes a node with its report. Refused while a replica or a shard refers to it. Begins a new generation.
+    DeleteNode(tenure_types::NodeId, Revision),
     /// Renews the lease of a node whose session was alive at this time. Keeps the revision. Ignores a node that does not exist.
     RenewNode(tenure_types::NodeId, WallTime),
-    /// Replaces the node's previous report.
+    /// Replaces the node's previous report. Ignores a node that does not exist.
     PutReport(NodeReport),
     /// Refused if another unfinished operation holds one of its locks.
     PutOperation(Operation, Expect),
@@ -145,6 +149,8 @@ impl Write {
             | Self::DeleteReplica(..)
             | Self::PutAttachment(..)
             | Self::DeleteAttachment(..)
+            | Self::PutNodePolicy(..)
+            | Self::DeleteNode(..)
             | Self::PutGateway(_) => true,
             Self::ExpectGeneration(_)
             | Self::PutTenant(_, Expect::Absent)

@@ -31,6 +31,8 @@ pub struct Cluster {
     pub window_from: Option<WallTime>,
     /// Last time that the memory limit was lowered.
     pub lowered: Option<Lowered>,
+    /// Earlier memory limit, in bytes, which the nodes keep while replicas move to nodes with room for that in `spec`.
+    pub held_memory_bytes: Option<u64>,
     /// Seed for hashing keys. Only sent to data nodes.
     pub seed: u64,
     /// Users that can log in.
@@ -47,6 +49,20 @@ pub struct Cluster {
     pub created_at: WallTime,
     /// Revision of the row. Changes of `slots_crossed_at` are not counted.
     pub revision: Revision,
+}
+
+impl Cluster {
+    /// Returns the settings that nodes apply: those requested, but with the memory limit that is held.
+    pub fn spec_of_nodes(&self) -> ClusterSpec {
+        self.held_memory_bytes.map_or(self.spec, |memory_bytes| {
+            let highest = ClusterSpec::request_bytes_highest(memory_bytes);
+            ClusterSpec {
+                memory_bytes,
+                request_bytes_max: self.spec.request_bytes_max.min(highest),
+                ..self.spec
+            }
+        })
+    }
 }
 
 /// Memory that the earlier moments of a cluster may need, since its limit was lowered. Stored as JSON.
@@ -162,6 +178,8 @@ pub struct Replica {
     pub address: SocketAddr,
     /// Desired state of the replica.
     pub state: ReplicaState,
+    /// Move that has added this replica, until the old one is removed.
+    pub replaces: Option<Replaces>,
     /// Reason for choosing the node, as a sentence.
     pub why: String,
     /// Time of the last change of `state`.
@@ -170,11 +188,21 @@ pub struct Replica {
     pub revision: Revision,
 }
 
+/// Move in progress, as part of its new replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replaces {
+    /// Node of the old replica.
+    pub node: NodeId,
+    /// Generation of the desired states from which nodes know the new replica.
+    pub generation: u64,
+}
+
 impl Replica {
     /// Returns the write that orders its node to remove the replica.
     pub fn removed(&self, now: WallTime) -> Write {
         Write::replica(Self {
             state: ReplicaState::Leaving,
+            replaces: None,
             since: now,
             ..self.clone()
         })

@@ -32,7 +32,7 @@ mod world;
 pub use access::{ApiKey, Role};
 pub use change::{Change, Expect, Write};
 pub use cluster::{
-    Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replica, ReplicaState, Shard, SlotRange,
+    Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replaces, Replica, ReplicaState, Shard, SlotRange,
 };
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};

@@ -2,6 +2,7 @@
 
 use core::net::{IpAddr, SocketAddr};
 
+use serde::{Deserialize, Serialize};
 use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
 
 use crate::table::Index::First;
@@ -41,13 +42,15 @@ pub struct Node {
     pub revision: Revision,
 }
 
-/// Setting that controls whether new shards can be placed on a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Setting that controls whether a node gets new shards and clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NodePolicy {
     /// The node accepts new shards.
     Active,
     /// The node keeps its shards but gets no new ones.
     Cordoned,
+    /// The node gets no new shards, and forwards no clients.
+    Drained,
 }
 
 /// Range of ports; both ends are included.
@@ -78,6 +81,8 @@ pub struct NodeReport {
     pub generation: u64,
     /// Generation that the node has applied, except for `refusals`.
     pub applied_generation: u64,
+    /// Number of client connections that the node forwards.
+    pub forwarded_clients: u64,
     /// All replicas that the node hosts.
     pub replicas: Table<ReplicaSeen>,
     /// Parts of the desired state that the node could not apply.
@@ -259,6 +264,7 @@ mod tests {
             refusals: vec![refusal(None), refusal(Some("ratelimit"))],
             plugins: Default::default(),
             applied_generation: 1,
+            forwarded_clients: 0,
         };
         let attachment = Attachment {
             cluster: ClusterId::new(1),

@@ -1,6 +1,6 @@
 //! Operations: changes and checks that continue after the response to their request.
 
-use tenure_types::WallTime;
+use tenure_types::{NodeId, WallTime};
 
 use crate::{ClusterId, OperationId, Revision, TenantKey};
 
@@ -43,6 +43,11 @@ impl Lock {
     /// Returns the lock of all operations that change a cluster.
     pub fn cluster(id: ClusterId) -> Self {
         Self(format!("cluster/{id}"))
+    }
+
+    /// Returns the lock of all operations that empty a data node.
+    pub fn node(id: NodeId) -> Self {
+        Self(format!("node/{}", id.get()))
     }
 }
 

@@ -87,16 +87,21 @@ pub struct Placed {
 impl Placed {
     /// Returns the write that adds this member to a shard.
     pub fn added(self, shard: ShardId, now: WallTime) -> Write {
-        let replica = Replica {
+        Write::PutReplica(self.replica(shard, now), Expect::Absent)
+    }
+
+    /// Returns the row of this member.
+    pub fn replica(self, shard: ShardId, now: WallTime) -> Replica {
+        Replica {
             shard,
             node: self.node,
             address: self.address,
             state: ReplicaState::Wanted,
             why: self.why,
             since: now,
+            replaces: None,
             revision: Revision::FIRST,
-        };
-        Write::PutReplica(replica, Expect::Absent)
+        }
     }
 }
 

@@ -118,6 +118,23 @@ impl World {
         replicas.filter(|replica| replica.state == ReplicaState::Wanted)
     }
 
+    /// Returns the members of a shard without those that moves are adding.
+    pub fn settled_members_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        self.members_of(shard).filter(|replica| replica.replaces.is_none())
+    }
+
+    /// Returns the members of a shard as they will be after its moves.
+    pub fn future_members_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        self.members_of(shard)
+            .filter(|replica| self.successor_of(replica).is_none())
+    }
+
+    /// Returns the new replica of a move that replaces this one.
+    pub fn successor_of(&self, old: &Replica) -> Option<&Replica> {
+        let mut members = self.members_of(old.shard);
+        members.find(|new| new.replaces.is_some_and(|replaces| replaces.node == old.node))
+    }
+
     /// Returns the replicas of all shards of a cluster, without those that are leaving.
     pub fn members_of_cluster(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
         self.shards_of(cluster).flat_map(|shard| self.members_of(shard.id))

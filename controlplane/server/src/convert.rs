@@ -120,6 +120,7 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         at,
         generation: report.generation,
         applied_generation: report.applied_generation.unwrap_or(report.generation),
+        forwarded_clients: report.forwarded_clients,
         replicas: report.replicas.into_iter().map(replica).collect::<Result<_, _>>()?,
         refusals: report.refusals.into_iter().map(refusal).collect(),
         plugins: report.plugins.into_iter().map(plugin).collect::<Result<_, _>>()?,

@@ -3,7 +3,9 @@
 //! begins with are there, and no longer when it is being deleted. Every node learns the stable addresses of all these clusters.
 
 use serde::Serialize;
-use tenure_control_model::{Attachment, Beginning, Certificate, Cluster, ClusterState, Replica, Shard, Tenant, World};
+use tenure_control_model::{
+    Attachment, Beginning, Certificate, Cluster, ClusterState, NodePolicy, Replica, Shard, Tenant, World,
+};
 use tenure_types::NodeId;
 use tenure_wire::control_v1 as wire;
 
@@ -19,6 +21,7 @@ pub(crate) fn desired(world: &World, node: NodeId) -> wire::Desired {
             shared_port: world.gateway.shared_port.map_or(0, u32::from),
             routes: hosted.iter().filter_map(Hosted::route).collect(),
             nodes: world.gateway.nodes.iter().map(ToString::to_string).collect(),
+            is_closed: world.node(node).is_some_and(|node| node.policy == NodePolicy::Drained),
         }),
     }
 }
@@ -67,7 +70,7 @@ impl<'a> Hosted<'a> {
             tenant: self.tenant.number.get(),
             seed: self.row.seed,
             users: json(&self.row.users),
-            spec: json(&self.row.spec),
+            spec: json(&self.row.spec_of_nodes()),
             tls: self.tls.map(server_certificate),
             shards: self.shards.iter().map(|shard| shard_of(self.world, shard)).collect(),
             plugins: plugins(self.world, self.row),
@@ -196,6 +199,7 @@ mod tests {
             shared_port: 0,
             routes: vec![route.clone()],
             nodes: vec!["127.0.0.1".to_owned()],
+            is_closed: false,
         };
         assert_eq!(routes(&world), gateway);
         world.shards[0].preferred = NodeId::new(2);

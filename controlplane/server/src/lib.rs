@@ -17,6 +17,7 @@ mod desired;
 #[allow(missing_docs, clippy::all, unreachable_pub)]
 mod generated;
 mod metrics;
+mod moves;
 mod observe;
 mod observed;
 mod operations;

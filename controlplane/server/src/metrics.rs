@@ -91,6 +91,7 @@ pub struct Metrics {
     operations: IntGaugeVec,
     snapshotters: IntGauge,
     snapshots_failing: IntGauge,
+    moves: IntGauge,
     seen: Arc<Mutex<Option<View>>>,
 }
 
@@ -161,6 +162,7 @@ impl Metrics {
                 "tenure_control_snapshots_failing",
                 "Shards for which the snapshotter reports a failure.",
             )?,
+            moves: IntGauge::new("tenure_control_moves", "Replicas that are moving to another node.")?,
             seen: Arc::default(),
         };
         metrics.create_series();
@@ -183,7 +185,7 @@ impl Metrics {
         self.set_gauges(&World::default(), 0, 0);
     }
 
-    fn collectors(&self) -> [Box<dyn Collector>; 12] {
+    fn collectors(&self) -> [Box<dyn Collector>; 13] {
         [
             Box::new(self.requests.clone()),
             Box::new(self.request_seconds.clone()),
@@ -197,6 +199,7 @@ impl Metrics {
             Box::new(self.operations.clone()),
             Box::new(self.snapshotters.clone()),
             Box::new(self.snapshots_failing.clone()),
+            Box::new(self.moves.clone()),
         ]
     }
 
@@ -261,6 +264,8 @@ impl Metrics {
         self.snapshotters.set(gauge_value(snapshotters as u64));
         let failing = world.saved.iter().filter(|saved| saved.failure.is_some());
         self.snapshots_failing.set(gauge_value(failing.count() as u64));
+        let moves = world.replicas.iter().filter(|replica| replica.replaces.is_some());
+        self.moves.set(gauge_value(moves.count() as u64));
         let set = |gauges: &IntGaugeVec, label: &str, count: usize| {
             if let Ok(gauge) = gauges.get_metric_with_label_values(&[label]) {
                 gauge.set(gauge_value(count as u64));

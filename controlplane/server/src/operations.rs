@@ -4,11 +4,13 @@ pub(crate) mod change_password;
 pub(crate) mod create_cluster;
 pub(crate) mod create_snapshots;
 pub(crate) mod delete_cluster;
+pub(crate) mod drain_node;
 pub(crate) mod failover;
 pub(crate) mod plugins;
+pub(crate) mod rebalance;
 pub(crate) mod update_cluster;
 pub(crate) mod verify_log;
-mod waits;
+pub(crate) mod waits;
 
 use crate::workflow::Kind;
 
@@ -18,9 +20,12 @@ pub(crate) const WORKFLOWS: &[Kind] = &[
     Kind::of::<create_cluster::CreateCluster>(),
     Kind::of::<create_snapshots::CreateSnapshots>(),
     Kind::of::<delete_cluster::DeleteCluster>(),
+    Kind::of::<drain_node::DrainNode>(),
+    Kind::of::<drain_node::RemoveNode>(),
     Kind::of::<failover::Failover>(),
     Kind::of::<plugins::AttachPlugin>(),
     Kind::of::<plugins::DetachPlugin>(),
+    Kind::of::<rebalance::Rebalance>(),
     Kind::of::<update_cluster::UpdateCluster>(),
     Kind::of::<verify_log::VerifyLog>(),
 ];

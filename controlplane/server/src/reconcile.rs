@@ -4,7 +4,7 @@
 //! does not answer, only reconciliation stops.
 //!
 //! ```text
-//!   cleanup   epochs   gateway   slots_crossed   snapshots                          pure: View → changes
+//!   cleanup   epochs   gateway   moves   slots_crossed   snapshots                  pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
 //!   replace   snapshots   upgrades   the driver of operations                       with state between passes
 //!   failover   forget                                                               with requests to the log or the database
@@ -166,8 +166,9 @@ impl Reconcilers {
 
     /// Runs the reconcilers that only plan, and applies their changes.
     async fn plan(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
-        let plans: [fn(&View) -> Vec<Change>; 5] = [
+        let plans: [fn(&View) -> Vec<Change>; 6] = [
             epochs::plan,
+            crate::moves::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,

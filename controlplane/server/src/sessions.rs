@@ -202,7 +202,8 @@ impl Sessions {
     ) {
         let node = entry.node();
         let _counted = self.shared.metrics.track_session();
-        let mut sent = SentState::default();
+        // The first world may be from before the registration.
+        let (mut sent, mut has_existed) = (SentState::default(), false);
         let mut world = self.world.clone();
         let mut engines = self.engines.clone();
         // The current values are sent, too.
@@ -233,6 +234,11 @@ impl Sessions {
                         return;
                     }
                     let newest = world.borrow_and_update().clone();
+                    let exists = newest.as_ref().is_some_and(|newest| newest.node(node).is_some());
+                    if std::mem::replace(&mut has_existed, exists) && !exists {
+                        info!(%node, "the node was removed, and has to register again");
+                        return;
+                    }
                     if let Some(desired) = newest.and_then(|newest| sent.update(&newest, node)) {
                         info!(%node, generation = desired.generation, "sent a node its new desired state");
                         if !send(&downs, down::Message::Desired(desired)).await {

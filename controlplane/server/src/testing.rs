@@ -115,6 +115,7 @@ pub(crate) fn world() -> World {
             tags: Default::default(),
             window_from: None,
             lowered: None,
+            held_memory_bytes: None,
         }]
         .into(),
         shards: vec![shard(1, 1), shard(2, 2)].into(),
@@ -258,6 +259,7 @@ pub(crate) fn replica_of(shard: u32, node: u64) -> Replica {
         why: "it was placed".to_owned(),
         since: before(900_000),
         revision: Revision::FIRST,
+        replaces: None,
     }
 }
 
@@ -308,6 +310,7 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         refusals: Vec::new(),
         plugins: Default::default(),
         applied_generation: 7,
+        forwarded_clients: 0,
     }
 }
 

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{
-    Change, Cluster, Event, EventId, LeftBehind, NodeReport, Replica, ReplicaSeen, Shard, Standing, StreamSeen, World,
+    Change, Cluster, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard, Standing,
+    StreamSeen, World,
 };
 use tenure_types::{BootTime, Epoch, NodeId, Owner, WallTime};
 
@@ -72,6 +73,11 @@ impl View {
     /// no node has reported yet.
     pub(crate) fn is_dead(&self, node: NodeId) -> bool {
         !self.is_alive(node) && self.silence_of(node) > self.options.node_lease
+    }
+
+    /// Whether the node is alive, and accepts new replicas.
+    pub(crate) fn is_open(&self, node: NodeId) -> bool {
+        self.is_alive(node) && self.node(node).is_some_and(|node| node.policy == NodePolicy::Active)
     }
 
     pub(crate) fn zone_of(&self, node: NodeId) -> Option<&str> {

@@ -24,6 +24,7 @@ SELECT
     is_protected,
     window_from,
     lowered,
+    held_memory_bytes,
     port,
     slots_crossed_at,
     revision
@@ -47,11 +48,12 @@ INSERT INTO clusters (
     is_protected,
     window_from,
     lowered,
+    held_memory_bytes,
     port,
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -71,8 +73,9 @@ SET
     is_protected = $13,
     window_from = $14,
     lowered = $15,
+    held_memory_bytes = $16,
     revision = revision + 1
-WHERE id = $1 AND revision = $16";
+WHERE id = $1 AND revision = $17";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -148,6 +151,7 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         cluster.is_protected,
         cluster.window_from,
         cluster.lowered,
+        cluster.held_memory_bytes,
     ]
 }
 
@@ -163,6 +167,7 @@ fn cluster(row: &Row) -> Result<Cluster, SqlError> {
         is_protected: row.get("is_protected")?,
         window_from: row.get("window_from")?,
         lowered: row.get("lowered")?,
+        held_memory_bytes: row.get("held_memory_bytes")?,
         seed: row.get("seed")?,
         users,
         certificate: certificate(row)?,

@@ -63,6 +63,8 @@ macro_rules! store_contract {
             key::only_a_valid_owner_key_of_the_platform_counts,
             key::the_last_permanent_owner_key_of_the_platform_cannot_be_revoked,
             node::changing_a_node_keeps_a_newer_lease,
+            node::a_move_and_a_policy_are_stored,
+            node::a_node_is_deleted_with_its_report_once_nothing_refers_to_it,
             node::a_report_replaces_the_previous_one,
             node::renewing_a_lease_keeps_the_revision,
             number::a_number_is_never_allocated_twice,

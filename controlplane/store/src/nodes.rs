@@ -1,12 +1,12 @@
 //! Data nodes and their leases.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Expect, Node, NodePolicy, PortRange};
+use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Revision};
 use tenure_types::{NodeId, WallTime};
 
 use crate::StoreError;
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -70,6 +70,17 @@ UPDATE nodes
 SET seen_at = $2
 WHERE id = $1";
 
+const PUT_POLICY: &str = "
+UPDATE nodes
+SET
+    policy = $2,
+    revision = revision + 1
+WHERE id = $1 AND revision = $3";
+
+const DELETE: &str = "
+DELETE FROM nodes
+WHERE id = $1 AND revision = $2";
+
 /// Returns all nodes, ordered by number.
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Node>, StoreError> {
     let mut nodes = read(&sql.rows(ALL, values![]).await?, node)?;
@@ -89,6 +100,20 @@ pub(crate) async fn put(sql: &mut dyn Transaction, node: &Node, expect: Expect) 
     put_one(written, || node.id.to_string())
 }
 
+pub(crate) async fn put_policy(
+    sql: &mut dyn Transaction,
+    node: NodeId,
+    policy: NodePolicy,
+    revision: Revision,
+) -> Result<(), StoreError> {
+    let written = sql.change(PUT_POLICY, values![node, policy, revision]).await;
+    put_one(written, || node.to_string())
+}
+
+pub(crate) async fn delete(sql: &mut dyn Transaction, node: NodeId, revision: Revision) -> Result<(), StoreError> {
+    deleted(sql.change(DELETE, values![node, revision]).await, || node.to_string())
+}
+
 /// Renews the lease of a node. Ignores a node that does not exist.
 pub(crate) async fn renew(sql: &mut dyn Transaction, node: NodeId, at: WallTime) -> Result<(), StoreError> {
     sql.change(RENEW, values![node, at]).await?;
@@ -99,6 +124,7 @@ word_columns! {
     NodePolicy {
         Active => "active",
         Cordoned => "cordoned",
+        Drained => "drained",
     }
 }
 

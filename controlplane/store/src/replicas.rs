@@ -1,6 +1,6 @@
 //! Replicas of shards on nodes.
 
-use tenure_control_model::{ClusterId, Expect, Replica, ReplicaState, Revision, ShardId};
+use tenure_control_model::{ClusterId, Expect, Replaces, Replica, ReplicaState, Revision, ShardId};
 use tenure_types::NodeId;
 
 use crate::StoreError;
@@ -15,6 +15,8 @@ SELECT
     state,
     why,
     since,
+    replaces_node,
+    replaces_generation,
     revision
 FROM replicas";
 
@@ -26,9 +28,11 @@ INSERT INTO replicas (
     state,
     why,
     since,
+    replaces_node,
+    replaces_generation,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1)";
 
 const UPDATE: &str = "
 UPDATE replicas
@@ -37,8 +41,10 @@ SET
     state = $4,
     why = $5,
     since = $6,
+    replaces_node = $7,
+    replaces_generation = $8,
     revision = revision + 1
-WHERE shard = $1 AND node = $2 AND revision = $7";
+WHERE shard = $1 AND node = $2 AND revision = $9";
 
 const DELETE: &str = "
 DELETE FROM replicas
@@ -104,15 +110,19 @@ fn columns(replica: &Replica) -> Vec<Value> {
         replica.state,
         replica.why.as_str(),
         replica.since,
+        replica.replaces.map(|replaces| replaces.node),
+        replica.replaces.map(|replaces| replaces.generation),
     ]
 }
 
 fn replica(row: &Row) -> Result<Replica, SqlError> {
+    let replaces = Option::zip(row.get("replaces_node")?, row.get("replaces_generation")?);
     Ok(Replica {
         shard: row.get("shard")?,
         node: row.get("node")?,
         address: row.get("address")?,
         state: row.get("state")?,
+        replaces: replaces.map(|(node, generation)| Replaces { node, generation }),
         why: row.get("why")?,
         since: row.get("since")?,
         revision: row.get("revision")?,

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing};
-use tenure_types::{Epoch, Incarnation, Lsn, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
 
 use crate::StoreError;
 use crate::column::List;
-use crate::sql::{Row, SqlError, Transaction, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, read, values};
 
 const ALL: &str = "
 SELECT
@@ -14,6 +14,7 @@ SELECT
     at,
     generation,
     applied_generation,
+    forwarded_clients,
     replicas,
     refusals,
     plugins
@@ -25,19 +26,27 @@ INSERT INTO node_reports (
     at,
     generation,
     applied_generation,
+    forwarded_clients,
     replicas,
     refusals,
     plugins
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7)
+SELECT id, $2, $3, $4, $5, $6, $7, $8
+FROM nodes
+WHERE id = $1
 ON CONFLICT (node) DO UPDATE
 SET
     at = excluded.at,
     generation = excluded.generation,
     applied_generation = excluded.applied_generation,
+    forwarded_clients = excluded.forwarded_clients,
     replicas = excluded.replicas,
     refusals = excluded.refusals,
     plugins = excluded.plugins";
+
+const DELETE: &str = "
+DELETE FROM node_reports
+WHERE node = $1";
 
 /// Returns all reports, ordered by node.
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<NodeReport>, StoreError> {
@@ -46,17 +55,25 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<NodeReport>, St
     Ok(reports)
 }
 
+/// Replaces a report. Ignores a node that does not exist.
 pub(crate) async fn put(sql: &mut dyn Transaction, report: &NodeReport) -> Result<(), StoreError> {
     let values = values![
         report.node,
         report.at,
         report.generation,
         report.applied_generation,
+        report.forwarded_clients,
         List(report.replicas.iter().map(StoredReplica::of).collect()),
         List(report.refusals.iter().map(StoredRefusal::of).collect()),
         List(report.plugins.iter().map(StoredPlugin::of).collect()),
     ];
-    put_one(sql.change(PUT, values).await, || format!("report of {}", report.node))
+    sql.change(PUT, values).await?;
+    Ok(())
+}
+
+pub(crate) async fn delete(sql: &mut dyn Transaction, node: NodeId) -> Result<(), StoreError> {
+    sql.change(DELETE, values![node]).await?;
+    Ok(())
 }
 
 fn report(row: &Row) -> Result<NodeReport, SqlError> {
@@ -69,6 +86,7 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
         at: row.get("at")?,
         generation: row.get("generation")?,
         applied_generation: row.get("applied_generation")?,
+        forwarded_clients: row.get("forwarded_clients")?,
         replicas: replicas.ok_or_else(|| SqlError::invalid("replicas"))?,
         refusals: refusals.into_iter().map(StoredRefusal::refusal).collect(),
         plugins: plugins.into_iter().map(StoredPlugin::plugin).collect(),

@@ -45,7 +45,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
 /// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 7] = [
+const MIGRATIONS: [(i64, &str, &str); 8] = [
     (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
     (
         11,
@@ -69,6 +69,7 @@ const MIGRATIONS: [(i64, &str, &str); 7] = [
     ),
     (15, "workflows", include_str!("../migrations/sqlite/0015_workflows.sql")),
     (16, "changes", include_str!("../migrations/sqlite/0016_changes.sql")),
+    (17, "moves", include_str!("../migrations/sqlite/0017_moves.sql")),
 ];
 
 /// Error when opening a database.

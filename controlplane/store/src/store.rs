@@ -196,6 +196,11 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::DeleteAttachment(cluster, name, revision) => attachments::delete(sql, *cluster, name, *revision).await,
         Write::PutGateway(gateway) => gateway::put(sql, gateway).await,
         Write::PutNode(node, expect) => nodes::put(sql, node, *expect).await,
+        Write::PutNodePolicy(node, policy, revision) => nodes::put_policy(sql, *node, *policy, *revision).await,
+        Write::DeleteNode(node, revision) => {
+            reports::delete(sql, *node).await?;
+            nodes::delete(sql, *node, *revision).await
+        }
         Write::RenewNode(node, at) => nodes::renew(sql, *node, *at).await,
         Write::PutReport(report) => reports::put(sql, report).await,
         Write::PutOperation(operation, expect) => operations::put(sql, operation, *expect).await,

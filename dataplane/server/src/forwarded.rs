@@ -26,7 +26,7 @@ pub(crate) const ACCEPTED: u8 = 0x06;
 /// Heartbeat of a node that goes on forwarding.
 pub(crate) const ALIVE: u8 = b'A';
 
-/// Heartbeat of a node that stops. The replica sends the clients behind it away.
+/// Heartbeat of a node that stops or is drained. The replica sends the clients behind it away.
 pub(crate) const STOPPING: u8 = b'S';
 
 /// Notice of a replica that sends its clients away. The node leaves closing them to the replica.

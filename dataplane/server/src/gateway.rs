@@ -1,7 +1,7 @@
 //! Stable addresses of clusters: every data node accepts the clients of all clusters, and forwards them to the primary.
 //! Guarantees that TLS stays end to end, that an idle connection holds no buffers, and that a client can always connect again after a
 //! failover, a lost node or a replaced replica. Leaves to the replica to close the connections when it is no longer the primary, and
-//! when this node stops.
+//! when this node stops or is drained.
 //!
 //! ```text
 //!   client ──▶ port ──▶ Hello ──▶ Destination ──▶ Arrived ──▶ Connected: Pipes ──▶ port of the primary
@@ -113,13 +113,15 @@ impl Gateway {
         async move { forwarding.destinations.observe().await }
     }
 
-    /// Replaces the stable addresses. Disturbs only connections whose address is gone. Another call tries again to open the ports that
-    /// could not be opened.
+    /// Replaces the stable addresses. Disturbs only connections whose address is gone, unless the gateway is closed. Another call tries
+    /// again to open the ports that could not be opened.
     pub(crate) fn apply(&self, layout: GatewayLayout) -> Result<(), ClosedPorts> {
-        let wanted: BTreeSet<u16> = layout.ports().collect();
+        let is_closed = layout.is_closed;
+        let wanted: BTreeSet<u16> = layout.ports().filter(|_| !is_closed).collect();
         self.forwarding.destinations.replace(layout);
         let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
         ports.retain(|port, _| wanted.contains(port));
+        self.forwarding.origin.set_stopping(is_closed);
         let (mut closed, mut is_news) = (Vec::new(), false);
         for port in wanted {
             let known = ports.get(&port).map(Option::is_some);
@@ -170,7 +172,7 @@ impl Gateway {
     /// Has the replicas send all forwarded clients away, and waits for that. Ends the connections of a replica that doesn't answer.
     pub(crate) async fn stop(&self) {
         let has_connections = || self.counters().connections() > 0;
-        self.forwarding.origin.stop();
+        self.forwarding.origin.set_stopping(true);
         wait_while(|| Arc::strong_count(&self.forwarding.arriving) > 1, GRACE * 2).await;
         wait_while(has_connections, MOVE_TIMEOUT + LINGER_TIMEOUT).await;
         self.forwarding.destinations.replace(GatewayLayout::default());

@@ -29,6 +29,8 @@ pub struct GatewayLayout {
     pub routes: Vec<RouteLayout>,
     /// IP addresses of the data nodes, which are believed when they name the client of a forwarded connection.
     pub nodes: BTreeSet<IpAddr>,
+    /// Whether the node is drained: it opens no port, and sends away the clients that it forwards.
+    pub is_closed: bool,
 }
 
 /// Stable address of a cluster.

@@ -280,6 +280,11 @@ impl DataNode {
         Measurer::register(self.workers.subscribe(), registry)
     }
 
+    /// Returns the number of client connections that the node forwards.
+    pub(crate) fn forwarded_clients(&self) -> u64 {
+        self.gateway.counters().connections()
+    }
+
     /// Returns the plugins that run on the node, one for each cluster.
     pub fn plugins(&self) -> Vec<PluginReport> {
         reported(&self.plugins.borrow(), &self.shared.clock)

@@ -6,8 +6,8 @@ use super::target::Target;
 use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
-    CreateTenant, DeletedCluster, Event, Failover, Lease, List, LogGroups, NewApiKey, Node, Operation, Plugin,
-    ScrapeTarget, Shard, Snapshot, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
+    CreateTenant, DeletedCluster, DrainNode, Event, Failover, Lease, List, LogGroups, Moves, NewApiKey, Node,
+    Operation, Plugin, Rebalance, ScrapeTarget, Shard, Snapshot, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -276,6 +276,30 @@ pub fn list_nodes(page: &Page) -> Call<List<Node>> {
 #[must_use]
 pub fn get_node(name: &str) -> Call<Node> {
     get(Target::path(&["admin", "nodes", name]))
+}
+
+/// `DELETE /v1/admin/nodes/{name}`
+#[must_use]
+pub fn remove_node(name: &str, dry_run: bool) -> Call<Moves> {
+    delete(Target::path(&["admin", "nodes", name]).with_flag("dry_run", dry_run))
+}
+
+/// `POST /v1/admin/nodes/{name}/drain`
+#[must_use]
+pub fn drain_node(name: &str, body: &DrainNode, dry_run: bool) -> Call<Moves> {
+    post(Target::path(&["admin", "nodes", name, "drain"]).with_flag("dry_run", dry_run)).with_body(body)
+}
+
+/// `DELETE /v1/admin/nodes/{name}/drain`
+#[must_use]
+pub fn undrain_node(name: &str) -> Call<Node> {
+    delete(Target::path(&["admin", "nodes", name, "drain"]))
+}
+
+/// `POST /v1/admin/rebalance`
+#[must_use]
+pub fn rebalance_nodes(body: &Rebalance, dry_run: bool) -> Call<Moves> {
+    post(Target::path(&["admin", "rebalance"]).with_flag("dry_run", dry_run)).with_body(body)
 }
 
 /// `GET /v1/admin/log-groups`

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::NodeId;
 
-use crate::{ClusterId, Node, NodePolicy, PortRange, ReplicaState, TenantKey, World};
+use crate::{ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortRange, ReplicaState, TenantKey, World};
 
 /// Resources of all nodes, as input for placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub(super) struct NodeResources {
 pub(super) enum Availability {
     /// Accepts new shards.
     Open,
-    /// Accepts no new shards because an operator has cordoned it.
+    /// Accepts no new shards because an operator has cordoned or drained it.
     Cordoned,
     /// Is not alive. Its zone does not count.
     Dead,
@@ -95,6 +95,19 @@ impl Inventory {
         }
     }
 
+    /// Allocates the resources of a member that was placed for this request.
+    pub fn reserve(&mut self, request: &PlacementRequest, placed: &Placed) {
+        for node in self.nodes.iter_mut().filter(|node| node.id == placed.node) {
+            node.promised_bytes += u128::from(request.memory_bytes);
+            node.ports_taken.insert(placed.address.port());
+            node.members.push(Member {
+                cluster: request.cluster,
+                tenant: request.tenant,
+                is_primary: false,
+            });
+        }
+    }
+
     /// Returns the memory of every node, ordered by number, including nodes that do not accept new shards.
     pub fn memory(&self) -> impl Iterator<Item = NodeMemory> {
         self.nodes.iter().map(|node| NodeMemory {
@@ -121,7 +134,7 @@ impl NodeResources {
     fn empty(node: &Node, alive: bool) -> Self {
         let availability = match (alive, node.policy) {
             (false, _) => Availability::Dead,
-            (true, NodePolicy::Cordoned) => Availability::Cordoned,
+            (true, NodePolicy::Cordoned | NodePolicy::Drained) => Availability::Cordoned,
             (true, NodePolicy::Active) => Availability::Open,
         };
         Self {

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Required nodes, available nodes, and the reasons why the others are unsuitable. Displayed as a sentence for operators.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NoCapacity {
     /// Number of the shard that did not fit, from 1, and number of shards of the new cluster. `None` if one more member of an existing
     /// shard was requested.
@@ -22,7 +22,7 @@ pub struct NoCapacity {
     pub nodes: usize,
     /// Number of nodes that are not alive.
     pub dead: usize,
-    /// Number of live nodes that are cordoned.
+    /// Number of live nodes that are drained or cordoned.
     pub cordoned: usize,
     /// Number of available nodes whose engine is too old for the data.
     pub outdated: usize,
@@ -85,7 +85,7 @@ impl NoCapacity {
         let is = |nodes: usize| if nodes == 1 { "is" } else { "are" };
         let lacks = [
             (self.dead, is(self.dead), "not alive"),
-            (self.cordoned, is(self.cordoned), "cordoned"),
+            (self.cordoned, is(self.cordoned), "drained"),
             (
                 self.outdated,
                 has(self.outdated),
@@ -157,7 +157,7 @@ mod tests {
                     ..NONE
                 },
                 "shard 3 of 4 needs 3 nodes with 256 MiB of free memory and a free port; 1 node qualifies; of 8 nodes, 1 is not alive, \
-                 2 are cordoned, 3 have too little free memory, 1 has no free port",
+                 2 are drained, 3 have too little free memory, 1 has no free port",
             ),
             (
                 NoCapacity {

@@ -85,6 +85,7 @@ pub(crate) fn put(
             why: String::new(),
             since: AT,
             revision: Revision::FIRST,
+            replaces: None,
         });
     }
 }
@@ -110,6 +111,7 @@ fn cluster_row(id: u128, tenant: u128, memory_mib: u64) -> Cluster {
         tags: Default::default(),
         window_from: None,
         lowered: None,
+        held_memory_bytes: None,
     }
 }
 

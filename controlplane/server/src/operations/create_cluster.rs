@@ -80,6 +80,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         slots_crossed_at: None,
         created_at: view.now,
         revision: Revision::FIRST,
+        held_memory_bytes: None,
     };
     let cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
     let (source, spec) = (source.as_ref(), cluster.spec);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange};
-use tenure_control_model::{Change, Role, Shard, ShardId, Standing, StreamSeen, World, Write};
+use tenure_control_model::{Change, OperationError, Role, Shard, ShardId, Standing, StreamSeen, World, Write};
 use tenure_types::{Epoch, Lsn, NodeId};
 
 use crate::service::body::{Field, read_or_default};
@@ -100,17 +100,18 @@ fn check_requested(view: &View, shard: &Shard, owner: Option<NodeId>, to: NodeId
     Ok(to)
 }
 
-/// Returns the best of the live replicas that follow: one that leaves no other replica behind, then the most advanced
-/// one, then the one with the lowest number.
-fn most_advanced(view: &View, shard: &Shard, owner: Option<NodeId>) -> Option<NodeId> {
+/// Returns the best of the live replicas that follow: one that leaves no other replica behind, then one whose node is not
+/// drained, then the most advanced one, then the one with the lowest number.
+pub(crate) fn most_advanced(view: &View, shard: &Shard, owner: Option<NodeId>) -> Option<NodeId> {
     let others = view.members_of(shard.id).map(|replica| replica.node);
     let alive = others.filter(|node| owner != Some(*node) && view.is_alive(*node));
     let following = alive.filter_map(|node| {
         let seen = view.last_seen(shard, node)?;
         let leaves_none_behind = view.left_behind_by(shard, node).is_none();
-        (seen.standing == Standing::Replica).then_some((leaves_none_behind, seen.lsn, std::cmp::Reverse(node)))
+        let rank = (leaves_none_behind, view.is_open(node), seen.lsn);
+        (seen.standing == Standing::Replica).then_some((rank, std::cmp::Reverse(node)))
     });
-    following.max().map(|(_, _, std::cmp::Reverse(node))| node)
+    following.max().map(|(_, std::cmp::Reverse(node))| node)
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +146,24 @@ impl Workflow for Failover {
         let writes = Vec::from_iter(view.shard(self.shard).map(|shard| Write::shard(withdrawn(view, shard))));
         Ok(Change { writes })
     }
+}
+
+/// Whether an operation of this kind runs for the shard.
+pub(crate) fn is_failing_over(view: &View, shard: &Shard) -> bool {
+    let mut failovers = view.operations_of(shard.cluster).filter_map(workflow::of::<Failover>);
+    failovers.any(|failover| failover.shard == shard.id)
+}
+
+/// Whether the primary of a shard is about to change as planned.
+pub(crate) fn is_handing_over(view: &View, shard: &Shard) -> bool {
+    shard.give_up.is_some() || is_failing_over(view, shard)
+}
+
+/// Returns the state of a handover without an operation, and the order to begin it once that is possible. `moves` withdraws the order.
+pub(crate) fn hand_over(view: &View, shard: &Shard, to: NodeId) -> (String, Option<Write>) {
+    let (progress, next) = step(view, shard, to, false);
+    let (Progress::At(_, detail) | Progress::Done(detail) | Progress::Failed(OperationError { detail, .. })) = progress;
+    (detail, next.filter(|next| next.give_up.is_some()).map(Write::shard))
 }
 
 /// Returns the progress of the operation, and the new row of the shard if it has to change.
@@ -217,7 +236,7 @@ fn ordered(shard: &Shard, epoch: Epoch, owner: NodeId, to: NodeId) -> (Progress,
 }
 
 /// Returns the shard without the order. The current owner becomes the preferred node.
-fn withdrawn(view: &View, shard: &Shard) -> Shard {
+pub(crate) fn withdrawn(view: &View, shard: &Shard) -> Shard {
     let owner = view
         .stream(shard)
         .and_then(|seen| seen.owned)

@@ -1,9 +1,9 @@
 //! Operation that changes a cluster while it serves.
-//! Guarantees that a request is refused as a whole, or that all its settings are written at once. Primaries stay where they are, and so
-//! does the URL.
+//! Guarantees that a request is refused as a whole, or that all its settings are written at once. The URL stays, and so do the primaries
+//! whose nodes have room. No node applies a memory limit for which it has no room.
 //!
-//! 1. The request writes the settings, and places new replicas.
-//! 2. The nodes apply them. That also shows which nodes work: a primary may have died just before the request.
+//! 1. The request writes the settings, and places new replicas. If some have to move, nodes keep the old memory limit until they have.
+//! 2. The nodes apply the settings. That also shows which nodes work: a primary may have died just before the request.
 //! 3. Surplus replicas are removed, also if the operation fails or is cancelled.
 //! 4. The operation waits for replicas to start or stop, and for keys to be evicted.
 
@@ -25,16 +25,19 @@ use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Argument, Body, Call, Code, DRY_RUN, Decision, Form, IF_MATCH, Reply, Request, Scope, Shape,
 };
-use crate::settings;
 use crate::snapshots::window_from;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
+use crate::{moves, settings};
 
 const APPLY: &str = "apply on nodes";
 // The other steps are left out if the change doesn't need them.
+const MOVE: &str = "move replicas";
 const START: &str = "start replicas";
 const STOP: &str = "stop replicas";
 const EVICT: &str = "evict keys";
+
+const GROWN: &str = "it needed more memory than its node had";
 
 const SHARDS: &str = "cannot be changed";
 const TLS: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
@@ -234,10 +237,20 @@ fn plan(
         checks::check_mode(view, before, &new)?;
     }
     settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
-    let changed = view.after(&change);
-    checks::check_nodes_fit(view, &changed, before, &new)?;
+    if new.reserved_bytes() > old.reserved_bytes() {
+        let changed = view.after(&change);
+        if !replicas::too_large(&changed, &after).is_empty() {
+            let moves = replicas::moves(&changed, &after).map_err(|detail| ApiError::new(Code::NoCapacity, detail))?;
+            after.held_memory_bytes = Some(old.memory_bytes);
+            after.revision = after.revision.next();
+            change.writes.push(Write::cluster(after.clone()));
+            change
+                .writes
+                .extend(moves.into_iter().flat_map(|planned| planned.begin(view, GROWN)));
+        }
+    }
     if new.replicas > old.replicas {
-        change.writes.extend(replicas::additions(&changed, &after)?);
+        change.writes.extend(replicas::additions(&view.after(&change), &after)?);
     }
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, before.id, None);
@@ -253,6 +266,7 @@ fn plan(
         },
     );
     operation.steps.retain(|step| match step.name.as_str() {
+        MOVE => after.held_memory_bytes.is_some(),
         START => new.replicas > old.replicas,
         STOP => new.replicas < old.replicas,
         EVICT => evicts,
@@ -296,13 +310,16 @@ pub(crate) struct UpdateCluster {
 
 impl Workflow for UpdateCluster {
     const KIND: &'static str = "update-cluster";
-    const STEPS: &'static [&'static str] = &[APPLY, START, STOP, EVICT];
+    const STEPS: &'static [&'static str] = &[MOVE, APPLY, START, STOP, EVICT];
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let view = run.view;
         let Some(cluster) = run.cluster() else {
             return Progress::failed("superseded", "the cluster was deleted");
         };
+        if cluster.held_memory_bytes.is_some() {
+            return self.move_replicas(run, cluster);
+        }
         let mut done = String::new();
         if let Some(generation) = self.rollout {
             let policy = view
@@ -357,14 +374,51 @@ impl Workflow for UpdateCluster {
         Progress::Done(done)
     }
 
-    /// Only the wait ends. The cluster keeps the new settings.
+    /// The cluster keeps the new settings, except a memory limit that its nodes don't have yet.
     fn cancel(&self, view: &View) -> Result<Change, &'static str> {
-        let writes = view
-            .cluster(self.cluster)
-            .map(|cluster| replicas::removals(view, cluster));
-        Ok(Change {
-            writes: writes.unwrap_or_default(),
-        })
+        let Some(cluster) = view.cluster(self.cluster) else {
+            return Ok(Change::default());
+        };
+        let mut writes = replicas::removals(view, cluster);
+        if cluster.held_memory_bytes.is_some() {
+            let rest = view.after(&Change { writes: writes.clone() });
+            let added = rest.members_of_cluster(cluster.id);
+            writes.extend(added.flat_map(|new| moves::abort(&rest, new, "the change was cancelled")));
+            writes.push(Write::cluster(Cluster {
+                spec: cluster.spec_of_nodes(),
+                held_memory_bytes: None,
+                ..cluster.clone()
+            }));
+        }
+        Ok(Change { writes })
+    }
+}
+
+impl UpdateCluster {
+    /// Waits until all replicas are on nodes with room for them, and then gives nodes the new memory limit.
+    fn move_replicas(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
+        let view = run.view;
+        // The target of a move may have been lost.
+        let begun = match replicas::moves(view, cluster) {
+            Ok(moves) => Vec::from_iter(moves.into_iter().flat_map(|planned| planned.begin(view, GROWN))),
+            Err(obstacle) => return Progress::At(MOVE, obstacle),
+        };
+        let starting = (!begun.is_empty()).then(|| "starting".to_owned());
+        begun.into_iter().for_each(|write| run.write(write));
+        let moving = view
+            .members_of_cluster(cluster.id)
+            .find_map(|replica| moves::in_progress(view, replica));
+        if let Some(waiting) = moving.or(starting).or_else(|| still_hosted(view, cluster)) {
+            return Progress::At(MOVE, waiting);
+        }
+        run.write(Write::ExpectGeneration(view.generation));
+        run.write(Write::cluster(Cluster {
+            held_memory_bytes: None,
+            ..cluster.clone()
+        }));
+        let rollout = Some(view.generation + 1);
+        run.remember(&Self { rollout, ..*self });
+        Progress::At(APPLY, "starting".to_owned())
     }
 }
 

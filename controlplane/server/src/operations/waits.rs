@@ -96,7 +96,7 @@ pub(super) fn rollout(
 }
 
 /// Waits until the node of a replica reports it.
-pub(super) fn not_started(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
+pub(crate) fn not_started(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
     let shard = view
         .shard(replica.shard)
         .filter(|shard| view.seen(shard, replica.node).is_none())?;
@@ -112,7 +112,7 @@ pub(super) fn not_started(view: &View, cluster: &Cluster, replica: &Replica) -> 
 }
 
 /// Waits until a replica follows its shard, or is its primary.
-pub(super) fn not_following(view: &View, replica: &Replica) -> Option<String> {
+pub(crate) fn not_following(view: &View, replica: &Replica) -> Option<String> {
     let shard = view
         .shard(replica.shard)
         .filter(|shard| !follows(view, shard, replica.node))?;
@@ -129,10 +129,13 @@ pub(super) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
 /// Waits until the nodes have removed the leaving replicas of a cluster, or are lost.
 pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
     let mut replicas = view.shards_of(cluster.id).flat_map(|shard| view.replicas_of(shard.id));
-    let hosting = replicas.find(|replica| {
-        replica.state == ReplicaState::Leaving && !is_lost(view, replica.node) && !view.is_removed(replica)
-    })?;
+    let hosting = replicas.find(|replica| is_still_hosted(view, replica))?;
     Some(format!("{} still hosts a replica", data_node(hosting.node)))
+}
+
+/// Whether a replica is leaving a node that has not removed it yet, and is not lost.
+pub(super) fn is_still_hosted(view: &View, replica: &Replica) -> bool {
+    replica.state == ReplicaState::Leaving && !is_lost(view, replica.node) && !view.is_removed(replica)
 }
 
 /// Returns how much of its data a shard has loaded on the most advanced of these nodes. Empty if one of them does not
@@ -147,6 +150,7 @@ pub(super) fn loaded(view: &View, shard: &Shard, nodes: impl IntoIterator<Item =
     }
 }
 
-fn is_lost(view: &View, node: NodeId) -> bool {
+/// Whether a node has been silent for so long that nobody waits for it.
+pub(crate) fn is_lost(view: &View, node: NodeId) -> bool {
     view.silence_of(node) > view.options.rescue_after
 }

@@ -7,14 +7,12 @@
 
 use std::time::Duration;
 
-use tenure_control_model::{
-    Change, Cluster, ClusterState, Event, Inventory, NoCapacity, Placed, PlacementRequest, Replica, ReplicaState,
-    Shard, Write, replacement,
-};
+use tenure_control_model::{Change, ClusterState, Placed, Replica, ReplicaState, Shard, Write};
 use tenure_types::{BootTime, NodeId};
 use tracing::debug;
 
 use super::fence_after;
+use crate::moves::{self, Planner, Target};
 use crate::show::data_node;
 use crate::view::View;
 
@@ -50,13 +48,13 @@ impl Replace {
         let lost = view.shards.iter().filter_map(|shard| {
             let cluster = view.cluster(shard.cluster)?;
             let is_present = cluster.state != ClusterState::Deleting;
-            Some((cluster, shard, lost(view, shard).filter(|_| is_present)?))
+            Some((shard, lost(view, shard).filter(|_| is_present)?))
         });
         let mut lost: Vec<_> = lost.collect();
-        lost.sort_by_cached_key(|(_, shard, _)| has_live_replica(view, shard));
+        lost.sort_by_cached_key(|(shard, _)| has_live_replica(view, shard));
         let next = lost
             .into_iter()
-            .find_map(|(cluster, shard, replica)| moved(view, cluster, shard, replica));
+            .find_map(|(shard, replica)| moved(view, shard, replica));
         if let Some(next) = next {
             self.moved_at = Some(view.boot);
             changes.push(next);
@@ -96,7 +94,11 @@ fn lost<'a>(view: &'a View, shard: &Shard) -> Option<&'a Replica> {
         .map(|(_, owner)| owner.node);
     // An owner that only this process cannot reach may still serve clients. They would not be sent to it any more if its replica left.
     let serves = |replica: &Replica| Some(replica.node) == owner && !is_silent;
-    let mut lost = view.members_of(shard.id).filter(|replica| view.is_dead(replica.node));
+    // A move ends by itself if one of its nodes is lost.
+    let resting = view
+        .settled_members_of(shard.id)
+        .filter(|replica| view.successor_of(replica).is_none());
+    let mut lost = resting.filter(|replica| view.is_dead(replica.node));
     lost.find(|replica| !serves(replica) && view.silence_of(replica.node) > after)
 }
 
@@ -106,73 +108,23 @@ fn is_silent(view: &View, shard: &Shard) -> Option<bool> {
     Some(seen.lease.is_none_or(|lease| seen.silent >= fence_after(lease)))
 }
 
-fn moved(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica) -> Option<Change> {
-    let placed = match place(view, cluster, shard, replica) {
-        Ok(placed) => placed,
+/// Returns the change that replaces a replica at once: unlike in a move, nothing is gained by keeping the old one.
+fn moved(view: &View, shard: &Shard, replica: &Replica) -> Option<Change> {
+    let placed = match Planner::new(view).place(shard, replica.node, Target::Anywhere) {
+        Ok(planned) => planned.to,
         Err(no_capacity) => {
             debug!(shard = view.path_of(shard), %no_capacity, "a lost replica cannot be placed on another node");
             return None;
         }
     };
-    let from = data_node(replica.node);
-    let message = format!(
-        "{} moves from {from}, which is lost, to {}",
-        view.path_of(shard),
-        data_node(placed.node)
-    );
-    let event = Event {
-        shard: Some(shard.id),
-        node: Some(placed.node),
-        ..view.event("replica-moved", Some(cluster), message)
-    };
-    let preferred = preferred(view, shard, replica.node, placed.node);
+    let (from, to) = (data_node(replica.node), placed.node);
+    let message = format!("moves from {from}, which is lost, to {}", data_node(to));
     let why = format!("it replaced the lost {from}; {}", placed.why);
-    let mut change = Change::default()
-        .with(Write::ExpectGeneration(view.generation))
-        .with(replica.removed(view.now))
-        .with(Placed { why, ..placed }.added(shard.id, view.now));
-    if preferred != shard.preferred {
-        change = change.with(Write::shard(Shard {
-            preferred,
-            ..shard.clone()
-        }));
-    }
-    Some(change.with(Write::AddEvent(event)))
-}
-
-/// Finds a node for the new replica, in a zone of its own if possible.
-fn place(view: &View, cluster: &Cluster, shard: &Shard, lost: &Replica) -> Result<Placed, NoCapacity> {
-    let inventory = Inventory::of(view, |node| view.is_alive(node.id));
-    let remaining = view.members_of(shard.id).map(|replica| replica.node);
-    let remaining: Vec<NodeId> = remaining.filter(|node| *node != lost.node).collect();
-    let excluded: Vec<NodeId> = view
-        .replicas_of(shard.id)
-        .map(|replica| replica.node)
-        .filter(|node| !remaining.contains(node))
-        .collect();
-    let ask = PlacementRequest {
-        engine_min: view.engine_needed(shard),
-        ..PlacementRequest::of(cluster)
-    };
-    replacement(&inventory, &ask, &remaining, &excluded).or_else(|_| {
-        let ask = PlacementRequest {
-            may_share_zones: true,
-            ..ask
-        };
-        replacement(&inventory, &ask, &remaining, &excluded)
-    })
-}
-
-/// Returns the preferred primary: the same as before, unless it is lost.
-fn preferred(view: &View, shard: &Shard, lost: NodeId, new: NodeId) -> NodeId {
-    if shard.preferred != lost {
-        return shard.preferred;
-    }
-    let remaining = view.members_of(shard.id).map(|replica| replica.node);
-    let alive: Vec<_> = remaining.filter(|node| *node != lost && view.is_alive(*node)).collect();
-    let owner = view.stream(shard).and_then(|seen| seen.owned);
-    let owner = owner.map(|(_, owner)| owner.node).filter(|owner| alive.contains(owner));
-    owner.or(alive.first().copied()).unwrap_or(new)
+    let added = Placed { why, ..placed }.added(shard.id, view.now);
+    let mut writes = vec![Write::ExpectGeneration(view.generation), added];
+    writes.extend(moves::finish(view, shard, replica, to));
+    writes.push(moves::event(view, "replica-moved", shard, to, &message));
+    Some(Change { writes })
 }
 
 #[cfg(test)]
@@ -193,8 +145,8 @@ mod tests {
         let read = |change: &Change| {
             let [
                 Write::ExpectGeneration(7),
-                Write::PutReplica(old, _),
                 Write::PutReplica(new, Expect::Absent),
+                Write::PutReplica(old, _),
                 rest @ ..,
             ] = &change.writes[..]
             else {

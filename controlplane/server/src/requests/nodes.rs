@@ -16,10 +16,7 @@ pub(crate) const GET: Request = Request {
 };
 
 async fn get(call: &Call) -> Result<Answer, ApiError> {
-    let name = call.name("name")?;
-    let node = data_node_of(name).and_then(|id| call.view.node(id));
-    let node = node.ok_or_else(|| ApiError::not_found("data node", name))?;
-    Answer::ok(&show::node(&call.view, node))
+    Answer::ok(&show::node(&call.view, call.node(&call.view)?))
 }
 
 pub(crate) const LIST: Request = Request {

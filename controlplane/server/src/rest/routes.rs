@@ -3,7 +3,8 @@
 use axum::http::Method;
 
 use crate::operations::{
-    change_password, create_cluster, create_snapshots, delete_cluster, failover, update_cluster, verify_log,
+    change_password, create_cluster, create_snapshots, delete_cluster, drain_node, failover, rebalance, update_cluster,
+    verify_log,
 };
 use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, tenants};
 use crate::service::Request;
@@ -75,6 +76,10 @@ pub(super) const ROUTES: &[Route] = routes! {
     "admin" {
         GET    "/v1/admin/nodes"                                                 => nodes::LIST,
         GET    "/v1/admin/nodes/{name}"                                          => nodes::GET,
+        DELETE "/v1/admin/nodes/{name}"                                          => drain_node::REMOVE_NODE,
+        POST   "/v1/admin/nodes/{name}/drain"                                    => drain_node::DRAIN,
+        DELETE "/v1/admin/nodes/{name}/drain"                                    => drain_node::UNDRAIN,
+        POST   "/v1/admin/rebalance"                                             => rebalance::REQUEST,
         GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
         POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
         GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,

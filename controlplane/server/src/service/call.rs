@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use tenure_control_model::{ApiKey, Cluster, ClusterState, Lock, Plugin, Revision, Tenant, TenantKey, World};
+use tenure_control_model::{ApiKey, Cluster, ClusterState, Lock, Node, Plugin, Revision, Tenant, TenantKey, World};
 use tenure_control_store::Store;
 
 use super::auth::visible_tenant;
 use super::body::{self, Field};
 use super::{ApiError, Code, IF_MATCH, IdempotencyKey, Request, Service};
-use crate::show::etag;
+use crate::show::{data_node_of, etag};
 use crate::view::View;
 
 /// Request that its caller is allowed to make.
@@ -78,6 +78,13 @@ impl Call {
         let name = self.name("cluster")?;
         let cluster = world.cluster_named(self.tenant(world)?.id, name);
         cluster.ok_or_else(|| ApiError::not_found("cluster", name))
+    }
+
+    /// Returns the data node that the request names.
+    pub(crate) fn node<'w>(&self, world: &'w World) -> Result<&'w Node, ApiError> {
+        let name = self.name("name")?;
+        let node = data_node_of(name).and_then(|id| world.node(id));
+        node.ok_or_else(|| ApiError::not_found("data node", name))
     }
 
     /// Returns a version of the tenant's plugin.

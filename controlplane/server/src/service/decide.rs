@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use tenure_admin::ClusterChange;
+use tenure_admin::{ClusterChange, Move, Moves};
 use tenure_control_model::{Change, ClusterId, Expect, Operation, Write};
 use tenure_control_store::StoreError;
 
@@ -122,6 +122,28 @@ impl Call {
             }
         }
         Err(ApiError::conflict())
+    }
+
+    /// Returns the decision to make a change and to start an operation that makes these moves.
+    pub(crate) fn start_moves(
+        &self,
+        view: &View,
+        mut change: Change,
+        moves: Vec<Move>,
+        is_complete: bool,
+        operation: Option<Operation>,
+    ) -> Result<Decision, ApiError> {
+        let started = operation.as_ref().filter(|_| !self.is_dry_run());
+        let body = Moves {
+            moves,
+            is_complete,
+            operation: started.map(|operation| show::operation(view, operation)),
+        };
+        let answer = Answer::json(if started.is_some() { 202 } else { 200 }, &body)?;
+        change
+            .writes
+            .extend(operation.map(|operation| Write::PutOperation(operation, Expect::Absent)));
+        Ok(Decision { change, answer })
     }
 
     /// Whether the request has the option [`DRY_RUN`].

@@ -67,6 +67,7 @@ codes! {
     NotAReplica = "not-a-replica", 409, "the node has no live replica";
     AlreadyPrimary = "already-primary", 409, "the node is already the primary";
     NewerEngine = "newer-engine", 409, "another replica has an older engine";
+    LastForwarder = "last-forwarder", 409, "the clients of the node could not connect to another one";
     OwnKey = "own-key", 409, "an API key cannot revoke itself";
     LastOwner = "last-owner", 409, "the last permanent owner key cannot be revoked";
     TooManyKeys = "too-many-keys", 409, "the limit of API keys is reached";
@@ -85,6 +86,7 @@ codes! {
     CheckUnavailable = "check-unavailable", 503, "modules cannot be checked";
     Busy = "busy", 503, "too many changes at once";
     NoCapacity = "no-capacity", 507, "not enough capacity";
+    NoRoomToMove = "no-room-to-move", 507, "no other node has room for a replica";
 }
 
 /// Error that the caller receives.

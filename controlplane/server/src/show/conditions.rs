@@ -135,7 +135,7 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
     let failed = |reason, message| Some((ConditionStatus::False, reason, message));
     let name = &shard.name;
     let mut members = 0;
-    for replica in view.members_of(shard.id) {
+    for replica in view.settled_members_of(shard.id) {
         members += 1;
         let node = data_node(replica.node);
         match role(view, shard, replica) {
@@ -179,7 +179,7 @@ fn zone_redundant(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding 
 
 fn shares_zone(view: &View, shard: &Shard) -> Option<Finding> {
     let mut zones = BTreeSet::new();
-    for replica in view.members_of(shard.id) {
+    for replica in view.settled_members_of(shard.id) {
         let Some(zone) = view.zone_of(replica.node) else {
             let message = format!(
                 "{}, which hosts shard {}, is unknown",
@@ -190,7 +190,7 @@ fn shares_zone(view: &View, shard: &Shard) -> Option<Finding> {
         };
         if !zones.insert(zone) {
             let message = format!(
-                "zone {zone} has two replicas of shard {}: there were fewer zones than replicas",
+                "zone {zone} has two replicas of shard {}: no other zone had room",
                 shard.name
             );
             return Some((ConditionStatus::False, "ZoneShared", message));

@@ -1,7 +1,7 @@
 //! Response bodies for data nodes.
 
 use tenure_admin as api;
-use tenure_control_model::{Node, NodePolicy, Replica};
+use tenure_control_model::{Lock, Node, NodePolicy, Replica};
 
 use super::shard::role;
 use super::{data_node, time};
@@ -17,7 +17,9 @@ pub(crate) fn node(view: &View, node: &Node) -> api::Node {
         ports: ports.collect(),
         policy: match node.policy {
             NodePolicy::Active => api::NodePolicy::Active,
+            _ if view.holder_of(&Lock::node(node.id)).is_some() => api::NodePolicy::Draining,
             NodePolicy::Cordoned => api::NodePolicy::Cordoned,
+            NodePolicy::Drained => api::NodePolicy::Drained,
         },
         alive: view.is_alive(node.id),
         seen_at: time(node.seen_at),
@@ -27,6 +29,7 @@ pub(crate) fn node(view: &View, node: &Node) -> api::Node {
         memory_bytes: node.memory_bytes,
         promised_bytes: promised_bytes(view, node),
         generation: view.last_report(node.id).map_or(0, |report| report.generation),
+        forwarded_clients: view.report_of(node.id).map_or(0, |report| report.forwarded_clients),
         replicas: view
             .replicas_on(node.id)
             .filter_map(|replica| show_replica(view, replica))

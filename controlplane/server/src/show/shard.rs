@@ -78,6 +78,7 @@ fn show_replica(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica
         keys: seen.map_or(0, |seen| seen.keys),
         memory_bytes: seen.map_or(0, |seen| seen.memory_bytes),
         clients: seen.map_or(0, |seen| seen.clients),
+        replaces: replica.replaces.map(|replaces| data_node(replaces.node)),
         why: replica.why.clone(),
         problem: view.last_refusal(cluster, shard, replica.node).map(str::to_owned),
     }

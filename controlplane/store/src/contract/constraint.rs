@@ -61,7 +61,6 @@ pub async fn a_row_without_its_parent_is_refused(under_test: &mut impl UnderTest
             Write::PutAttachment(attachment(&cluster, &plugin(1)), Expect::Absent),
             "plugin plugin_1 of clu_",
         ),
-        (Write::PutReport(report(1)), "report of node-1"),
         (Write::PutApiKey(api_key(1), Expect::Absent), "API key key_"),
     ];
     for (write, row) in orphans {

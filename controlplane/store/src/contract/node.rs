@@ -1,10 +1,11 @@
 //! Rules for nodes, their leases and their reports.
 
-use tenure_control_model::{Expect, NodePolicy, NodeReport, Revision, Write};
+use tenure_control_model::{Cluster, Expect, NodePolicy, NodeReport, Replaces, Replica, Revision, Write};
 use tenure_types::NodeId;
 
 use super::UnderTest;
 use super::sample::*;
+use crate::StoreError;
 
 /// The lease may have been renewed after the row was read, without a new revision.
 pub async fn changing_a_node_keeps_a_newer_lease(under_test: &mut impl UnderTest) {
@@ -36,6 +37,7 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
         refusals: Vec::new(),
         plugins: Default::default(),
         applied_generation: 0,
+        forwarded_clients: 0,
     };
     apply(&store, single(Write::PutReport(short.clone()))).await;
     assert_eq!(store.world().await.unwrap().reports, [short]);
@@ -54,4 +56,54 @@ pub async fn renewing_a_lease_keeps_the_revision(under_test: &mut impl UnderTest
     assert_eq!(world.nodes, [first.clone(), second]);
     assert_eq!(world.generation, 1);
     apply(&store, single(Write::PutNode(first, Expect::Revision(Revision::FIRST)))).await;
+}
+
+/// A policy concerns its node, so it begins a generation.
+pub async fn a_move_and_a_policy_are_stored(under_test: &mut impl UnderTest) {
+    let store = under_test.store();
+    let cluster = apply_cluster(&store).await;
+    let (before, node) = (store.world().await.unwrap(), NodeId::new(2));
+    let drain = single(Write::PutNodePolicy(node, NodePolicy::Drained, Revision::FIRST));
+    apply(&store, drain.clone()).await;
+    assert_conflict(store.apply(drain).await, "node-2");
+    let (replaces, held_memory_bytes) = (Some(Replaces { node, generation: 7 }), Some(1 << 40));
+    let new = Replica {
+        replaces,
+        ..before.replicas[0].clone()
+    };
+    let held = Cluster {
+        held_memory_bytes,
+        ..cluster
+    };
+    apply(&store, single(Write::replica(new)).with(Write::cluster(held))).await;
+    let after = store.world().await.unwrap();
+    assert_eq!(
+        (after.nodes[1].policy, after.generation),
+        (NodePolicy::Drained, before.generation + 2)
+    );
+    assert_eq!(
+        (after.replicas[0].replaces, after.clusters[0].held_memory_bytes),
+        (replaces, held_memory_bytes)
+    );
+}
+
+/// A late report is ignored, because the reports of all nodes are written together.
+pub async fn a_node_is_deleted_with_its_report_once_nothing_refers_to_it(under_test: &mut impl UnderTest) {
+    let store = under_test.store();
+    let cluster = apply_cluster(&store).await;
+    let delete = single(Write::DeleteNode(NodeId::new(2), Revision::FIRST));
+    apply(&store, single(Write::PutReport(report(2)))).await;
+    assert!(matches!(
+        store.apply(delete.clone()).await,
+        Err(StoreError::InUse { .. })
+    ));
+    apply(&store, single(Write::DeleteCluster(cluster.id, cluster.revision))).await;
+    apply(&store, delete).await;
+    apply(
+        &store,
+        single(Write::PutReport(report(2))).with(Write::PutReport(report(1))),
+    )
+    .await;
+    let world = store.world().await.unwrap();
+    assert_eq!((&*world.nodes, &*world.reports), (&vec![node(1)], &vec![report(1)]));
 }

@@ -95,6 +95,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
             from_bytes: u64::MAX,
         }),
         window_from: Some(at(1_700_000_000_003)),
+        held_memory_bytes: None,
     }
 }
 
@@ -170,6 +171,7 @@ pub(super) fn replica(shard: &Shard, node: u64) -> Replica {
         why: "zone a has no other replica of the shard".to_owned(),
         since: at(9),
         revision: Revision::FIRST,
+        replaces: None,
     }
 }
 
@@ -237,6 +239,7 @@ pub(super) fn report(node: u64) -> NodeReport {
         ]
         .into(),
         applied_generation: 3,
+        forwarded_clients: 12,
     }
 }
 

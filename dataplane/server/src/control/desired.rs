@@ -110,6 +110,7 @@ fn gateway(wire: &wire::Gateway, refused: &mut Vec<Refused>) -> GatewayLayout {
         shared_port,
         routes,
         nodes: wire.nodes.iter().filter_map(|node| node.parse().ok()).collect(),
+        is_closed: wire.is_closed,
     }
 }
 
@@ -549,6 +550,7 @@ mod tests {
                     shared_port: 7600,
                     routes: vec![route(1), bad, route(3)],
                     nodes: vec!["10.0.0.1".to_owned(), "fd00::1".to_owned()],
+                    is_closed: false,
                 }),
             });
             let gateway = &converted.layout.gateway;

@@ -185,6 +185,7 @@ impl Control {
         wire::Report {
             generation: self.generation(),
             applied_generation: Some(applied.generation),
+            forwarded_clients: node.forwarded_clients(),
             replicas: replicas.iter().map(replica).collect(),
             refusals: outdated
                 .into_iter()

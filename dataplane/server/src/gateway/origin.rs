@@ -51,15 +51,17 @@ impl Origin {
         Ok(socket)
     }
 
-    pub(super) fn stop(&self) {
-        self.is_stopping.send_replace(true);
+    /// Sets whether the node stops forwarding. Replicas then send its clients away.
+    pub(super) fn set_stopping(&self, is_stopping: bool) {
+        let set = |known: &mut bool| std::mem::replace(known, is_stopping) != is_stopping;
+        self.is_stopping.send_if_modified(set);
     }
 
     pub(super) fn is_stopping(&self) -> bool {
         *self.is_stopping.borrow()
     }
 
-    /// Waits for this time, or until the node begins to stop.
+    /// Waits for this time, or until the node stops or resumes forwarding.
     pub(super) async fn pause(&self, time: Duration) {
         let _ = timeout(time, self.is_stopping.subscribe().changed()).await;
     }

@@ -78,7 +78,8 @@ impl Forwarder {
 
     fn hear(&self, heartbeat: u8, replica: &Replica) {
         self.missed.set(0);
-        if heartbeat == STOPPING && !self.is_stopping.replace(true) {
+        let was_stopping = self.is_stopping.replace(heartbeat == STOPPING);
+        if self.is_stopping() && !was_stopping {
             self.clients(replica)
                 .for_each(|client| replica.frontend.send_away(&client));
         }

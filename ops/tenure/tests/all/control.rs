@@ -10,6 +10,7 @@ use tenure_admin::{ClusterChange, ClusterState, NewApiKey, Replica, ReplicaRole}
 use tenure_devcluster::{Direction, Flow, Profile};
 use tenure_types::NodeId;
 
+use crate::stable_url::address_of;
 use crate::support::control_plane::cluster::{BATCH, check_keys, is_closed, read_only, slot, write_keys};
 use crate::support::control_plane::command_line::CommandLine;
 use crate::support::control_plane::load::Load;
@@ -548,7 +549,8 @@ async fn a_shard_without_live_replicas_is_rescued_even_if_most_nodes_are_lost() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn operations_continue_after_a_crash_of_the_control_plane() {
     let mut plane = Plane::start("goes_on", Shape::default()).await;
-    let shop = plane.create("shop", 1);
+    let mut shop = plane.create("shop", 1);
+    shop.addresses.push(address_of(&shop.stable_url));
     let load = Load::start(&shop).await;
     let begin = |plane: &Plane, line: &[&str]| -> String {
         let change: ClusterChange = plane.shell.json(line);
@@ -569,6 +571,23 @@ async fn operations_continue_after_a_crash_of_the_control_plane() {
         assert_ne!(plane.primary("shop").await.0, owner);
         assert_eq!(plane.shard("shop").epoch, epoch + 1);
         load.wait_for_writes(100).await;
+
+        let name = plane.shard("shop").owner.unwrap();
+        let drain: tenure_admin::Moves = plane.shell.json(&["node", "drain", &name]);
+        until_true("the move has begun", async || {
+            plane
+                .shard("shop")
+                .replicas
+                .iter()
+                .any(|replica| replica.why.contains(&name))
+        })
+        .await;
+        crash_of_control(&mut plane).await;
+        plane
+            .shell
+            .succeeds(&["operation", "wait", &drain.operation.unwrap().id]);
+        assert_ne!(plane.shard("shop").owner.unwrap(), name);
+        plane.shell.succeeds(&["node", "undrain", &name]);
 
         let update = begin(&plane, &["cluster", "update", "later", "--replicas", "2"]);
         crash_of_control(&mut plane).await;

@@ -1,6 +1,6 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
-//! Planned changes give them no error at all, and neither do changes of the cluster or large requests.
+//! Planned changes give them no error at all, and neither do changes of the cluster, moves of its replicas or large requests.
 //! Their caches follow the data through all of that.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 
@@ -197,6 +197,92 @@ async fn changes_of_a_cluster_give_no_error_and_lose_no_write() {
     assert_eq!(clients.iter().flat_map(Client::errors).next(), None);
 }
 
+/// The dead node is killed with SIGKILL while it is drained and hosts a replica, so no client depends on it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn nodes_are_drained_rebalanced_and_removed_without_an_error_or_a_lost_write() {
+    let Some(libraries) = Libraries::find() else { return };
+    let mut plane = Plane::start("moves", Shape::default()).await;
+    let mut shop = plane.create_standalone("shop", 1);
+    shop.addresses = vec![address_of(&shop.stable_url)];
+    let ((clients, all), load) = (
+        libraries.start_all(&shop.stable_url, &plane).await,
+        Load::start(&shop).await,
+    );
+    let run = async |plane: &Plane, line: &str| {
+        load.reset_statistics();
+        plane.shell.succeeds(&Vec::from_iter(line.split(' ')));
+        go_on(&clients, line).await;
+        println!(
+            "{line}: longest pause {:?}, refusals {:?}",
+            load.longest_pause(),
+            load.refusals()
+        );
+        assert_eq!(clients.iter().flat_map(Client::errors).next(), None, "{line}");
+    };
+    let show = |plane: &Plane, name: &str| plane.shell.json::<tenure_admin::Node>(&["node", "show", name]);
+    for node in plane.data.nodes() {
+        let name = format!("data-{}", node.get());
+        run(&plane, &format!("node drain {name} --wait")).await;
+        let drained = show(&plane, &name);
+        assert!(drained.forwarded_clients == 0 && plane.shard("shop").owner != Some(name.clone()));
+        assert_eq!(plane.show("shop").cluster.endpoints.len(), 2);
+        run(&plane, &format!("node undrain {name}")).await;
+    }
+
+    // Another cluster takes half of the primary's node.
+    let primary = plane.shard("shop").owner.unwrap();
+    let quarter = show(&plane, &primary).memory_bytes >> 22;
+    let others = || {
+        plane
+            .nodes()
+            .into_iter()
+            .map(|node| node.name)
+            .filter(|name| *name != primary)
+    };
+    run(&plane, "tenant update demo --memory-max 16tb").await;
+    for other in others() {
+        run(
+            &plane,
+            &format!("node drain {other} --keep-replicas --keep-clients --wait"),
+        )
+        .await;
+    }
+    run(
+        &plane,
+        &format!("cluster create large --replicas 0 --wait --memory {}mb", quarter * 2),
+    )
+    .await;
+    for other in others() {
+        run(&plane, &format!("node undrain {other}")).await;
+    }
+    run(
+        &plane,
+        &format!("cluster update shop --wait --memory {}mb", quarter * 3),
+    )
+    .await;
+    let next = plane.shard("shop").owner.unwrap();
+    assert_ne!(next, primary);
+    run(&plane, "cluster delete large --yes --wait").await;
+    run(&plane, "cluster update shop --memory 256mb --wait").await;
+
+    run(&plane, &format!("node drain {next} --keep-replicas --wait")).await;
+    plane.data.kill(node_of(&next)).await.unwrap();
+    run(&plane, &format!("node remove {next} --yes --wait")).await;
+    assert_eq!(plane.shell.run(&["node", "show", &next]).code, Some(3));
+    run(&plane, "cluster create many --shards 4 --wait").await;
+    plane.data.restart(node_of(&next)).await.unwrap();
+    until_true("it has joined again", async || plane.is_connected(node_of(&next))).await;
+    run(&plane, "node rebalance --wait").await;
+    assert!(!show(&plane, &next).replicas.is_empty());
+
+    let last = *all.lock().unwrap().values.last().unwrap();
+    until_true("every value has come back as a job", async || {
+        (1..=last).all(|value| all.lock().unwrap().jobs.contains(&value))
+    })
+    .await;
+    load.check("moves").await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_caches_of_clients_end_equal_to_the_server_after_failovers() {
     cache_during_failovers(2).await;
@@ -349,7 +435,7 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
     }
 }
 
-fn address_of(url: &str) -> SocketAddr {
+pub(crate) fn address_of(url: &str) -> SocketAddr {
     let (_, port) = url.trim_end_matches("/0").rsplit_once(':').unwrap();
     ([127, 0, 0, 1], port.parse().unwrap()).into()
 }

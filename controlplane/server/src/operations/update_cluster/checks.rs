@@ -1,14 +1,13 @@
-//! Checks of new settings against the state of a cluster and its nodes. Each error has the figures.
+//! Checks of new settings against the state of a cluster. Each error has the figures.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tenure_control_model::{Cluster, Inventory, Shard, size};
+use tenure_control_model::{Cluster, Shard, size};
 use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy};
 
 use crate::observed::since;
 use crate::service::{ApiError, Code};
-use crate::show::{data_node, time};
+use crate::show::time;
 use crate::view::View;
 
 /// Time for which keys of different slots must not have met before a switch to cluster mode. Covers weekly jobs.
@@ -67,26 +66,4 @@ pub(super) fn check_mode(view: &View, cluster: &Cluster, new: &ClusterSpec) -> R
         time(at)
     );
     Err(ApiError::new(Code::SlotsCrossed, detail))
-}
-
-/// Checks that the nodes of a cluster have the memory for the new settings. `after` is the view with them.
-pub(super) fn check_nodes_fit(view: &View, after: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<(), ApiError> {
-    if new.reserved_bytes() <= cluster.spec.reserved_bytes() {
-        return Ok(());
-    }
-    let nodes = BTreeSet::from_iter(after.members_of_cluster(cluster.id).map(|replica| replica.node));
-    let (now, then) = (Inventory::of(view, |_| true), Inventory::of(after, |_| true));
-    let mut both = now.memory().zip(then.memory());
-    let Some((now, then)) = both.find(|(_, then)| nodes.contains(&then.node) && then.promised_bytes > then.bytes)
-    else {
-        return Ok(());
-    };
-    let detail = format!(
-        "{} for each shard needs {} more on {}, which has {} free",
-        size(new.memory_bytes),
-        size(then.promised_bytes.saturating_sub(now.promised_bytes)),
-        data_node(now.node),
-        size(now.bytes.saturating_sub(now.promised_bytes))
-    );
-    Err(ApiError::new(Code::NoCapacity, detail))
 }

@@ -1,26 +1,26 @@
-//! Replicas that a cluster gains or loses with another number of them.
+//! Replicas that a cluster gains or loses with another number of them, and those that have to move with more memory.
 //! Guarantees that a primary that serves stays, and that no replica that follows is removed while one that doesn't stays.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
-    Cluster, Inventory, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete,
+    Cluster, Inventory, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size,
 };
 
+use crate::moves::{Move, Planner, Target};
 use crate::operations::waits::follows;
 use crate::service::{ApiError, Code};
+use crate::show::data_node;
 use crate::view::View;
 
 /// Returns the writes that add the replicas which the shards lack.
 pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, ApiError> {
     let shards = || view.shards_of(cluster.id);
-    let nodes = |shard: &Shard, state| {
-        let replicas = view.replicas_of(shard.id).filter(|replica| replica.state == state);
-        replicas.map(|replica| replica.node).collect()
-    };
-    let members = Vec::from_iter(shards().map(|shard| Members {
-        existing: nodes(shard, ReplicaState::Wanted),
-        excluded: nodes(shard, ReplicaState::Leaving),
+    let members = Vec::from_iter(shards().map(|shard| {
+        let existing = Vec::from_iter(view.future_members_of(shard.id).map(|replica| replica.node));
+        let all = view.replicas_of(shard.id).map(|replica| replica.node);
+        let excluded = all.filter(|node| !existing.contains(node)).collect();
+        Members { existing, excluded }
     }));
     let request = PlacementRequest {
         engine_min: shards().map(|shard| view.engine_needed(shard)).max().unwrap_or(0),
@@ -45,6 +45,46 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
     Ok(added.collect())
 }
 
+/// Returns the replicas that have to leave their nodes, each with the bytes that its node lacks. Primaries stay if possible.
+pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard, &'v Replica, u64)> {
+    let inventory = Inventory::of(view, |_| true);
+    let lacking = inventory
+        .memory()
+        .map(|node| (node.node, node.promised_bytes.saturating_sub(node.bytes)));
+    let mut lacking = BTreeMap::from_iter(lacking);
+    let is_going = |replica: &Replica| replica.state == ReplicaState::Leaving || view.successor_of(replica).is_some();
+    let shards = view.shards_of(cluster.id);
+    let mut all =
+        Vec::from_iter(shards.flat_map(|shard| view.replicas_of(shard.id).map(move |replica| (shard, replica))));
+    all.sort_by_key(|(shard, replica)| {
+        let is_primary = view.owned(shard).is_some_and(|(_, owner)| owner.node == replica.node);
+        (!is_going(replica), is_primary)
+    });
+    let lacks = |(shard, replica): (&'v Shard, &'v Replica)| {
+        let bytes = lacking.entry(replica.node).or_default();
+        let before = std::mem::replace(bytes, bytes.saturating_sub(cluster.spec.reserved_bytes()));
+        (before > 0 && !is_going(replica)).then_some((shard, replica, before))
+    };
+    all.into_iter().filter_map(lacks).collect()
+}
+
+/// Plans the moves of the replicas that are too large for their nodes. One that is still arriving has to wait.
+pub(super) fn moves<'v>(view: &'v View, cluster: &Cluster) -> Result<Vec<Move<'v>>, String> {
+    let mut planner = Planner::new(view);
+    let plan = |(shard, replica, lacking): (&'v Shard, &Replica, u64)| {
+        let planned = planner.place(shard, replica.node, Target::KeepingZones);
+        planned.map_err(|no_capacity| {
+            let (memory, node, lacking) = (size(cluster.spec.memory_bytes), data_node(replica.node), size(lacking));
+            let name = &shard.name;
+            format!("{node} lacks {lacking} for shards of {memory}, and shard {name} cannot move: {no_capacity}")
+        })
+    };
+    let all = too_large(view, cluster).into_iter();
+    all.filter(|(_, replica, _)| replica.replaces.is_none())
+        .map(plan)
+        .collect()
+}
+
 /// Returns the writes that remove the replicas which the shards have too many.
 pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
     let mut writes = Vec::new();
@@ -53,10 +93,14 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
         let Some(([best, ..], surplus)) = members.split_at_checked(usize::from(cluster.spec.replicas) + 1) else {
             continue;
         };
+        // A replica that is moving is removed from both of its nodes.
+        let both = |old| [Some(old), view.successor_of(old)];
+        let surplus = Vec::from_iter(surplus.iter().copied().flat_map(both).flatten());
         writes.extend(surplus.iter().map(|replica| replica.removed(view.now)));
         if surplus.iter().any(|replica| replica.node == shard.preferred) {
             writes.push(Write::shard(Shard {
                 preferred: best.node,
+                give_up: None,
                 ..shard.clone()
             }));
         }
@@ -69,14 +113,15 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
 fn best_first<'v>(view: &'v View, shard: &Shard) -> Vec<&'v Replica> {
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
     let rank = |replica: &Replica| {
-        let is_primary = owner == Some(replica.node) && view.may_be_heard(shard);
+        let new = view.successor_of(replica).map_or(replica.node, |new| new.node);
+        let is_primary = (owner == Some(replica.node) || owner == Some(new)) && view.may_be_heard(shard);
         (
             !is_primary,
             !follows(view, shard, replica.node),
             !view.is_alive(replica.node),
         )
     };
-    let mut members = Vec::from_iter(view.members_of(shard.id));
+    let mut members = Vec::from_iter(view.settled_members_of(shard.id));
     members.sort_by_key(|replica| (rank(replica), replica.since));
     let mut zones = BTreeSet::new();
     let shares_zone = |replica: &'v Replica| (!zones.insert(view.zone_of(replica.node)), replica);

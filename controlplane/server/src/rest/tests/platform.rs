@@ -249,6 +249,7 @@ impl TestPlatform {
             refusals: Vec::new(),
             plugins: self.plugins_seen(world).into(),
             applied_generation: world.generation,
+            forwarded_clients: 0,
         }))
         .await;
     }

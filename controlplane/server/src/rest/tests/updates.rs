@@ -98,7 +98,7 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
         (
             json!({"memory_bytes": 5120 * MIB}),
             "no-capacity",
-            "5 GiB for each shard needs 4.7 GiB more on data-1, which has 3.7 GiB free",
+            "data-2 lacks 1 GiB for shards of 5 GiB, and shard 0001 cannot move",
         ),
         (
             json!({"memory_bytes": 17 * 1024 * MIB}),

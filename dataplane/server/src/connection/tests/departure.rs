@@ -178,6 +178,17 @@ async fn clients_behind_a_stopping_node_are_closed_between_requests_and_lose_no_
 }
 
 #[tokio::test(flavor = "local")]
+async fn clients_stay_behind_a_node_that_is_no_longer_drained() {
+    let served = serve(on_two_nodes()).await;
+    let (mut before, mut heartbeats) = (client(&served, &[]).await, open(&served, false).await);
+    heartbeats.send([STOPPING, ALIVE]).await;
+    // It has not closed its side, so the replica still knows the node.
+    before.expect_end().await;
+    client(&served, &["WATCH a"]).await;
+    assert_eq!(served.replica.frontend.clients_sent_away(), 1);
+}
+
+#[tokio::test(flavor = "local")]
 async fn clients_behind_a_silent_node_are_closed_and_get_no_job() {
     let served = serve(on_two_nodes()).await;
     let (mut worker, mut heartbeats) = (client(&served, &[]).await, open(&served, false).await);

@@ -24,6 +24,7 @@ fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
         shared_port: Some(free_address().port()),
         routes: clusters.iter().map(route).collect(),
         nodes: [IpAddr::V4(Ipv4Addr::LOCALHOST)].into(),
+        is_closed: false,
     };
     let port = gateway.routes[0].port.unwrap();
     ((Ipv4Addr::LOCALHOST, port).into(), gateway)

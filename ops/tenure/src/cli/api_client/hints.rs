@@ -94,6 +94,8 @@ fn hint(problem: &Problem) -> String {
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "ops/docs/data-nodes.md describes the order of upgrades",
         ("already-primary", _) => "nothing to do: tenure cluster show NAME lists the primary of each shard",
+        ("last-forwarder", _) => "set [clients] host to a name for all data nodes, or drain with --keep-clients",
+        ("no-room-to-move", _) => "add a data node, or for a short maintenance drain with --keep-replicas",
         (_, 400) => "correct the request; --help lists the allowed values",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
         (_, 403) => "use a key with a higher role; tenure api-key list shows keys and their roles",

@@ -308,6 +308,7 @@ pub(super) mod samples {
             clients: 2,
             why: "least promised in zone a".to_owned(),
             problem: None,
+            replaces: None,
         };
         Shard {
             id: "shd_1".to_owned(),

@@ -109,7 +109,10 @@ fn differences(before: &Cluster, ClusterChange { cluster, shards, .. }: &Cluster
         let mut note = |text| consequences.push(&[format!("shard {} {text}", shard.name)]);
         for replica in &shard.replicas {
             let (node, excess) = (&replica.node, replica.memory_bytes.saturating_sub(limit));
-            if !before.endpoints.contains(&replica.address) && replica.role != ReplicaRole::Leaving {
+            let is_new = !before.endpoints.contains(&replica.address) && replica.role != ReplicaRole::Leaving;
+            if let Some(old) = replica.replaces.as_ref().filter(|_| is_new) {
+                note(format!("moves from {old} to {node}, which has room"));
+            } else if is_new {
                 note(format!("gets a replica on {node}"));
             } else if replica.role == ReplicaRole::Primary && limit < before.spec.memory_bytes && excess > 0 {
                 note(format!("evicts about {} of keys", size::text(excess)));

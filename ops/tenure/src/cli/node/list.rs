@@ -72,6 +72,7 @@ mod tests {
             promised_bytes: 256 << 20,
             generation: 7,
             replicas: Vec::new(),
+            forwarded_clients: 0,
         };
         assert_eq!(
             table(&[node]),

@@ -34,6 +34,7 @@ fn text(node: &Node) -> String {
     ]);
     head.push(&["policy", &word(&node.policy)]);
     head.push(&["memory", &format!("{memory}, {promised} reserved")]);
+    head.push(&["clients", &format!("{} forwarded", node.forwarded_clients)]);
     head.push(&["version", &node.version]);
     let expires_at = node.certificate_expires_at.as_deref().unwrap_or("-");
     head.push(&["certificate", &format!("expires {expires_at}")]);
@@ -77,6 +78,7 @@ mod tests {
                 role: ReplicaRole::Primary,
                 why: "least promised in zone a".to_owned(),
             }],
+            forwarded_clients: 0,
         };
         assert_eq!(
             text(&node),
@@ -87,6 +89,7 @@ address      127.0.0.1, ports 7501-7516, 7600
 alive        yes, last seen 2026-11-28T21:00:00.000Z
 policy       CORDONED
 memory       8GiB, 256MiB reserved
+clients      0 forwarded
 version      0.1.0
 certificate  expires 2027-11-28T20:00:00.000Z
 registered   2026-11-28T20:00:00.000Z

@@ -265,7 +265,7 @@ impl Plane {
     pub(crate) fn is_connected(&self, node: NodeId) -> bool {
         let nodes = self.nodes();
         let node = nodes.iter().find(|shown| node_of(&shown.name) == node);
-        node.unwrap().alive
+        node.is_some_and(|node| node.alive)
     }
 
     /// Returns epoch, owner and replicas of a cluster with one shard.

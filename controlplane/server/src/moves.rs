@@ -1,0 +1,141 @@
+//! Moves: the one way in which a replica gets to another node while its shard serves.
+//!
+//! 1. Add the new replica. Its row names the old one.
+//! 2. Wait until it follows, and until the nodes that forward clients know it.
+//! 3. If the old replica is the primary, hand the shard over.
+//! 4. Remove the old replica.
+//!
+//! Guarantees that a shard never has fewer replicas that follow because of a move. Operations only do step 1; `progress` does the rest from
+//! rows and reports, so a crash needs no recovery. A move holds no lock: its tenant can change or delete the cluster meanwhile.
+
+mod progress;
+
+use tenure_admin as api;
+use tenure_control_model::{
+    Event, Expect, Inventory, NoCapacity, Placed, PlacementRequest, Replaces, Replica, Shard, ShardId, Write,
+    replacement,
+};
+use tenure_types::NodeId;
+
+pub(crate) use self::progress::{abort, finish, in_progress, plan};
+use crate::service::body::{Field, is_whole};
+use crate::show::data_node;
+use crate::view::View;
+
+/// Maximum number of moves that a request plans.
+pub(crate) const PLANNED_MAX: usize = 500;
+
+/// Default number of moves that an operation has in progress. Each loads a snapshot, which takes processor time and bandwidth.
+pub(crate) const PARALLEL_DEFAULT: u8 = 4;
+pub(crate) const PARALLEL_MAX: u8 = 32;
+
+pub(crate) const PARALLEL: Field = Field {
+    name: "parallel",
+    optional: true,
+    rule: "a whole number from 1 to 32: moves in progress at a time",
+    is_valid: |value| is_whole(value, 1..=PARALLEL_MAX.into()),
+};
+
+/// Planner of moves that fit together.
+pub(crate) struct Planner<'v> {
+    view: &'v View,
+    inventory: Inventory,
+    /// Shard, old node and new node of each move so far.
+    planned: Vec<(ShardId, NodeId, NodeId)>,
+}
+
+/// Nodes to which a replica may move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// Any node; in a zone without another replica of the shard if possible.
+    Anywhere,
+    /// Any node with which the shard stays in as many zones.
+    KeepingZones,
+    Node(NodeId),
+}
+
+/// Planned move.
+pub(crate) struct Move<'v> {
+    pub(crate) shard: &'v Shard,
+    pub(crate) from: NodeId,
+    pub(crate) to: Placed,
+}
+
+impl<'v> Planner<'v> {
+    pub(crate) fn new(view: &'v View) -> Self {
+        Self {
+            view,
+            inventory: Inventory::of(view, |node| view.is_alive(node.id)),
+            planned: Vec::new(),
+        }
+    }
+
+    /// Finds a node for the shard's replica on `from`, and reserves its resources for later calls.
+    pub(crate) fn place(&mut self, shard: &'v Shard, from: NodeId, target: Target) -> Result<Move<'v>, NoCapacity> {
+        let view = self.view;
+        let planned = || self.planned.iter().filter(|(of, ..)| *of == shard.id);
+        let after = |node| {
+            planned()
+                .find(|(_, old, _)| *old == node)
+                .map_or(node, |(.., new)| *new)
+        };
+        let others = view.future_members_of(shard.id).filter(|replica| replica.node != from);
+        let others = Vec::from_iter(others.map(|replica| after(replica.node)));
+        let mut excluded = Vec::from_iter(view.replicas_of(shard.id).map(|replica| replica.node));
+        if let Target::Node(to) = target {
+            excluded.extend(view.nodes.iter().map(|node| node.id).filter(|node| *node != to));
+        }
+        let shares_zone = others.iter().any(|node| view.zone_of(*node) == view.zone_of(from));
+        let request = PlacementRequest {
+            engine_min: view.engine_needed(shard),
+            // Zones that have no other replica are preferred in any case.
+            may_share_zones: target != Target::KeepingZones || shares_zone,
+            ..PlacementRequest::of(view.cluster(shard.cluster).ok_or_else(NoCapacity::default)?)
+        };
+        let to = replacement(&self.inventory, &request, &others, &excluded)?;
+        self.inventory.reserve(&request, &to);
+        self.planned.push((shard.id, from, to.node));
+        Ok(Move { shard, from, to })
+    }
+}
+
+impl Move<'_> {
+    /// Returns the writes that begin the move, for a change of this view. `because` is the reason to leave, such as `data-1 is drained`.
+    pub(crate) fn begin(self, view: &View, because: &str) -> [Write; 3] {
+        let Self { shard, from, to } = self;
+        let message = format!("moves from {} to {}: {because}", data_node(from), data_node(to.node));
+        let new = Replica {
+            replaces: Some(Replaces {
+                node: from,
+                generation: view.generation + 1,
+            }),
+            why: format!("{because}; {}", to.why),
+            ..to.replica(shard.id, view.now)
+        };
+        [
+            Write::ExpectGeneration(view.generation),
+            event(view, "replica-moving", shard, new.node, &message),
+            Write::PutReplica(new, Expect::Absent),
+        ]
+    }
+}
+
+/// Returns an event whose message begins with the path of the shard.
+pub(crate) fn event(view: &View, kind: &str, shard: &Shard, node: NodeId, message: &str) -> Write {
+    let message = format!("{} {message}", view.path_of(shard));
+    Write::AddEvent(Event {
+        shard: Some(shard.id),
+        node: Some(node),
+        ..view.event(kind, view.cluster(shard.cluster), message)
+    })
+}
+
+/// Returns a planned move for a response.
+pub(crate) fn show(view: &View, kind: api::MoveKind, shard: &Shard, from: NodeId, to: NodeId) -> api::Move {
+    api::Move {
+        kind,
+        shard: view.path_of(shard),
+        from: data_node(from),
+        to: data_node(to),
+    }
+}

@@ -1,0 +1,129 @@
+//! Reconciler that completes moves, and handovers that no failover operation looks after.
+//! Guarantees that a replica is not removed while it is the primary or is about to become it.
+
+use tenure_control_model::{Change, NodePolicy, Replica, Shard, Standing, Write};
+use tenure_types::NodeId;
+
+use super::event;
+use crate::operations::failover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
+use crate::operations::waits::{is_lost, not_following, not_started};
+use crate::show::data_node;
+use crate::view::View;
+
+pub(crate) fn plan(view: &View) -> Vec<Change> {
+    let added = view.replicas.iter().filter(|replica| replica.replaces.is_some());
+    let moves = added.filter_map(|new| Some(step(view, view.shard(new.shard)?, new)?.1));
+    let orders = view.shards.iter().filter(|shard| is_order_over(view, shard));
+    let orders = orders.map(|shard| vec![Write::shard(withdrawn(view, shard))]);
+    let changes = moves.chain(orders).filter(|writes| !writes.is_empty());
+    changes.map(|writes| Change { writes }).collect()
+}
+
+/// Whether the order to release an epoch was carried out, or would leave the shard without a primary.
+fn is_order_over(view: &View, shard: &Shard) -> bool {
+    shard.give_up.is_some_and(|ordered| {
+        let is_over = view.owned(shard).is_some_and(|(epoch, _)| epoch > ordered);
+        (is_over || !view.is_alive(shard.preferred)) && !is_failing_over(view, shard)
+    })
+}
+
+/// Returns the state of the move from or to a replica, as a message. `None` if there is no such move.
+pub(crate) fn in_progress(view: &View, replica: &Replica) -> Option<String> {
+    let (shard, new) = (
+        view.shard(replica.shard)?,
+        view.successor_of(replica).unwrap_or(replica),
+    );
+    Some(format!("{}: {}", view.path_of(shard), step(view, shard, new)?.0))
+}
+
+/// Returns what the move to a new replica waits for, and the writes of its next step.
+fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>)> {
+    let (replaces, cluster) = (new.replaces?, view.cluster(shard.cluster)?);
+    let old = view.members_of(shard.id).find(|old| old.node == replaces.node)?;
+    let (from, to) = (data_node(old.node), data_node(new.node));
+    let wait = |detail| Some((detail, Vec::new()));
+    let owner = view.owned(shard).map(|(_, owner)| owner.node);
+    if is_handing_over(view, shard) {
+        return wait("the primary hands over".to_owned());
+    }
+    let is_closed = view.node(new.node).is_none_or(|node| node.policy != NodePolicy::Active);
+    if owner != Some(new.node) && (is_closed || is_lost(view, new.node)) {
+        let reason = format!("{to} is {}", if is_closed { "drained" } else { "lost" });
+        return Some((reason.clone(), abort(view, new, &reason)));
+    }
+    let standing = view.seen(shard, old.node).map(|seen| seen.standing);
+    let is_useless = matches!(standing, Some(Standing::Broken | Standing::Outdated)) && owner != Some(old.node);
+    // Otherwise nothing is lost with the old replica, and the new one might never follow either.
+    if owner.is_some() && !is_useless {
+        let waiting = not_started(view, cluster, new).or_else(|| not_following(view, new));
+        if let Some(waiting) = waiting.or_else(|| not_known(view, replaces.generation)) {
+            return wait(waiting);
+        }
+        if owner == Some(old.node) && view.is_alive(old.node) {
+            let is_fit = view.left_behind_by(shard, new.node).is_none();
+            let next = most_advanced(view, shard, owner).filter(|_| !is_fit);
+            let (detail, order) = hand_over(view, shard, next.unwrap_or(new.node));
+            return Some((detail, Vec::from_iter(order)));
+        }
+        if owner == Some(old.node) {
+            return wait(format!("{from} is not responding, but is still the primary"));
+        }
+        if !view.is_served(shard) {
+            return wait("no primary serves yet".to_owned());
+        }
+    }
+    let mut writes = finish(view, shard, old, new.node);
+    writes.push(Write::replica(Replica {
+        replaces: None,
+        ..new.clone()
+    }));
+    writes.push(event(
+        view,
+        "replica-moved",
+        shard,
+        new.node,
+        &format!("has moved from {from} to {to}"),
+    ));
+    Some((format!("{to} replaces {from}"), writes))
+}
+
+/// Waits until the nodes have a generation. One that doesn't know the new replica could not forward clients to it.
+fn not_known(view: &View, generation: u64) -> Option<String> {
+    let mut nodes = view.nodes.iter().map(|node| node.id);
+    let has_it = |node| {
+        view.last_report(node)
+            .is_some_and(|report| report.generation >= generation)
+    };
+    let behind = nodes.find(|node| !has_it(*node) && !is_lost(view, *node))?;
+    Some(format!("{} does not know the new replica yet", data_node(behind)))
+}
+
+/// Returns the writes that remove a replica which the one on `new` replaces.
+pub(crate) fn finish(view: &View, shard: &Shard, old: &Replica, new: NodeId) -> Vec<Write> {
+    let mut writes = vec![old.removed(view.now)];
+    if shard.preferred == old.node {
+        let others = view.members_of(shard.id).map(|replica| replica.node);
+        let alive = Vec::from_iter(others.filter(|node| *node != old.node && view.is_alive(*node)));
+        let owner = view.owned(shard).map(|(_, owner)| owner.node);
+        let best = owner.filter(|owner| alive.contains(owner)).or(alive.first().copied());
+        writes.push(Write::shard(Shard {
+            preferred: best.unwrap_or(new),
+            ..shard.clone()
+        }));
+    }
+    writes
+}
+
+/// Returns the writes that take back the move to a new replica. None if it is too late for that.
+pub(crate) fn abort(view: &View, new: &Replica, reason: &str) -> Vec<Write> {
+    let Some((shard, replaces)) = view.shard(new.shard).zip(new.replaces) else {
+        return Vec::new();
+    };
+    if is_handing_over(view, shard) || view.owned(shard).is_some_and(|(_, owner)| owner.node == new.node) {
+        return Vec::new();
+    }
+    let message = format!("stays on {}: {reason}", data_node(replaces.node));
+    let mut writes = finish(view, shard, new, replaces.node);
+    writes.push(event(view, "move-aborted", shard, new.node, &message));
+    writes
+}

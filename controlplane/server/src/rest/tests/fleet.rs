@@ -1,0 +1,276 @@
+//! Data nodes and a log that obey their desired states, one second at a time, around the real reconcilers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tenure_control_model::{
+    Change, NodePolicy, NodeReport, Replica, ReplicaSeen, ReplicaState, Shard, ShardId, Standing, StreamSeen, World,
+    Write,
+};
+use tenure_control_store::Store;
+use tenure_types::{Clock, Epoch, NodeId};
+use tokio::sync::watch;
+
+use super::platform::{PASSWORD, Reply, TestPlatform, log_status, owner_of};
+use crate::Observed;
+use crate::authority::Authority;
+use crate::reconcile::Reconcilers;
+
+pub(super) const CLUSTERS: &str = "/v1/tenants/demo/clusters";
+
+/// Number of seconds after which a test counts as stuck.
+const SECONDS_MAX: usize = 600;
+
+/// Platform with the tenant `demo`, whose nodes have 4 GiB.
+pub(super) struct Fleet {
+    platform: TestPlatform,
+    reconcilers: Reconcilers,
+    /// Nodes that do nothing.
+    pub(super) dead: BTreeSet<u64>,
+    /// Nodes that serve, but don't reach the control plane.
+    pub(super) cut_off: BTreeSet<u64>,
+    /// Nodes whose new replicas never finish loading.
+    pub(super) slow: BTreeSet<u64>,
+    /// Number of clients that each node forwards. A drained node loses one a second.
+    pub(super) clients: BTreeMap<u64, u64>,
+    owners: BTreeMap<ShardId, (Epoch, NodeId)>,
+    /// Replicas that nodes host, and whether they have loaded their data.
+    hosted: BTreeMap<(ShardId, NodeId), bool>,
+    /// Number of changes of a primary that were ordered.
+    pub(super) handovers: usize,
+    seconds: usize,
+}
+
+impl Deref for Fleet {
+    type Target = TestPlatform;
+
+    fn deref(&self) -> &TestPlatform {
+        &self.platform
+    }
+}
+
+impl Fleet {
+    /// Starts with three nodes in the zones a, b and c.
+    pub(super) async fn new() -> Self {
+        let platform = TestPlatform::new().await;
+        platform.tenant("demo").await;
+        let mut fleet = Self {
+            reconcilers: reconcilers(&platform),
+            platform,
+            dead: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
+            slow: BTreeSet::new(),
+            clients: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            hosted: BTreeMap::new(),
+            handovers: 0,
+            seconds: 0,
+        };
+        fleet.second().await;
+        fleet
+    }
+
+    pub(super) async fn create(&mut self, name: &str, shards: u16, replicas: u8, mib: u64) {
+        let body = json!({"name": name, "password": PASSWORD, "tls": false, "shards": shards, "replicas": replicas, "memory_bytes": mib << 20});
+        let reply = self.post(CLUSTERS, &body).await;
+        assert_eq!(self.finish(&reply).await["state"], "SUCCEEDED");
+    }
+
+    /// Loses all that the control plane has in memory.
+    pub(super) fn restart_control(&mut self) {
+        self.reconcilers = reconcilers(&self.platform);
+    }
+
+    /// Returns the operation that a request has started, once it has ended.
+    pub(super) async fn finish(&mut self, reply: &Reply) -> Value {
+        while self.operation(reply).await["finished_at"].is_null() {
+            self.second().await;
+        }
+        self.operation(reply).await
+    }
+
+    pub(super) async fn operation(&self, reply: &Reply) -> Value {
+        let id = reply.body["operation"]["id"].as_str().expect(&reply.text);
+        self.get(&format!("/v1/operations/{id}")).await.body
+    }
+
+    pub(super) async fn cancel(&self, reply: &Reply) {
+        let id = reply.body["operation"]["id"].as_str().unwrap();
+        assert_eq!(
+            self.post(&format!("/v1/operations/{id}/cancel"), &json!({})).await.is(),
+            (200, "")
+        );
+    }
+
+    /// Returns the detail of the step at which an operation is after this many seconds.
+    pub(super) async fn detail_after(&mut self, seconds: usize, reply: &Reply) -> String {
+        for _ in 0..seconds {
+            self.second().await;
+        }
+        let operation = self.operation(reply).await;
+        let step = operation["steps"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|step| step["state"] == "RUNNING");
+        step.map_or("ended", |step| step["detail"].as_str().unwrap()).to_owned()
+    }
+
+    /// Returns the nodes of each shard, such as `1*2 23*`. The primary has a star.
+    pub(super) async fn layout(&self) -> String {
+        let world = self.world().await;
+        let of_shard = |shard: &Shard| {
+            let owner = self.owners.get(&shard.id).map(|(_, owner)| *owner);
+            let star = |node| if owner == Some(node) { "*" } else { "" };
+            String::from_iter(
+                world
+                    .members_of(shard.id)
+                    .map(|replica| format!("{}{}", replica.node.get(), star(replica.node))),
+            )
+        };
+        Vec::from_iter(world.shards.iter().map(of_shard)).join(" ")
+    }
+
+    /// Lets the nodes act and report, then the control plane. Checks what has to hold at all times.
+    pub(super) async fn second(&mut self) {
+        self.clock.advance(Duration::from_secs(1));
+        self.seconds += 1;
+        assert!(self.seconds < SECONDS_MAX, "stuck: {:?}", self.world().await.operations);
+        let world = self.world().await;
+        self.host(&world);
+        let mut observed = Observed {
+            log: Some(log_status(Some(NodeId::new(1)))),
+            ..Observed::default()
+        };
+        for shard in &world.shards {
+            observed
+                .streams
+                .extend(self.own(&world, shard).map(|seen| (shard.stream, seen)));
+        }
+        self.observed.send_replace(Arc::new(observed));
+        let mut writes = Vec::new();
+        for node in &world.nodes {
+            if self.is_connected(node.id) {
+                let clients = self.clients.entry(node.id.get()).or_default();
+                *clients = clients.saturating_sub((node.policy == NodePolicy::Drained).into());
+                writes.push(Write::RenewNode(node.id, self.clock.wall()));
+                writes.push(Write::PutReport(self.report(&world, node.id)));
+            }
+        }
+        self.store.apply(Change { writes }).await.unwrap();
+        self.reconcilers.pass().await.unwrap();
+        self.check(&self.world().await);
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        !self.dead.contains(&node.get()) && !self.cut_off.contains(&node.get())
+    }
+
+    fn host(&mut self, world: &World) {
+        let before = std::mem::take(&mut self.hosted);
+        self.hosted.extend(
+            before
+                .iter()
+                .filter(|((_, node), _)| self.cut_off.contains(&node.get())),
+        );
+        for Replica { shard, node, state, .. } in &world.replicas {
+            if *state == ReplicaState::Wanted && self.is_connected(*node) {
+                let has_loaded = |has_loaded: &bool| *has_loaded || !self.slow.contains(&node.get());
+                self.hosted
+                    .insert((*shard, *node), before.get(&(*shard, *node)).is_some_and(has_loaded));
+            }
+        }
+    }
+
+    /// Changes the owner of a shard if it is gone or was told to hand over.
+    fn own(&mut self, world: &World, shard: &Shard) -> Option<StreamSeen> {
+        let follows = |node: &NodeId| self.hosted.get(&(shard.id, *node)) == Some(&true);
+        let owned = self.owners.get(&shard.id).copied();
+        let is_told = owned.is_some_and(|(epoch, owner)| shard.give_up == Some(epoch) && self.is_connected(owner));
+        if is_told || owned.is_none_or(|(_, owner)| !follows(&owner)) {
+            let members = world.members_of(shard.id).map(|replica| replica.node);
+            if let Some(next) = std::iter::once(shard.preferred).chain(members).find(follows) {
+                let epoch = owned.map_or(Epoch::new(1), |(epoch, _)| epoch.next().unwrap());
+                self.owners.insert(shard.id, (epoch, next));
+                self.handovers += usize::from(is_told);
+            }
+        }
+        let (epoch, owner) = *self.owners.get(&shard.id)?;
+        Some(StreamSeen {
+            owned: Some((epoch, owner_of(owner))),
+            silent: Duration::from_secs(if follows(&owner) { 0 } else { 60 }),
+            ..self.stream_seen(shard, owner)
+        })
+    }
+
+    fn report(&self, world: &World, node: NodeId) -> NodeReport {
+        let seen = |shard: &Shard| {
+            let (epoch, owner) = self.owners.get(&shard.id).copied().unzip();
+            let standing = match *self.hosted.get(&(shard.id, node))? {
+                false => Standing::Loading,
+                true if owner == Some(node) => Standing::Primary,
+                true => Standing::Replica,
+            };
+            Some(ReplicaSeen {
+                stream: shard.stream,
+                incarnation: owner_of(node).incarnation,
+                epoch: epoch.unwrap_or(Epoch::new(0)),
+                ..crate::testing::seen(node.get(), 1, standing)
+            })
+        };
+        NodeReport {
+            at: self.clock.wall(),
+            generation: world.generation,
+            applied_generation: world.generation,
+            forwarded_clients: self.clients[&node.get()],
+            ..crate::testing::report(node.get(), world.shards.iter().filter_map(seen).collect())
+        }
+    }
+
+    fn check(&self, world: &World) {
+        for shard in &world.shards {
+            let (cluster, path) = (world.cluster(shard.cluster).unwrap(), world.path_of(shard));
+            let members = Vec::from_iter(world.members_of(shard.id).map(|replica| replica.node));
+            // Otherwise the cluster is being deleted.
+            if !members.is_empty() {
+                let owner = self.owners.get(&shard.id).map(|(_, owner)| *owner);
+                let serving = owner.filter(|owner| self.hosted.get(&(shard.id, *owner)) == Some(&true));
+                assert!(
+                    serving.is_none_or(|owner| members.contains(&owner)),
+                    "{path} lost its primary"
+                );
+                assert!(members.contains(&shard.preferred), "{path}");
+                assert!(
+                    world.settled_members_of(shard.id).count() > cluster.spec.replicas.into(),
+                    "{path}"
+                );
+                let mut moves = world.members_of(shard.id).filter_map(|new| new.replaces);
+                assert!(moves.all(|replaces| members.contains(&replaces.node)), "{path}");
+            }
+        }
+        for node in world.nodes.iter().filter(|node| self.is_connected(node.id)) {
+            let hosted = world
+                .replicas_on(node.id)
+                .filter_map(|replica| world.cluster(world.shard(replica.shard)?.cluster));
+            let bytes: u64 = hosted.map(|cluster| cluster.spec_of_nodes().reserved_bytes()).sum();
+            assert!(
+                bytes <= node.memory_bytes,
+                "{} may use more memory than it has",
+                node.id
+            );
+        }
+    }
+}
+
+fn reconcilers(platform: &TestPlatform) -> Reconcilers {
+    let (authority, _) = Authority::generate().unwrap();
+    Reconcilers::new(
+        platform.shared.clone(),
+        authority,
+        watch::channel(None).0,
+        watch::channel(None).0,
+    )
+}
