@@ -13,7 +13,7 @@ use tenure_preface::Hello;
 use tenure_types::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::counters::{Counters, Refusal};
 use super::destinations::Destination;
@@ -29,6 +29,10 @@ const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause before another attempt, unless the log names another primary.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+
+/// The same pause at first, for about as long as a planned change can take. Each attempt also asks the log again.
+const EARLY_RETRY_AFTER: Duration = Duration::from_millis(50);
+const EARLY_FOR: Duration = Duration::from_secs(1);
 
 /// Time that a connection gets for outstanding replies when it has to end. The old primary may be dead without having closed it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -85,7 +89,7 @@ impl Arrived {
     /// Returns the connection to the primary. `None`: the stable address was removed.
     async fn reach(&self, origin: &Origin) -> Option<(ReplicaLayout, TcpStream)> {
         let mut location = self.destination.location();
-        let (mut may_guess, mut turn) = (false, None);
+        let (began, mut may_guess, mut turn) = (Instant::now(), false, None);
         loop {
             let known = location.borrow_and_update().clone();
             if !known.exists() {
@@ -108,7 +112,7 @@ impl Arrived {
                     () = self.destination.reached.notified() => {}
                     mine = self.destination.retrying.lock() => {
                         turn = Some(mine);
-                        sleep(RETRY_AFTER).await;
+                        sleep(if began.elapsed() < EARLY_FOR { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
                     }
                 }
                 None
