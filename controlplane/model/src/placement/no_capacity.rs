@@ -85,13 +85,13 @@ impl NoCapacity {
         let is = |nodes: usize| if nodes == 1 { "is" } else { "are" };
         let lacks = [
             (self.dead, is(self.dead), "not alive"),
-            (self.cordoned, is(self.cordoned), "drained"),
+            (self.cordoned, is(self.cordoned), "draining or drained"),
             (
                 self.outdated,
                 has(self.outdated),
                 "an engine that is too old for the data",
             ),
-            (self.excluded, is(self.excluded), "excluded from the shard"),
+            (self.excluded, has(self.excluded), "the shard already"),
             (self.without_memory, has(self.without_memory), "too little free memory"),
             (self.without_port, has(self.without_port), "no free port"),
         ];
@@ -157,7 +157,7 @@ mod tests {
                     ..NONE
                 },
                 "shard 3 of 4 needs 3 nodes with 256 MiB of free memory and a free port; 1 node qualifies; of 8 nodes, 1 is not alive, \
-                 2 are drained, 3 have too little free memory, 1 has no free port",
+                 2 are draining or drained, 3 have too little free memory, 1 has no free port",
             ),
             (
                 NoCapacity {
@@ -171,7 +171,7 @@ mod tests {
                     ..NONE
                 },
                 "one more replica of a shard needs 1 node with 256 MiB of free memory and a free port in 1 zone without a replica; \
-                 2 nodes in 0 zones without a replica qualify; of 3 nodes, 1 is excluded from the shard; it would fit if replicas \
+                 2 nodes in 0 zones without a replica qualify; of 3 nodes, 1 has the shard already; it would fit if replicas \
                  of a shard could share a zone",
             ),
         ];

@@ -214,7 +214,7 @@ fn cordoned_and_dead_nodes_get_no_members() {
     assert_eq!(
         place(&alive(&world, 2), &request(1, 1, 10)).unwrap_err().to_string(),
         "shard 1 of 1 needs 2 nodes with 10 MiB of free memory and a free port in 2 zones; 2 nodes in 1 zone qualify; \
-         of 4 nodes, 1 is not alive, 1 is drained; it would fit if replicas of a shard could share a zone"
+         of 4 nodes, 1 is not alive, 1 is draining or drained; it would fit if replicas of a shard could share a zone"
     );
 }
 
@@ -300,7 +300,7 @@ fn a_lost_member_is_replaced_in_a_zone_without_other_members() {
     assert_eq!(
         refused.to_string(),
         "one more replica of a shard needs 1 node with 10 MiB of free memory and a free port in 1 zone without a \
-         replica; no node qualifies; of 5 nodes, 3 are drained, 2 are excluded from the shard"
+         replica; no node qualifies; of 5 nodes, 3 are draining or drained, 2 have the shard already"
     );
     // When the other zones are lost, any node will do.
     world.nodes.truncate(1);

@@ -49,7 +49,7 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     let is_closed = view.node(new.node).is_none_or(|node| node.policy != NodePolicy::Active);
     if owner != Some(new.node) && (is_closed || is_lost(view, new.node)) {
         let reason = format!("{to} is {}", if is_closed { "drained" } else { "lost" });
-        return Some((reason.clone(), abort(view, new, &reason)));
+        return Some((reason.clone(), abort(view, [new], &reason)));
     }
     let standing = view.seen(shard, old.node).map(|seen| seen.standing);
     let is_useless = matches!(standing, Some(Standing::Broken | Standing::Outdated)) && owner != Some(old.node);
@@ -98,32 +98,35 @@ fn not_known(view: &View, generation: u64) -> Option<String> {
     Some(format!("{} does not know the new replica yet", data_node(behind)))
 }
 
-/// Returns the writes that remove a replica which the one on `new` replaces.
+/// Returns the writes that remove a replica which the one on `new` replaces. They include the row of the shard, so that they conflict
+/// with a concurrent order to hand over.
 pub(crate) fn finish(view: &View, shard: &Shard, old: &Replica, new: NodeId) -> Vec<Write> {
-    let mut writes = vec![old.removed(view.now)];
+    let mut next = shard.clone();
     if shard.preferred == old.node {
         let others = view.members_of(shard.id).map(|replica| replica.node);
         let alive = Vec::from_iter(others.filter(|node| *node != old.node && view.is_alive(*node)));
         let owner = view.owned(shard).map(|(_, owner)| owner.node);
         let best = owner.filter(|owner| alive.contains(owner)).or(alive.first().copied());
-        writes.push(Write::shard(Shard {
-            preferred: best.unwrap_or(new),
-            ..shard.clone()
-        }));
+        (next.preferred, next.give_up) = (best.unwrap_or(new), None);
     }
-    writes
+    vec![old.removed(view.now), Write::shard(next)]
 }
 
-/// Returns the writes that take back the move to a new replica. None if it is too late for that.
-pub(crate) fn abort(view: &View, new: &Replica, reason: &str) -> Vec<Write> {
-    let Some((shard, replaces)) = view.shard(new.shard).zip(new.replaces) else {
-        return Vec::new();
-    };
-    if is_handing_over(view, shard) || view.owned(shard).is_some_and(|(_, owner)| owner.node == new.node) {
-        return Vec::new();
+/// Returns the writes that take back the moves to these replicas, except those for which it is too late.
+pub(crate) fn abort<'v>(view: &View, added: impl IntoIterator<Item = &'v Replica>, reason: &str) -> Vec<Write> {
+    let (mut view, mut all) = (view.clone(), Vec::new());
+    for (new, replaces) in added.into_iter().filter_map(|new| Some((new, new.replaces?))) {
+        let is_in_time = |shard: &&Shard| {
+            !is_handing_over(&view, shard) && view.owned(shard).is_none_or(|(_, owner)| owner.node != new.node)
+        };
+        if let Some(shard) = view.shard(new.shard).filter(is_in_time) {
+            let message = format!("stays on {}: {reason}", data_node(replaces.node));
+            let writes = finish(&view, shard, new, replaces.node);
+            let change = Change { writes }.with(event(&view, "move-aborted", shard, new.node, &message));
+            // The shard may have another move.
+            view.world.apply(&change);
+            all.extend(change.writes);
+        }
     }
-    let message = format!("stays on {}: {reason}", data_node(replaces.node));
-    let mut writes = finish(view, shard, new, replaces.node);
-    writes.push(event(view, "move-aborted", shard, new.node, &message));
-    writes
+    all
 }

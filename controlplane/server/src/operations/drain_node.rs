@@ -207,7 +207,7 @@ impl Workflow for DrainNode {
     /// The node gets its earlier policy back, and keeps the replicas that have not left yet.
     fn cancel(&self, view: &View) -> Result<Change, &'static str> {
         let added = view.replicas_on(self.node).filter_map(|old| view.successor_of(old));
-        let mut writes = Vec::from_iter(added.flat_map(|new| moves::abort(view, new, "the drain was cancelled")));
+        let mut writes = moves::abort(view, added, "the drain was cancelled");
         let node = view.node(self.node);
         writes.extend(node.map(|node| Write::PutNodePolicy(node.id, self.policy_before, node.revision)));
         Ok(Change { writes })
@@ -287,7 +287,7 @@ impl<'v> Work<'v> {
             .replicas_on(node)
             .filter(|replica| replica.state == ReplicaState::Wanted);
         for (replica, shard) in members.filter_map(|replica| Some((replica, view.shard(replica.shard)?))) {
-            let is_primary = view.owned(shard).map_or(shard.preferred, |(_, owner)| owner.node) == node;
+            let is_primary = view.owned(shard).is_some_and(|(_, owner)| owner.node == node);
             if let Some(state) = moves::in_progress(view, replica) {
                 running.push(state);
             } else if !keeps_replicas || open_members(view, shard).next().is_none() {
@@ -320,11 +320,14 @@ impl<'v> Work<'v> {
                 }
             };
             let to = to.map_err(|no_capacity| {
-                let detail = format!(
-                    "{} cannot leave {}: {no_capacity}",
-                    view.path_of(shard),
-                    data_node(node)
-                );
+                let is_last = open_members(view, shard).next().is_none();
+                let last = if is_last {
+                    " has no other replica in service, and"
+                } else {
+                    ""
+                };
+                let (path, name) = (view.path_of(shard), data_node(node));
+                let detail = format!("{path}{last} cannot leave {name}: {no_capacity}");
                 ApiError::new(Code::NoRoomToMove, detail)
             })?;
             Ok(moves::show(view, *kind, shard, node, to))

@@ -15,6 +15,7 @@ use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{Change, OperationError, Role, Shard, ShardId, Standing, StreamSeen, World, Write};
 use tenure_types::{Epoch, Lsn, NodeId};
 
+use super::waits::follows;
 use crate::service::body::{Field, read_or_default};
 use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
 use crate::show::{data_node, data_node_of};
@@ -53,12 +54,18 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let shard = view.shards_of(cluster.id).find(|shard| shard.name == name);
     let shard = shard.ok_or_else(|| ApiError::not_found("shard", name))?;
     call.require_idle(view, cluster, "its shards cannot fail over")?;
+    // Otherwise a tenant could keep a node from being drained, by one failover after the other.
+    let mut added = view.members_of(shard.id).filter(|replica| replica.replaces.is_some());
+    if added.any(|new| follows(view, shard, new.node)) {
+        let detail = format!("a move of shard {name} is about to end: try again in a moment");
+        return Err(ApiError::new(Code::Busy, detail));
+    }
     let to = next_primary(view, shard, requested.to.as_deref().and_then(data_node_of))?;
     let operation = workflow::new(view, Some(cluster), &Failover { shard: shard.id, to });
     Decision::start(view, Change::default(), &operation)
 }
 
-/// Returns the next primary. It must be alive and host the shard, and no live replica may be left behind with an older engine.
+/// Returns the next primary. It must be in service and host the shard, and no live replica may be left behind with an older engine.
 fn next_primary(view: &View, shard: &Shard, to: Option<NodeId>) -> Result<NodeId, ApiError> {
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
     let to = match to {
@@ -71,6 +78,10 @@ fn next_primary(view: &View, shard: &Shard, to: Option<NodeId>) -> Result<NodeId
             ApiError::new(Code::NotAReplica, detail)
         })?,
     };
+    if !view.is_open(to) {
+        let detail = format!("{} is drained, so it gets no primary", data_node(to));
+        return Err(ApiError::new(Code::NotAReplica, detail));
+    }
     match view.left_behind_by(shard, to) {
         Some(left_behind) => Err(ApiError::new(Code::NewerEngine, left_behind.to_string())),
         None => Ok(to),
@@ -251,6 +262,8 @@ pub(crate) fn withdrawn(view: &View, shard: &Shard) -> Shard {
 
 /// Returns the number of records that the next primary lacks. `None` if it does not follow.
 fn lag(view: &View, shard: &Shard, seen: &StreamSeen, to: NodeId) -> Option<u64> {
+    // Its report may be older than its removal.
+    view.members_of(shard.id).find(|replica| replica.node == to)?;
     let replica = view
         .seen(shard, to)
         .filter(|replica| replica.standing == Standing::Replica)?;

@@ -132,10 +132,8 @@ impl Workflow for Rebalance {
             .take(self.begun)
             .filter(|begun| begun.kind == MoveKind::Replica);
         let added = begun.filter_map(|begun| view.members_of(begun.shard).find(|new| new.node == begun.to));
-        let writes = added.flat_map(|new| moves::abort(view, new, "the rebalance was cancelled"));
-        Ok(Change {
-            writes: writes.collect(),
-        })
+        let writes = moves::abort(view, added, "the rebalance was cancelled");
+        Ok(Change { writes })
     }
 }
 
@@ -160,7 +158,11 @@ impl Planned {
             },
             MoveKind::Primary => {
                 let is_owner = view.owned(shard).is_some_and(|(_, owner)| owner.node == self.from);
-                if !is_owner || !follows(view, shard, self.to) || view.left_behind_by(shard, self.to).is_some() {
+                if !is_owner
+                    || !self.has_target(view)
+                    || !follows(view, shard, self.to)
+                    || view.left_behind_by(shard, self.to).is_some()
+                {
                     return Ok(Vec::new());
                 }
                 let (waiting, order) = hand_over(view, shard, self.to);
@@ -171,9 +173,13 @@ impl Planned {
         }
     }
 
+    fn has_target(&self, view: &View) -> bool {
+        view.members_of(self.shard).any(|replica| replica.node == self.to)
+    }
+
     fn is_made(&self, view: &View) -> bool {
         match self.kind {
-            MoveKind::Replica => view.members_of(self.shard).any(|replica| replica.node == self.to),
+            MoveKind::Replica => self.has_target(view),
             MoveKind::Primary => {
                 let owned = view.shard(self.shard).and_then(|shard| view.owned(shard));
                 owned.is_some_and(|(_, owner)| owner.node == self.to)

@@ -383,7 +383,7 @@ impl Workflow for UpdateCluster {
         if cluster.held_memory_bytes.is_some() {
             let rest = view.after(&Change { writes: writes.clone() });
             let added = rest.members_of_cluster(cluster.id);
-            writes.extend(added.flat_map(|new| moves::abort(&rest, new, "the change was cancelled")));
+            writes.extend(moves::abort(&rest, added, "the change was cancelled"));
             writes.push(Write::cluster(Cluster {
                 spec: cluster.spec_of_nodes(),
                 held_memory_bytes: None,

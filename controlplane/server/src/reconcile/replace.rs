@@ -177,7 +177,7 @@ mod tests {
         let (world, observed) = follower_lost(300_000);
         assert_eq!(moves(&world, &observed), []);
         let (world, observed) = follower_lost(300_001);
-        assert_eq!(moves(&world, &observed), [(1, 2, 3, None)]);
+        assert_eq!(moves(&world, &observed), [(1, 2, 3, Some(1))]);
         let (mut world, mut observed) = follower_lost(300_001);
         world.replicas.retain(|replica| replica.shard.get() == 2);
         assert_eq!(

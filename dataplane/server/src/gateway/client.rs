@@ -108,13 +108,14 @@ impl Arrived {
                 turn = None;
                 self.destination.doubt();
                 tokio::select! {
-                    biased;
-                    () = self.destination.reached.notified() => {}
-                    mine = self.destination.retrying.lock() => {
-                        turn = Some(mine);
-                        sleep(if began.elapsed() < EARLY_FOR { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
-                    }
-                }
+                                    biased;
+                                    () = self.destination.reached.notified() => {}
+                                    mine = self.destination.retrying.lock() => {
+                                        turn = Some(mine);
+                                        let is_early = known.is_observed() && began.elapsed() < EARLY_FOR;
+                sleep(if is_early { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
+                                    }
+                                }
                 None
             };
             tokio::select! {

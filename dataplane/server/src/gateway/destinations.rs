@@ -237,6 +237,11 @@ impl Location {
         self.replicas.is_some()
     }
 
+    /// Whether the log has answered.
+    pub(super) fn is_observed(&self) -> bool {
+        self.primary != Primary::Unknown
+    }
+
     /// Whether a connection to this node can stay.
     pub(super) fn may_be_on(&self, node: NodeId) -> bool {
         self.exists() && !matches!(self.primary, Primary::On(other) if other != node)

@@ -45,27 +45,31 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
     Ok(added.collect())
 }
 
-/// Returns the replicas that have to leave their nodes, each with the bytes that its node lacks. Primaries stay if possible.
+/// Returns the replicas that have to leave their nodes, each with the bytes that its node lacks. Those that are going anyway come
+/// first, and primaries last.
 pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard, &'v Replica, u64)> {
     let inventory = Inventory::of(view, |_| true);
     let lacking = inventory
         .memory()
         .map(|node| (node.node, node.promised_bytes.saturating_sub(node.bytes)));
     let mut lacking = BTreeMap::from_iter(lacking);
-    let is_going = |replica: &Replica| replica.state == ReplicaState::Leaving || view.successor_of(replica).is_some();
     let shards = view.shards_of(cluster.id);
     let mut all =
         Vec::from_iter(shards.flat_map(|shard| view.replicas_of(shard.id).map(move |replica| (shard, replica))));
     all.sort_by_key(|(shard, replica)| {
         let is_primary = view.owned(shard).is_some_and(|(_, owner)| owner.node == replica.node);
-        (!is_going(replica), is_primary)
+        (!is_going(view, replica), is_primary)
     });
     let lacks = |(shard, replica): (&'v Shard, &'v Replica)| {
         let bytes = lacking.entry(replica.node).or_default();
         let before = std::mem::replace(bytes, bytes.saturating_sub(cluster.spec.reserved_bytes()));
-        (before > 0 && !is_going(replica)).then_some((shard, replica, before))
+        (before > 0).then_some((shard, replica, before))
     };
     all.into_iter().filter_map(lacks).collect()
+}
+
+fn is_going(view: &View, replica: &Replica) -> bool {
+    replica.state == ReplicaState::Leaving || view.successor_of(replica).is_some()
 }
 
 /// Plans the moves of the replicas that are too large for their nodes. One that is still arriving has to wait.
@@ -80,7 +84,7 @@ pub(super) fn moves<'v>(view: &'v View, cluster: &Cluster) -> Result<Vec<Move<'v
         })
     };
     let all = too_large(view, cluster).into_iter();
-    all.filter(|(_, replica, _)| replica.replaces.is_none())
+    all.filter(|(_, replica, _)| replica.replaces.is_none() && !is_going(view, replica))
         .map(plan)
         .collect()
 }
@@ -97,13 +101,16 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
         let both = |old| [Some(old), view.successor_of(old)];
         let surplus = Vec::from_iter(surplus.iter().copied().flat_map(both).flatten());
         writes.extend(surplus.iter().map(|replica| replica.removed(view.now)));
+        let mut next = shard.clone();
         if surplus.iter().any(|replica| replica.node == shard.preferred) {
-            writes.push(Write::shard(Shard {
-                preferred: best.node,
-                give_up: None,
-                ..shard.clone()
-            }));
+            (next.preferred, next.give_up) = (best.node, None);
         }
+        // Also if it is unchanged, so that this conflicts with a concurrent order to hand over.
+        writes.extend((!surplus.is_empty()).then(|| Write::shard(next)));
+    }
+    if !writes.is_empty() {
+        // A move of one of them may begin concurrently.
+        writes.insert(0, Write::ExpectGeneration(view.generation));
     }
     writes
 }

@@ -252,9 +252,11 @@ impl Fleet {
             }
         }
         for node in world.nodes.iter().filter(|node| self.is_connected(node.id)) {
-            let hosted = world
-                .replicas_on(node.id)
-                .filter_map(|replica| world.cluster(world.shard(replica.shard)?.cluster));
+            let is_hosted = |replica: &&Replica| {
+                replica.state == ReplicaState::Wanted || self.hosted.contains_key(&(replica.shard, node.id))
+            };
+            let hosted = world.replicas_on(node.id).filter(is_hosted);
+            let hosted = hosted.filter_map(|replica| world.cluster(world.shard(replica.shard)?.cluster));
             let bytes: u64 = hosted.map(|cluster| cluster.spec_of_nodes().reserved_bytes()).sum();
             assert!(
                 bytes <= node.memory_bytes,

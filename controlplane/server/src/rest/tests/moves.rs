@@ -109,7 +109,13 @@ async fn a_drain_sends_clients_away_and_removes_a_replica_only_when_its_successo
     );
     assert_eq!(fleet.world().await.shards[0].give_up, None);
     let large = json!({"name": "large", "password": PASSWORD, "replicas": 2});
-    assert!(fleet.post(CLUSTERS, &large).await.text.contains("1 is drained"));
+    assert!(
+        fleet
+            .post(CLUSTERS, &large)
+            .await
+            .text
+            .contains("1 is draining or drained")
+    );
     assert_eq!(fleet.undrain(1).await.body["policy"], "ACTIVE");
     assert!(!fleet.is_closed(1).await);
     assert_eq!(fleet.undrain(1).await.is(), (200, ""));
@@ -140,6 +146,12 @@ async fn a_drain_without_room_is_refused_unless_it_keeps_the_replicas() {
             .await;
         assert_eq!(fleet.layout().await, layout);
     }
+    let back = fleet.post(&format!("{SHOP}/shards/0001/failover"), &json!({})).await;
+    assert!(
+        back.text.contains("data-1 is drained, so it gets no primary"),
+        "{}",
+        back.text
+    );
     let last = fleet
         .drain(3, json!({"keep_replicas": true, "keep_clients": true}))
         .await;
@@ -258,6 +270,15 @@ async fn a_tenant_can_change_and_delete_a_cluster_that_moves() {
     fleet.detail_after(3, &drain).await;
     assert_eq!(fleet.delete(SHOP).await.is(), (202, ""));
     fleet.succeeds(drain).await;
+}
+
+#[tokio::test]
+async fn a_tenant_cannot_hold_up_a_drain_by_failovers() {
+    let mut fleet = Fleet::with_shop(1, 1).await;
+    let drain = fleet.drain(1, json!({})).await;
+    while fleet.detail_after(1, &drain).await != "ended" {
+        fleet.post(&format!("{SHOP}/shards/0001/failover"), &json!({})).await;
+    }
 }
 
 #[tokio::test]

@@ -94,8 +94,15 @@ fn hint(problem: &Problem) -> String {
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "ops/docs/data-nodes.md describes the order of upgrades",
         ("already-primary", _) => "nothing to do: tenure cluster show NAME lists the primary of each shard",
-        ("last-forwarder", _) => "set [clients] host to a name for all data nodes, or drain with --keep-clients",
-        ("no-room-to-move", _) => "add a data node, or for a short maintenance drain with --keep-replicas",
+        ("last-forwarder", _) if problem.detail.contains("URLs") => {
+            "set [clients] host to a name for all data nodes, or drain with --keep-clients"
+        }
+        ("last-forwarder", _) => "undrain another node, or drain with --keep-clients",
+        ("no-room-to-move", _) if problem.detail.contains("no other replica") => "start, undrain or add a data node",
+        ("no-room-to-move", _) => {
+            "add or undrain a data node, or lower --replicas of that cluster; a drain can also --keep-replicas"
+        }
+        (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
         (_, 400) => "correct the request; --help lists the allowed values",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
         (_, 403) => "use a key with a higher role; tenure api-key list shows keys and their roles",
