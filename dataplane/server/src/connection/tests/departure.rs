@@ -182,7 +182,7 @@ async fn clients_stay_behind_a_node_that_is_no_longer_drained() {
     let served = serve(on_two_nodes()).await;
     let (mut before, mut heartbeats) = (client(&served, &[]).await, open(&served, false).await);
     heartbeats.send([STOPPING, ALIVE]).await;
-    // It has not closed its side, so the replica still knows the node.
+    // The client keeps its socket open, so the replica keeps its state of the forwarding node.
     before.expect_end().await;
     client(&served, &["WATCH a"]).await;
     assert_eq!(served.replica.frontend.clients_sent_away(), 1);
