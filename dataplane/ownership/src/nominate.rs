@@ -1,7 +1,7 @@
 //! Self-nomination: decides from the reported status of the stream whether a replica takes over its shard.
-//! Guarantees that no replica fences an owner that may be alive before the log has heard nothing of it for L + L/6, where L is the
-//! lease of the owner, and that a lagging replica takes nothing over. Only decides, and has no side effects. Safety is up to the log:
-//! only one of several candidates wins, and it waits until the earlier leases have expired.
+//! Guarantees that no replica fences an owner that may be alive before the log has heard nothing of it for L + 2 L/6, where L is the
+//! lease of the owner, and that a lagging replica takes nothing over. The control plane acts L/6 earlier. Only decides, and has no side
+//! effects. Safety is up to the log: only one of several candidates wins, and it waits until the earlier leases have expired.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tenure_types::{Epoch, LeaseLength, Lsn, Owner};
 /// Time that other replicas give the first choice to start a new stream, in leases.
 const FIRST_CHOICE_LEASES: u32 = 10;
 
-/// Number of checks per renewal interval by a replica that lags behind a silent owner.
+/// Number of checks per renewal interval by a replica that lags behind a silent owner, or that the control plane may choose.
 const CHECKS_PER_STEP: u32 = 4;
 
 /// Replica that could own its shard.
@@ -40,7 +40,7 @@ pub struct Candidate {
 pub enum Decision {
     /// Follow until a new status is reported.
     Follow,
-    /// Follow. If the owner stays silent for this long, the replica may take over.
+    /// Follow. If the owner stays silent for this long, the replica may take over, or may have been chosen.
     FollowFor(Duration),
     /// Fence the owner.
     TakeOver(Takeover),
@@ -67,7 +67,13 @@ pub fn decide(candidate: &Candidate, status: &StreamStatus) -> Decision {
     }
     let silence_required = silence_required(candidate, &current);
     if status.last_request_age < silence_required {
-        return Decision::FollowFor(silence_required.saturating_sub(status.last_request_age));
+        let left = silence_required.saturating_sub(status.last_request_age);
+        if current.released {
+            return Decision::FollowFor(left);
+        }
+        // From L + L/6 on, the control plane may have fenced for this replica, which learns that only by asking.
+        let until_fenced = (current.lease.as_duration() + step(current.lease)).saturating_sub(status.last_request_age);
+        return Decision::FollowFor(left.min(until_fenced + step(current.lease) / CHECKS_PER_STEP));
     }
     if candidate.tail < status.description.tail {
         // Nobody else writes, so the replica will soon have caught up.
@@ -119,7 +125,7 @@ fn silence_required(candidate: &Candidate, current: &Ownership) -> Duration {
     let delay = match (current.released, is_for_another) {
         (true, false) => Duration::ZERO,
         (true, true) => current.lease.as_duration(),
-        (false, _) => current.lease.as_duration() + step,
+        (false, _) => current.lease.as_duration() + step * 2,
     };
     // Replicas with an older engine version go first for a whole lease, because they couldn't follow this one. Whoever handed the shard
     // to this replica has already checked that.
@@ -200,18 +206,20 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_fenced_only_after_a_silence_of_l_and_a_sixth() {
+    fn an_owner_is_fenced_only_after_a_silence_of_l_and_two_sixths() {
         let of_another = |silent| status(Some(owner(1, 10)), false, silent);
-        assert_eq!(decide(&candidate(0), &of_another(0)), in_millis(1400));
-        assert_eq!(decide(&candidate(0), &of_another(1399)), in_millis(1));
-        assert_eq!(decide(&candidate(0), &of_another(1400)), TAKE);
+        // In the sixth before, it asks whether the control plane has fenced.
+        assert_eq!(decide(&candidate(0), &of_another(0)), in_millis(1450));
+        assert_eq!(decide(&candidate(0), &of_another(1450)), in_millis(50));
+        assert_eq!(decide(&candidate(0), &of_another(1599)), in_millis(1));
+        assert_eq!(decide(&candidate(0), &of_another(1600)), TAKE);
     }
 
     #[test]
     fn replicas_take_over_in_the_order_of_their_ranks() {
-        let silent = status(Some(owner(1, 10)), false, 1400);
-        assert_eq!(decide(&candidate(2), &silent), in_millis(400));
-        assert_eq!(decide(&candidate(2), &status(Some(owner(1, 10)), false, 1800)), TAKE);
+        let silent = status(Some(owner(1, 10)), false, 1999);
+        assert_eq!(decide(&candidate(2), &silent), in_millis(1));
+        assert_eq!(decide(&candidate(2), &status(Some(owner(1, 10)), false, 2000)), TAKE);
     }
 
     #[test]
@@ -267,7 +275,7 @@ mod tests {
             outdates_others: true,
             ..candidate(0)
         };
-        for (released, delay) in [(true, 1200), (false, 2600)] {
+        for (released, delay) in [(true, 1200), (false, 2800)] {
             let of_another = |silent| status(Some(owner(1, 10)), released, silent);
             assert_eq!(decide(&newer, &of_another(delay - 1)), in_millis(1));
             assert_eq!(decide(&newer, &of_another(delay)), TAKE);
@@ -289,8 +297,8 @@ mod tests {
     #[test]
     fn an_earlier_incarnation_of_the_same_node_counts_like_any_owner() {
         let of_own_node = |released, silent| status(Some(owner(2, 10)), released, silent);
-        assert_eq!(decide(&candidate(0), &of_own_node(false, 0)), in_millis(1400));
-        assert_eq!(decide(&candidate(0), &of_own_node(false, 1400)), TAKE);
+        assert_eq!(decide(&candidate(0), &of_own_node(false, 1599)), in_millis(1));
+        assert_eq!(decide(&candidate(0), &of_own_node(false, 1600)), TAKE);
         assert_eq!(decide(&candidate(0), &of_own_node(true, 0)), TAKE);
     }
 

@@ -1,14 +1,15 @@
 //! Unplanned failovers: gives a shard with a silent owner to its most advanced replica.
 //! No owner is fenced before the log's leader has heard nothing of it for L + L/6. An attempt is in SQL before its fence is sent, and its
-//! outcome afterwards. Replicas also nominate themselves after the same silence; the first fence in the log wins.
+//! outcome afterwards. Replicas wait L/6 longer and then nominate themselves; the first fence in the log wins.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tenure_control_model::{
-    Change, ClusterState, Event, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Shard, Standing,
-    StreamSeen, Write,
+    Change, ClusterState, Event, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, Shard, ShardId,
+    Standing, StreamSeen, Write,
 };
 use tenure_control_store::{Page, StoreError};
 use tenure_log::{CallError, Fence, FenceRefused};
@@ -38,6 +39,8 @@ pub(super) struct Failover {
     has_read_attempts: bool,
     /// Attempts whose outcome is unknown or not written yet.
     unsettled: Vec<FailoverAttempt>,
+    /// Epochs that fences have begun, until the log's state in the view has them. The log would grant the same fence again.
+    begun: BTreeMap<ShardId, Epoch>,
 }
 
 impl Failover {
@@ -45,7 +48,14 @@ impl Failover {
         self.settle(shared, view).await?;
         // One attempt at a time for each shard. A new owner needs no such protection: it is not silent, so it is not fenced.
         let is_settled = |shard: &&Shard| self.unsettled.iter().all(|attempt| attempt.shard != shard.id);
-        let free = view.shards.iter().filter(is_settled);
+        let owned = |shard: &ShardId| Some(view.last_stream(view.shard(*shard)?)?.owned?.0);
+        self.begun
+            .retain(|shard, epoch| owned(shard).is_some_and(|known| known < *epoch));
+        let free = view
+            .shards
+            .iter()
+            .filter(is_settled)
+            .filter(|shard| !self.begun.contains_key(&shard.id));
         let attempts: Vec<_> = free.filter_map(|shard| attempt(view, shard)).collect();
         if attempts.is_empty() {
             return Ok(());
@@ -66,6 +76,9 @@ impl Failover {
         .await;
         for attempt in &ended {
             shared.metrics.record_failover(attempt.outcome);
+            if let FailoverOutcome::Won(epoch) = attempt.outcome {
+                self.begun.insert(attempt.shard, epoch);
+            }
         }
         self.unsettled.extend(ended);
         self.write_outcomes(shared, view).await
@@ -170,8 +183,8 @@ pub(crate) fn fence_after(lease: LeaseLength) -> Duration {
 }
 
 /// Chooses the next owner of a shard. It must have all records; after three leases of silence the most advanced replica is enough. Among
-/// equals the order is: another node than the owner's, no replica with an older engine left behind, the preferred node, another zone than
-/// the owner's. While a replica with an older engine catches up, those with newer engines have to wait.
+/// equals the order is: another node than the owner's, no replica with an older engine left behind, a node that is not being drained, the
+/// preferred node, another zone than the owner's. While a replica with an older engine catches up, those with newer engines have to wait.
 fn choose(view: &View, shard: &Shard, seen: &StreamSeen, owner: Owner, lease: LeaseLength) -> Option<Owner> {
     let followers = view.members_of(shard.id).filter_map(|replica| {
         let seen = view.seen(shard, replica.node)?;
@@ -194,6 +207,7 @@ fn choose(view: &View, shard: &Shard, seen: &StreamSeen, owner: Owner, lease: Le
             Lsn::count(replica.lsn),
             *node != owner.node,
             !is_newer(*node),
+            view.is_open(*node),
             *node == shard.preferred,
             zone(*node) != zone(owner.node),
             Reverse(*node),
@@ -230,9 +244,22 @@ async fn fence(shared: &Shared, view: &View, attempt: FailoverAttempt, lease: Le
 fn outcome(view: &View, attempt: FailoverAttempt) -> Change {
     let event = |epoch: Epoch| {
         let shard = view.shard(attempt.shard)?;
-        let reason = match attempt.reason {
-            FailoverReason::OwnerSilent => "the log lost contact with the previous owner",
-            FailoverReason::GivenUp => "the previous owner released it, and no other node took it",
+        // The view is from before the fence, unless the outcome was unknown at first.
+        let before = view
+            .last_stream(shard)
+            .filter(|seen| seen.owned.is_some_and(|(epoch, _)| epoch == attempt.expect));
+        let before =
+            before.and_then(|seen| Some((data_node(seen.owned?.1.node), seen.silent, seen.lease?.as_duration())));
+        let reason = match (attempt.reason, before) {
+            (FailoverReason::OwnerSilent, Some((owner, silent, lease))) => format!(
+                "the log had not heard from {owner} for {} ms, and its lease is {} ms",
+                silent.as_millis(),
+                lease.as_millis()
+            ),
+            (FailoverReason::OwnerSilent, None) => {
+                "the log had not heard from the previous owner for longer than its lease".to_owned()
+            }
+            (FailoverReason::GivenUp, _) => "the previous owner released it, and no other node took it".to_owned(),
         };
         let to = data_node(attempt.to.node);
         let message = format!("{} failed over to {to} in epoch {epoch}: {reason}", view.path_of(shard));
