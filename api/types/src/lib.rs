@@ -14,6 +14,7 @@ mod owner;
 mod stream_id;
 mod tenant_spec;
 mod time;
+mod timeline;
 mod user;
 
 pub use cluster_mode::{ClusterMode, ParseClusterModeError};
@@ -28,4 +29,5 @@ pub use owner::{Incarnation, Owner};
 pub use stream_id::{ParseStreamIdError, StreamId};
 pub use tenant_spec::{TenantCode, TenantSpec};
 pub use time::{BootTime, Clock, WallTime};
+pub use timeline::Timeline;
 pub use user::User;

@@ -20,7 +20,7 @@ pub struct ModulePart {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Up {
-    #[prost(oneof = "up::Message", tags = "1, 2")]
+    #[prost(oneof = "up::Message", tags = "1, 2, 3")]
     pub message: ::core::option::Option<up::Message>,
 }
 /// Nested message and enum types in `Up`.
@@ -31,6 +31,9 @@ pub mod up {
         Hello(super::Hello),
         #[prost(message, tag = "2")]
         Report(super::Report),
+        /// Answer to a Recall: the Desired on the node's disk. Generation 0 if there is none.
+        #[prost(message, tag = "3")]
+        Stored(super::Desired),
     }
 }
 /// Description of the calling node. The caller's certificate must name the same node.
@@ -192,7 +195,7 @@ pub struct Refusal {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Down {
-    #[prost(oneof = "down::Message", tags = "1, 2")]
+    #[prost(oneof = "down::Message", tags = "1, 2, 3")]
     pub message: ::core::option::Option<down::Message>,
 }
 /// Nested message and enum types in `Down`.
@@ -203,8 +206,13 @@ pub mod down {
         Desired(super::Desired),
         #[prost(message, tag = "2")]
         Engines(super::Engines),
+        #[prost(message, tag = "3")]
+        Recall(super::Recall),
     }
 }
+/// Request for the Desired on the node's disk. A control plane that was recovered from a backup learns from it what is newer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recall {}
 /// Engine version and session state of every data node. Sent when a session begins and after every change; valid until the session ends.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Engines {
@@ -226,7 +234,7 @@ pub struct NodeEngine {
 /// Complete desired state of a node: all that it has to host. A node refuses an older generation than the one it has.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Desired {
-    /// Increases with every change of the desired state.
+    /// Increases with every change of the desired state. Each recovery of the control plane raises it to the next multiple of 10^12.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
     #[prost(message, repeated, tag = "2")]
@@ -424,6 +432,10 @@ pub struct SnapshotterReport {
     /// Memory for the data of shards, in bytes. A larger shard gets no snapshot. 0 if unknown.
     #[prost(uint64, tag = "7")]
     pub memory_bytes: u64,
+    /// Generation of the latest orders. While it is current, the active snapshotter gets its answer up to a second later, so that it learns of
+    /// a new shard when the data nodes do.
+    #[prost(uint64, tag = "8")]
+    pub generation: u64,
 }
 /// Contents of the object store for one stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -497,6 +509,21 @@ pub struct SnapshotterOrders {
     /// control plane may have been started with another copy of its database.
     #[prost(fixed64, tag = "5")]
     pub control_process: u64,
+    /// Generation of the desired states from which the orders follow. Orders of an earlier timeline than the latest are ignored.
+    #[prost(uint64, tag = "6")]
+    pub generation: u64,
+}
+/// Latest orders of the active snapshotter, as it keeps them in the object store.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredOrders {
+    /// Name of the object store.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// Certificate of the platform's authority, PEM. Distinguishes the orders from those of another platform whose store is mounted by mistake.
+    #[prost(string, tag = "2")]
+    pub authority: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub orders: ::core::option::Option<SnapshotterOrders>,
 }
 /// Desired snapshots and archive of one stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -76,8 +76,20 @@ impl World {
             }
             Write::AddRemoval(row) => self.removals.put(row.clone(), |row| row.stream),
             Write::DeleteRemoval(stream) => self.removals.delete(|row| row.stream == *stream),
+            Write::PutControlPlane(row, expect) => {
+                self.control_planes.put(revised!(row, expect), |row| row.name.clone())
+            }
+            Write::DeleteControlPlane(name, _) => self.control_planes.delete(|row| row.name == *name),
+            Write::BeginTimeline(timeline) => self.generation = self.generation.max(timeline.first_generation()),
+            Write::PutRecovery(recovery) => {
+                self.recovery = *recovery;
+                self.recalled.delete(|_| recovery.is_none());
+            }
+            Write::PutRecalled(_) if self.recovery.is_none() => {}
+            Write::PutRecalled(row) => self.recalled.put(row.clone(), |row| row.node),
             // Rows that are not part of the world.
             Write::ExpectGeneration(_)
+            | Write::ExpectLeader(_)
             | Write::AddPlugin(..)
             | Write::DeletePlugin(_)
             | Write::PutApiKey(..)

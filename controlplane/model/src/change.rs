@@ -1,12 +1,12 @@
 //! Changes: sets of rows that are written in one transaction.
 //! Guarantees that the whole change fails if another writer has changed one of the rows meanwhile.
 
-use tenure_types::WallTime;
+use tenure_types::{Timeline, WallTime};
 
 use crate::{
-    ApiKey, ApiKeyId, Attachment, AuditRow, Cluster, ClusterId, Event, FailoverAttempt, Gateway, Node, NodePolicy,
-    NodeReport, Operation, Plugin, PluginId, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId,
-    Snapshot, SnapshotFailure, Snapshotter, Tenant, TenantKey,
+    ApiKey, ApiKeyId, Attachment, AuditRow, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt, Gateway, Node,
+    NodePolicy, NodeReport, Operation, Plugin, PluginId, Recalled, Recovery, Remembered, Removal, Replica, Revision,
+    SavedStream, Shard, ShardId, Snapshot, SnapshotFailure, Snapshotter, Tenant, TenantKey,
 };
 
 /// Rows to write in one transaction.
@@ -32,6 +32,17 @@ pub enum Write {
     /// Fails unless the generation of the desired states is still this one. For decisions that are based on a [`World`](crate::World) that
     /// was read before.
     ExpectGeneration(u64),
+    /// Fails unless the control plane with this process holds the lease to reconcile.
+    ExpectLeader(u64),
+    /// Refused if the row leads, and another one does too.
+    PutControlPlane(ControlPlane, Expect),
+    DeleteControlPlane(String, Revision),
+    /// Raises the generation to the first of a timeline, and skips the numbers of tenants and streams that earlier ones may have used.
+    BeginTimeline(Timeline),
+    /// Begins or changes a recovery. `None` ends it, and deletes the recalled states.
+    PutRecovery(Option<Recovery>),
+    /// Replaces the state that the node has returned before. Ignored without a recovery.
+    PutRecalled(Recalled),
     /// Begins a new generation of the desired states, unless the tenant is new.
     PutTenant(Tenant, Expect),
     /// Deletes a tenant. Refused while the tenant has clusters or unfinished operations.
@@ -105,6 +116,26 @@ impl Change {
     pub fn changes_what_nodes_host(&self) -> bool {
         self.writes.iter().any(Write::changes_what_nodes_host)
     }
+
+    /// Returns whether the change needs a backup. Others consist of history, and of reports that their senders repeat.
+    pub fn needs_backup(&self) -> bool {
+        !self.writes.iter().all(|write| {
+            matches!(
+                write,
+                Write::ExpectLeader(_)
+                    | Write::PutControlPlane(..)
+                    | Write::DeleteControlPlane(..)
+                    | Write::RenewNode(..)
+                    | Write::PutReport(_)
+                    | Write::PutSnapshotter(_)
+                    | Write::PutSaved(..)
+                    | Write::PutSavedFailure(..)
+                    | Write::PutFailover(_)
+                    | Write::AddEvent(_)
+                    | Write::PutAudit(_)
+            )
+        })
+    }
 }
 
 impl From<Write> for Change {
@@ -153,6 +184,12 @@ impl Write {
             | Self::DeleteNode(..)
             | Self::PutGateway(_) => true,
             Self::ExpectGeneration(_)
+            | Self::ExpectLeader(_)
+            | Self::PutControlPlane(..)
+            | Self::DeleteControlPlane(..)
+            | Self::BeginTimeline(_)
+            | Self::PutRecovery(_)
+            | Self::PutRecalled(_)
             | Self::PutTenant(_, Expect::Absent)
             | Self::PutSlotsCrossed(..)
             | Self::DeleteTenant(..)

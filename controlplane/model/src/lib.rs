@@ -12,6 +12,7 @@ mod access;
 mod apply;
 mod change;
 mod cluster;
+mod control_plane;
 mod deleted;
 mod failover;
 mod gateway;
@@ -34,6 +35,7 @@ pub use change::{Change, Expect, Write};
 pub use cluster::{
     Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replaces, Replica, ReplicaState, Shard, SlotRange,
 };
+pub use control_plane::{ControlPlane, Recalled, Recovery};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
 pub use gateway::{Gateway, SharedPort, free_client_port};

@@ -7,8 +7,9 @@ use tenure_types::{ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId
 
 use crate::table::Index::{First, Second, Third};
 use crate::{
-    Attachment, Cluster, ClusterId, Gateway, Lock, Node, NodeReport, Operation, OperationId, PluginId, Removal,
-    Replica, ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
+    Attachment, Cluster, ClusterId, ControlPlane, Gateway, Lock, Node, NodeReport, Operation, OperationId, PluginId,
+    Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant,
+    TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -44,6 +45,12 @@ pub struct World {
     pub saved: Table<SavedStream>,
     /// Removals in progress, ordered by stream.
     pub removals: Table<Removal>,
+    /// Processes of the control plane, ordered by name.
+    pub control_planes: Table<ControlPlane>,
+    /// Recovery in progress.
+    pub recovery: Option<Recovery>,
+    /// Desired states that nodes have returned for the recovery, ordered by node.
+    pub recalled: Table<Recalled>,
 }
 
 impl World {

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,8 +86,8 @@ impl Authority {
     }
 
     /// Issues a certificate for the control plane: for its ports, and as a client of the log.
-    pub fn control_plane(&self, hosts: &BTreeSet<IpAddr>, now: WallTime) -> Result<Certificate, AuthorityError> {
-        let mut names: Vec<String> = hosts.iter().map(ToString::to_string).collect();
+    pub fn control_plane(&self, hosts: &BTreeSet<String>, now: WallTime) -> Result<Certificate, AuthorityError> {
+        let mut names = Vec::from_iter(hosts.iter().cloned());
         names.extend([CONTROL_NAME.to_owned(), "localhost".to_owned()]);
         let uses = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(names, &uses, now)

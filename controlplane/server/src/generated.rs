@@ -224,7 +224,7 @@ pub mod snapshotters_server {
         ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::SnapshotterOrders>, tonic::Status>;
     }
     /// Every snapshotter calls Exchange about once a second. The object store is the source of truth about snapshots, and the control plane
-    /// keeps a copy. While the control plane does not answer, the snapshotter continues with its latest orders.
+    /// keeps a copy. While the control plane does not answer, snapshotters continue with the latest orders, but remove nothing.
     #[derive(Debug)]
     pub struct SnapshottersServer<T> {
         inner: Arc<T>,

@@ -35,6 +35,7 @@ mod show;
 mod snapshots;
 #[cfg(test)]
 mod testing;
+mod timeline;
 mod view;
 mod workflow;
 
@@ -48,6 +49,7 @@ pub use rest::{Bounds, RestError, router, serve_rest};
 pub use run::{Parts, RunError, run};
 pub use service::{ParseTokenError, Token};
 pub use shared::Shared;
+pub use timeline::{TimelineError, begin_recovery, is_superseded};
 
 /// Returns an error and its causes in one line.
 fn error_chain(error: &dyn std::error::Error) -> String {

@@ -92,6 +92,8 @@ pub struct Metrics {
     snapshotters: IntGauge,
     snapshots_failing: IntGauge,
     moves: IntGauge,
+    leads: IntGauge,
+    behind: IntGauge,
     seen: Arc<Mutex<Option<View>>>,
 }
 
@@ -163,6 +165,14 @@ impl Metrics {
                 "Shards for which the snapshotter reports a failure.",
             )?,
             moves: IntGauge::new("tenure_control_moves", "Replicas that are moving to another node.")?,
+            leads: IntGauge::new(
+                "tenure_control_leads",
+                "Whether this control plane holds the lease to reconcile.",
+            )?,
+            behind: IntGauge::new(
+                "tenure_control_database_behind",
+                "Whether the database is an older copy, or is being recovered.",
+            )?,
             seen: Arc::default(),
         };
         metrics.create_series();
@@ -185,11 +195,13 @@ impl Metrics {
         self.set_gauges(&World::default(), 0, 0);
     }
 
-    fn collectors(&self) -> [Box<dyn Collector>; 13] {
+    fn collectors(&self) -> [Box<dyn Collector>; 15] {
         [
             Box::new(self.requests.clone()),
             Box::new(self.request_seconds.clone()),
             Box::new(self.sessions.clone()),
+            Box::new(self.leads.clone()),
+            Box::new(self.behind.clone()),
             Box::new(self.reconcile_seconds.clone()),
             Box::new(self.reconcile_failures.clone()),
             Box::new(self.failovers.clone()),
@@ -252,7 +264,9 @@ impl Metrics {
     }
 
     /// Updates the gauges after the world was read.
-    pub(crate) fn update_state(&self, view: &View) {
+    pub(crate) fn update_state(&self, view: &View, leads: bool) {
+        self.leads.set(leads.into());
+        self.behind.set(view.is_behind().into());
         let alive = view.nodes.iter().filter(|node| view.is_alive(node.id));
         self.set_gauges(view, alive.count(), responding(view, view.now).count());
         *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(view.clone());
@@ -327,7 +341,7 @@ mod tests {
         let metrics = Metrics::register(&registry).unwrap();
         metrics.record_request(None, &Method::GET, StatusCode::OK, Duration::ZERO);
         let (world, observed) = (crate::testing::world(), crate::testing::observed());
-        metrics.update_state(&View::of(&world, &observed, &crate::Options::default()));
+        metrics.update_state(&View::of(&world, &observed, &crate::Options::default()), true);
         let families = registry.gather();
         assert_eq!(
             families.len(),

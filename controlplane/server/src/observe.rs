@@ -8,29 +8,33 @@ use std::time::Duration;
 use futures::StreamExt;
 use tenure_control_model::{StreamSeen, World};
 use tenure_log::{DescribeAnswer, Log, LogMember, LogStatus};
-use tenure_types::{StreamId, WallTime};
+use tenure_types::{StreamId, Timeline, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::observed::{Observed, Unsaved};
 use crate::reconcile::fence_after;
+use crate::sessions::ReportBuffer;
 use crate::shared::Shared;
 
 /// Interval between rounds: a sixth of the shortest lease, so that silent owners are noticed as early as by the nodes.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between rounds while no operation runs and no owner can be fenced before the next round.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after the moment at which an owner may be fenced at which the log is asked again.
+const DUE_MARGIN: Duration = Duration::from_millis(2);
 /// Timeout of a round. Groups that have answered by then are used.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Age from which an answer is discarded.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Polls the log forever, and sends the result of each round to `sender`.
+/// Polls the log, and sends the result of each round to `sender`. Returns only if the timeline of the database was superseded.
 pub(crate) async fn observe(
     shared: Shared,
     mut world: watch::Receiver<Option<Arc<World>>>,
     sender: watch::Sender<Arc<Observed>>,
-) {
+    reports: Arc<ReportBuffer>,
+) -> Timeline {
     let mut streams = BTreeMap::new();
     let mut unsaved = BTreeMap::new();
     let mut log_members = Vec::new();
@@ -38,7 +42,20 @@ pub(crate) async fn observe(
         let newest = world.borrow_and_update().clone();
         let shards = newest.iter().flat_map(|world| &world.shards);
         let asked: Vec<_> = shards.map(|shard| shard.stream).collect();
-        let (answered, status) = tokio::join!(describe(&*shared.log, asked, || shared.now()), status(&*shared.log));
+        let timeline = newest.as_ref().map(|world| world.timeline());
+        let (answered, status, superseded) = tokio::join!(
+            describe(&*shared.log, asked, || shared.now()),
+            status(&*shared.log),
+            superseded(&*shared.log, timeline)
+        );
+        if let Some(timeline) = superseded {
+            return timeline;
+        }
+        let due_in = answered.iter().filter_map(due_in).min();
+        if answered.iter().any(is_suspect) {
+            // The choice of the next owner needs the positions of the replicas.
+            reports.flush();
+        }
         let is_idle = newest.as_ref().is_some_and(|world| is_idle(world, &answered));
         let changed = answered
             .iter()
@@ -62,7 +79,7 @@ pub(crate) async fn observe(
         if changed || !is_idle {
             shared.wake.notify_one();
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(due_in.map_or(INTERVAL, |due_in| INTERVAL.min(due_in + DUE_MARGIN))).await;
         if is_idle {
             // Ends early when the database is read again: there may be a new operation.
             let _ = timeout(IDLE_INTERVAL - INTERVAL, world.changed()).await;
@@ -91,6 +108,22 @@ async fn describe(log: &dyn Log, streams: Vec<StreamId>, now: impl Fn() -> WallT
     // Answers that arrived before the timeout count.
     let _ = timeout(ANSWER_TIMEOUT, all).await;
     answered
+}
+
+async fn superseded(log: &dyn Log, timeline: Option<Timeline>) -> Option<Timeline> {
+    let answer = timeout(ANSWER_TIMEOUT, crate::timeline::is_superseded(log, timeline?)).await;
+    timeline.filter(|_| answer == Ok(Some(true)))
+}
+
+/// Returns the time until the owner may be fenced if it stays silent. `None` if that time has come.
+fn due_in(seen: &StreamSeen) -> Option<Duration> {
+    fence_after(seen.lease?).checked_sub(seen.silent)
+}
+
+/// Whether the owner has missed several renewals, and a failover is near.
+fn is_suspect(seen: &StreamSeen) -> bool {
+    let lease = seen.lease.map(tenure_types::LeaseLength::as_duration);
+    lease.is_some_and(|lease| (lease / 2..lease * 2).contains(&seen.silent))
 }
 
 async fn status(log: &dyn Log) -> Option<LogStatus> {

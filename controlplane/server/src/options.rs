@@ -8,6 +8,10 @@ use crate::clients::Clients;
 /// Configuration of a control plane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
+    /// Name of this control plane, unique among those on its database. Default `control`. Since 0.1.
+    pub name: String,
+    /// Name or IP address of its machine, for Prometheus. Default `localhost`. Since 0.1.
+    pub host: String,
     /// Time without a report after which a data node counts as lost. Default 3 s: nodes report once a second. Since 0.1.
     pub node_lease: Duration,
     /// Time after which a replica on a lost node is replaced if its shard has other live replicas. Default 5 min: a
@@ -31,6 +35,8 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
+            name: "control".to_owned(),
+            host: "localhost".to_owned(),
             node_lease: Duration::from_secs(3),
             replace_after: Duration::from_secs(300),
             rescue_after: Duration::from_secs(10),

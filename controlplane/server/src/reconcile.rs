@@ -1,13 +1,13 @@
 //! Reconcilers, one file each: compare the desired with the reported state and plan changes.
-//! Each pass starts from the whole state and takes no other input. A reconciler may run twice, or next to that of another
-//! control plane: each write expects the revision that was read, and epochs are won in the log. While the database or the log
-//! does not answer, only reconciliation stops.
+//! Each pass starts from the whole state and takes no other input. Of several control planes, only the one with the `lease` reconciles;
+//! the others just read. A reconciler may run twice: each write expects the revision that was read, and epochs are won in the log. While
+//! the database or the log does not answer, only reconciliation stops.
 //!
 //! ```text
 //!   cleanup   epochs   gateway   moves   slots_crossed   snapshots                  pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
 //!   replace   snapshots   upgrades   the driver of operations                       with state between passes
-//!   failover   forget                                                               with requests to the log or the database
+//!   failover   forget   recovery                                                    with requests to the log or the database
 //! ```
 
 mod certificates;
@@ -18,9 +18,11 @@ mod failover;
 mod forget;
 mod gateway;
 mod generation;
+mod lease;
 mod log_nodes;
 mod presence;
 mod quarantine;
+mod recovery;
 mod replace;
 mod slots_crossed;
 mod snapshots;
@@ -38,6 +40,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
+pub(crate) use self::lease::resign;
 use crate::authority::Authority;
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
@@ -50,6 +53,8 @@ use crate::workflow::Driver;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum pause between two passes.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// Interval between checks for changes by other control planes, which can't wake this one.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a pass that failed because of the database.
 const PAUSE_WITHOUT_DATABASE: Duration = Duration::from_secs(1);
 
@@ -62,6 +67,14 @@ pub(crate) struct Reconcilers {
     /// Receives the engines of all nodes, for the sessions of data nodes.
     engines: watch::Sender<Option<Engines>>,
     presence: presence::Presence,
+    lease: lease::Lease,
+    /// `None` while another control plane leads.
+    leading: Option<Leading>,
+}
+
+/// State of the reconcilers that run only under the lease. Begins anew with each lease, as after a restart.
+struct Leading {
+    recovery: recovery::Recovering,
     log_nodes: log_nodes::LogNodes,
     generation: generation::Generation,
     quarantine: quarantine::Quarantine,
@@ -84,22 +97,13 @@ impl Reconcilers {
         engines: watch::Sender<Option<Engines>>,
     ) -> Self {
         Self {
-            driver: Driver::new(WORKFLOWS, Arc::clone(&shared.log), Arc::clone(&shared.wake)),
             shared,
             certificates: certificates::Certificates::new(authority),
             world,
             engines,
             presence: presence::Presence::default(),
-            log_nodes: log_nodes::LogNodes::default(),
-            generation: generation::Generation::default(),
-            quarantine: quarantine::Quarantine::default(),
-            expiry: expiry::Expiry::default(),
-            replace: replace::Replace::default(),
-            snapshots: snapshots::Snapshots::default(),
-            upgrades: upgrades::Upgrades::default(),
-            failover: failover::Failover::default(),
-            forget: forget::Forget::default(),
-            unwritten: Vec::new(),
+            lease: lease::Lease::default(),
+            leading: None,
         }
     }
 
@@ -107,6 +111,7 @@ impl Reconcilers {
     pub(crate) async fn run(mut self) {
         let mut is_failing = false;
         loop {
+            let reloads = self.shared.store.reloads();
             let pause = match self.pass().await {
                 Ok(()) => {
                     if is_failing {
@@ -130,6 +135,25 @@ impl Reconcilers {
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = self.shared.wake.notified(), if !is_failing => {}
+                () = self.changed_by_others(reloads), if !is_failing => {}
+            }
+        }
+    }
+
+    /// Resolves when the store has read changes of another control plane, after it had done so this many times.
+    async fn changed_by_others(&self, reloads: u64) {
+        if self
+            .world
+            .borrow()
+            .as_ref()
+            .is_none_or(|world| world.control_planes.len() < 2)
+        {
+            return std::future::pending().await;
+        }
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if self.shared.store.world().await.is_err() || self.shared.store.reloads() != reloads {
+                return;
             }
         }
     }
@@ -146,26 +170,65 @@ impl Reconcilers {
     async fn try_pass(&mut self) -> Result<(), StoreError> {
         let shared = self.shared.clone();
         let (metrics, clock) = (&shared.metrics, &shared.clock);
-        let read = shared.view(Duration::ZERO);
+        let read = async {
+            self.lease.hold(&shared).await?;
+            shared.view(Duration::ZERO).await
+        };
         let mut view = metrics.time_reconciler(Reconciler::Read, clock, read).await?;
         view.silences = self.presence.silences(&view.nodes, view.boot);
         view.watching_for = self.presence.watching_for(view.boot);
         self.world.send_replace(Some(Arc::new(view.world.clone())));
-        metrics.update_state(&view);
+        let leads = view.leader().is_some_and(|leader| leader.process == shared.process);
+        metrics.update_state(&view, leads);
         let engines = Some(upgrades::engines(&view));
         self.engines
             .send_if_modified(|sent| std::mem::replace(sent, engines.clone()) != engines);
-        metrics
-            .time_reconciler(Reconciler::Plan, clock, self.plan(&shared, &view))
-            .await?;
-        let failover = self.failover.act(&shared, &view);
+        if leads != self.leading.is_some() {
+            info!(leads, "the lease to reconcile has changed hands");
+            self.leading = leads.then(|| Leading::new(&shared));
+        }
+        let Some(leading) = &mut self.leading else {
+            self.presence.forget_states();
+            return Ok(());
+        };
+        // First, because the replicas wait only a sixth of a lease for it.
+        let failover = leading.failover.act(&shared, &view);
         metrics.time_reconciler(Reconciler::Failover, clock, failover).await?;
-        let forget = self.forget.act(&shared);
+        let mut changes = self.certificates.plan(&view).into_iter().collect::<Vec<_>>();
+        changes.extend(self.presence.plan(&view));
+        let plan = leading.plan(&shared, &view, changes, &mut self.lease);
+        metrics.time_reconciler(Reconciler::Plan, clock, plan).await?;
+        let forget = leading.forget.act(&shared);
         metrics.time_reconciler(Reconciler::Forget, clock, forget).await
     }
+}
 
-    /// Runs the reconcilers that only plan, and applies their changes.
-    async fn plan(&mut self, shared: &Shared, view: &View) -> Result<(), StoreError> {
+impl Leading {
+    fn new(shared: &Shared) -> Self {
+        Self {
+            driver: Driver::new(WORKFLOWS, Arc::clone(&shared.log), Arc::clone(&shared.wake)),
+            recovery: recovery::Recovering::default(),
+            log_nodes: log_nodes::LogNodes::default(),
+            generation: generation::Generation::default(),
+            quarantine: quarantine::Quarantine::default(),
+            expiry: expiry::Expiry::default(),
+            replace: replace::Replace::default(),
+            snapshots: snapshots::Snapshots::default(),
+            upgrades: upgrades::Upgrades::default(),
+            failover: failover::Failover::default(),
+            forget: forget::Forget::default(),
+            unwritten: Vec::new(),
+        }
+    }
+
+    /// Runs the reconcilers that only plan, and applies their changes after `planned`.
+    async fn plan(
+        &mut self,
+        shared: &Shared,
+        view: &View,
+        planned: Vec<Change>,
+        lease: &mut lease::Lease,
+    ) -> Result<(), StoreError> {
         let plans: [fn(&View) -> Vec<Change>; 6] = [
             epochs::plan,
             crate::moves::plan,
@@ -175,9 +238,8 @@ impl Reconcilers {
             slots_crossed::plan,
         ];
         let mut changes = std::mem::take(&mut self.unwritten);
-        changes.extend(self.certificates.plan(view));
+        changes.extend(planned);
         changes.extend(plans.iter().flat_map(|plan| plan(view)));
-        changes.extend(self.presence.plan(view));
         changes.extend(self.log_nodes.plan(view));
         changes.extend(self.generation.plan(view));
         changes.extend(self.quarantine.plan(view));
@@ -195,7 +257,14 @@ impl Reconcilers {
         let is_done = changes.is_empty();
         let mut changes = changes.into_iter();
         while let Some(change) = changes.next() {
-            if let Err(error) = apply(shared, change.clone()).await {
+            let applied = async {
+                // Thousands of changes take longer than the lease.
+                if lease.is_due(shared.clock.boot()) {
+                    lease.hold(shared).await?;
+                }
+                apply(shared, change.clone()).await
+            };
+            if let Err(error) = applied.await {
                 let rest = std::iter::once(change).chain(changes);
                 self.unwritten = rest.filter(is_only_events).collect();
                 return Err(error);
@@ -205,7 +274,7 @@ impl Reconcilers {
             // The next steps depend on the state after these changes.
             shared.wake.notify_one();
         }
-        Ok(())
+        self.recovery.act(shared, view).await
     }
 }
 
@@ -215,8 +284,13 @@ fn is_only_events(change: &Change) -> bool {
     writes.all(|write| matches!(write, Write::AddEvent(_)))
 }
 
-/// Applies a change. Returns `false` after a conflict with a concurrent change: the next pass plans again.
+/// Applies a change if this process still holds the lease.
 async fn apply(shared: &Shared, change: Change) -> Result<bool, StoreError> {
+    write(shared, change.with(Write::ExpectLeader(shared.process))).await
+}
+
+/// Applies a change. Returns `false` after a conflict with a concurrent change: the next pass plans again.
+async fn write(shared: &Shared, change: Change) -> Result<bool, StoreError> {
     match shared.store.apply(change).await {
         Ok(_) => Ok(true),
         Err(error @ (StoreError::Conflict { .. } | StoreError::InUse { .. })) => {

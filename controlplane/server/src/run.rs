@@ -16,7 +16,7 @@ use tenure_control_model::Certificate;
 use tenure_control_store::Store;
 use tenure_lobby::{Lobby, Seated};
 use tenure_log::Log;
-use tenure_types::Clock;
+use tenure_types::{Clock, Timeline};
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -31,7 +31,7 @@ use crate::observe::observe;
 use crate::observed::Observed;
 use crate::options::Options;
 use crate::plugin_check::PluginCheck;
-use crate::reconcile::Reconcilers;
+use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
 use crate::shared::Shared;
@@ -43,6 +43,9 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// Timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout for releasing the lease to reconcile at a stop.
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of connections of nodes that have not shown a certificate yet.
 const HANDSHAKES_MAX: usize = 1024;
@@ -92,6 +95,9 @@ pub enum RunError {
     /// Metrics that are already in the registry, such as those of a second control plane.
     #[error("the metrics of the control plane cannot be registered")]
     Metrics(#[from] prometheus::Error),
+    /// Another control plane was recovered from a backup, and has replaced this database.
+    #[error("this database has timeline {0}, but the control plane was recovered since, and has a later one")]
+    Superseded(Timeline),
     /// Panic of a background task.
     #[error("a task of the control plane panicked")]
     Defect(#[source] tokio::task::JoinError),
@@ -103,6 +109,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let (engines_sender, engines) = watch::channel(None);
     let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
     let shared = Shared {
+        process: rand::random(),
         store: parts.store,
         log: parts.log,
         clock: parts.clock,
@@ -131,10 +138,11 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     };
     let sessions = serve_sessions(sessions, parts.sessions, &parts.certificate, &parts.authority)?;
     tasks.spawn(async move { sessions.await.map_err(RunError::Sessions) });
-    tasks.spawn(forever(observe(shared.clone(), world.clone(), observed_sender)));
+    let observing = observe(shared.clone(), world.clone(), observed_sender, Arc::clone(&buffer));
+    tasks.spawn(async move { Err(RunError::Superseded(observing.await)) });
     tasks.spawn(forever(store_reports(shared.clone(), world, buffer)));
     tasks.spawn(forever(
-        Reconcilers::new(shared, parts.authority, world_sender, engines_sender).run(),
+        Reconcilers::new(shared.clone(), parts.authority, world_sender, engines_sender).run(),
     ));
     let mut rest = std::pin::pin!(rest);
     tokio::select! {
@@ -146,6 +154,8 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     // `serve_rest` ends in bounded time by itself. Sessions end with this process, and nodes continue without them.
     let ended = rest.await;
     tasks.shutdown().await;
+    // If that fails, the lease expires.
+    let _ = tokio::time::timeout(RESIGN_TIMEOUT, resign(&shared)).await;
     ended
 }
 
@@ -177,7 +187,6 @@ fn serve_sessions(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE));
     let exchanges = Exchanges {
-        process: rand::random(),
         shared: sessions.shared.clone(),
         world: sessions.world.clone(),
     };

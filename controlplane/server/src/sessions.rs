@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use prost::Message;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Revision, World, Write};
+use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Recalled, Revision, World, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{NodeId, WallTime};
+use tenure_types::{NodeId, Timeline, WallTime};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -177,7 +177,11 @@ impl Sessions {
         if let Some(port) = self.shared.options.clients.first_of(&node.ports, &world) {
             return Err(NotRegistered::PortForClients { port });
         }
-        let mut others = world.nodes.iter().filter(|other| other.id != node.id);
+        // During a recovery, the other one may be a node that this one has replaced since the backup.
+        let mut others = world
+            .nodes
+            .iter()
+            .filter(|other| other.id != node.id && world.recovery.is_none());
         if let Some(other) = others.find(|other| share_a_port(other, &node)) {
             return Err(NotRegistered::PortsTaken {
                 by: other.id,
@@ -212,12 +216,23 @@ impl Sessions {
         loop {
             tokio::select! {
                 () = entry.superseded() => {
-                    info!(%node, "a newer session replaced this one");
+                    info!(%node, "a newer session replaced this one, or its reports cannot be stored");
                     return;
                 }
                 message = ups.message() => match message {
                     Ok(Some(wire::Up { message: Some(up::Message::Report(report)) })) => {
+                        let timeline = Timeline::of(report.generation);
                         self.receive(&entry, &mut sent, report);
+                        if world.borrow().as_ref().is_some_and(|world| world.timeline() < timeline) {
+                            warn!(%node, %timeline, "the node knows a later timeline, and has to find its control plane");
+                            return;
+                        }
+                    }
+                    Ok(Some(wire::Up { message: Some(up::Message::Stored(desired)) })) => {
+                        if let Err(error) = self.recall(node, &desired).await {
+                            warn!(%node, error = crate::error_chain(&error), "a node's state could not be stored");
+                            return;
+                        }
                     }
                     Ok(Some(_)) => warn!(%node, "an unexpected message in a session was ignored"),
                     Ok(None) => {
@@ -239,11 +254,8 @@ impl Sessions {
                         info!(%node, "the node was removed, and has to register again");
                         return;
                     }
-                    if let Some(desired) = newest.and_then(|newest| sent.update(&newest, node)) {
-                        info!(%node, generation = desired.generation, "sent a node its new desired state");
-                        if !send(&downs, down::Message::Desired(desired)).await {
-                            return;
-                        }
+                    if let Some(next) = newest.and_then(|newest| sent.next(&newest, node)) && !send(&downs, next).await {
+                        return;
                     }
                 }
                 changed = engines.changed() => {
@@ -257,6 +269,16 @@ impl Sessions {
                 }
             }
         }
+    }
+
+    async fn recall(&self, node: NodeId, desired: &wire::Desired) -> Result<(), StoreError> {
+        let desired = desired.encode_to_vec().into();
+        self.shared
+            .store
+            .apply(Write::PutRecalled(Recalled { node, desired }).into())
+            .await?;
+        self.shared.wake.notify_one();
+        Ok(())
     }
 
     fn receive(&self, entry: &SessionEntry, sent: &mut SentState, report: wire::Report) {
@@ -283,9 +305,22 @@ struct SentState {
     newest: Option<(u64, [u8; 32])>,
     /// Newest generation for which `newest` is still the desired state.
     valid_until: u64,
+    /// Whether the node was asked for the state that it has stored.
+    has_recalled: bool,
 }
 
 impl SentState {
+    /// Returns the next message. During a recovery that is never a desired state: it might lack what the node hosts.
+    fn next(&mut self, world: &World, node: NodeId) -> Option<down::Message> {
+        if world.recovery.is_some() {
+            let is_first = !std::mem::replace(&mut self.has_recalled, true);
+            return is_first.then_some(down::Message::Recall(wire::Recall {}));
+        }
+        let desired = self.update(world, node)?;
+        info!(%node, generation = desired.generation, "sent a node its new desired state");
+        Some(down::Message::Desired(desired))
+    }
+
     /// Returns the desired state if it differs from the one that was sent, and always the first time.
     fn update(&mut self, world: &World, node: NodeId) -> Option<wire::Desired> {
         if self.newest.is_some() && world.generation == self.valid_until {

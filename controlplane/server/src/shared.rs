@@ -20,6 +20,8 @@ use crate::view::View;
 /// Dependencies that all parts of the control plane share. Clones refer to the same instances.
 #[derive(Clone)]
 pub struct Shared {
+    /// Random number that identifies this start of the process.
+    pub process: u64,
     /// Database with the desired and the reported state.
     pub store: Arc<dyn Store>,
     /// Log, which owns the epochs.

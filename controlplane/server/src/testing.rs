@@ -134,6 +134,9 @@ pub(crate) fn world() -> World {
         object_store: Some("one".to_owned()),
         saved: vec![saved(1, 10), saved(2, 10)].into(),
         removals: Default::default(),
+        control_planes: Vec::new().into(),
+        recalled: Vec::new().into(),
+        recovery: None,
     }
 }
 

@@ -75,6 +75,13 @@ impl View {
         !self.is_alive(node) && self.silence_of(node) > self.options.node_lease
     }
 
+    /// Whether there are nodes, and none has been alive since this process began to watch. Only they can tell that the database is an older
+    /// copy, and only until its generation has overtaken theirs.
+    pub(crate) fn awaits_first_node(&self) -> bool {
+        let within = self.watching_for.saturating_add(self.options.node_lease);
+        !self.nodes.is_empty() && self.nodes.iter().all(|node| since(node.seen_at, self.now) > within)
+    }
+
     /// Whether the node is alive, and accepts new replicas.
     pub(crate) fn is_open(&self, node: NodeId) -> bool {
         self.is_alive(node) && self.node(node).is_some_and(|node| node.policy == NodePolicy::Active)

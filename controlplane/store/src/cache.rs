@@ -1,33 +1,34 @@
 //! Copy of the world in memory.
-//! Guarantees that a reader sees every change that was committed before it asked. The database counts its changes; a reader compares this
-//! version with that of the copy, which is one statement. Changes of this process are applied to the copy. After any other change, or
-//! after a commit with an unknown outcome, the versions differ, and the world is read again.
+//! Guarantees that a reader sees every change that was committed before it asked. The database has a version for each table; a reader
+//! compares these versions with those of the copy, which is one statement. Changes of this process are applied to the copy. After any
+//! other change, or after a commit with an unknown outcome, some versions differ, and those tables are read again.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::lock;
 use tenure_control_model::{Change, World};
 
-/// Copy of the world, with the version of the database that it shows.
+use crate::counters::Versions;
+
+/// Copy of the world, with the versions of the tables that it shows.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    copy: Mutex<Option<(u64, World)>>,
+    copy: Mutex<(Versions, World)>,
     updating: lock::Mutex<()>,
 }
 
-/// Exclusive right to update the copy. A writer holds it during its commit, so that a reader who sees the new version waits for the copy
-/// and does not read the whole world.
+/// Exclusive right to update the copy. A writer holds it during its commit, so that a reader who sees the new versions waits for the copy
+/// and does not read the tables.
 pub(crate) struct Updating<'a> {
     cache: &'a Cache,
     _guard: lock::MutexGuard<'a, ()>,
 }
 
 impl Cache {
-    /// Returns the copy if it has this version.
-    pub(crate) fn get(&self, version: u64) -> Option<World> {
-        let copy = self.copy();
-        let current = copy.as_ref().filter(|(known, _)| *known == version);
-        current.map(|(_, world)| world.clone())
+    /// Returns the copy if it has these versions.
+    pub(crate) fn get(&self, versions: &Versions) -> Option<World> {
+        let (known, world) = &*self.copy();
+        (known == versions).then(|| world.clone())
     }
 
     /// Waits for the right to update the copy.
@@ -36,22 +37,27 @@ impl Cache {
         Updating { cache: self, _guard }
     }
 
-    fn copy(&self) -> MutexGuard<'_, Option<(u64, World)>> {
+    fn copy(&self) -> MutexGuard<'_, (Versions, World)> {
         self.copy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Updating<'_> {
-    /// Replaces the copy.
-    pub(crate) fn set(&self, version: u64, world: World) {
-        *self.cache.copy() = Some((version, world));
+    /// Returns the copy, however old it is.
+    pub(crate) fn last(&self) -> (Versions, World) {
+        self.cache.copy().clone()
     }
 
-    /// Applies the change that has led from one version to another, unless the copy has missed another one.
-    pub(crate) fn apply(&self, before: u64, change: &Change, after: u64) {
-        // Taken out, so that tables without readers are changed in place, and a panic leaves no half of a change.
-        let copy = self.cache.copy().take();
-        if let Some((_, mut world)) = copy.filter(|(known, _)| *known == before) {
+    /// Replaces the copy.
+    pub(crate) fn set(&self, versions: Versions, world: World) {
+        *self.cache.copy() = (versions, world);
+    }
+
+    /// Applies the change that has led from some versions to others, unless the copy has missed another one.
+    pub(crate) fn apply(&self, before: &Versions, change: &Change, after: Versions) {
+        if self.cache.copy().0 == *before {
+            // Taken out, so that tables without readers are changed in place, and a panic leaves no half of a change.
+            let (_, mut world) = std::mem::take(&mut *self.cache.copy());
             world.apply(change);
             self.set(after, world);
         }

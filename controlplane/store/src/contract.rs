@@ -11,6 +11,7 @@ use crate::Store;
 
 pub mod change;
 pub mod constraint;
+pub mod control_plane;
 pub mod forget;
 pub mod key;
 pub mod list;
@@ -53,6 +54,9 @@ macro_rules! store_contract {
             constraint::deleting_a_tenant_deletes_its_api_keys,
             constraint::names_numbers_streams_and_ports_are_unique,
             constraint::a_lock_has_one_unfinished_operation_at_a_time,
+            control_plane::one_control_plane_leads_and_only_its_changes_are_applied,
+            control_plane::recalled_states_last_as_long_as_the_recovery,
+            control_plane::a_timeline_begins_above_all_numbers_of_earlier_ones,
             forget::forget_deletes_a_limited_number_of_rows,
             forget::forget_deletes_only_old_and_finished_rows,
             list::a_list_of_one_tenant_has_no_rows_of_others,
@@ -112,6 +116,7 @@ mod tests {
         let areas = [
             ("change", include_str!("contract/change.rs")),
             ("constraint", include_str!("contract/constraint.rs")),
+            ("control_plane", include_str!("contract/control_plane.rs")),
             ("forget", include_str!("contract/forget.rs")),
             ("key", include_str!("contract/key.rs")),
             ("list", include_str!("contract/list.rs")),

@@ -1,10 +1,21 @@
-//! Counters: the generation of the desired states, the version of the database, and the next numbers of tenants and streams.
+//! Counters: the generation of the desired states, the versions of the tables, and the next numbers of tenants and streams.
 
-use crate::sql::{Transaction, read_one, values};
+use std::collections::BTreeMap;
+
+use tenure_types::Timeline;
+
+use crate::sql::{Transaction, read, read_one, values};
 use crate::{Counter, StoreError};
 
 const GENERATION: &str = "generation";
-const VERSION: &str = "version";
+const TENANT: &str = "tenant";
+const STREAM: &str = "stream";
+
+/// Numbers of tenants and of streams that each timeline skips. More than a platform uses between a backup and its recovery.
+const NUMBERS_OF_TIMELINE: u64 = 1_000_000;
+
+/// Generation, and the version of each table of the world, by its name.
+pub(crate) type Versions = BTreeMap<String, u64>;
 
 const ADD: &str = "
 UPDATE counters
@@ -22,14 +33,22 @@ SELECT value
 FROM counters
 WHERE name = $1";
 
+const VERSIONS: &str = "
+SELECT name, value
+FROM counters
+WHERE name NOT IN ($1, $2)";
+
 /// Returns the current generation of the desired states.
 pub(crate) async fn generation(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
     get(sql, GENERATION).await
 }
 
-/// Returns the version of the database, which grows with every change of the world.
-pub(crate) async fn version(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
-    get(sql, VERSION).await
+/// Returns the versions, of which one changes with every change of the world.
+pub(crate) async fn versions(sql: &mut dyn Transaction) -> Result<Versions, StoreError> {
+    let rows = sql.rows(VERSIONS, values![TENANT, STREAM]).await?;
+    Ok(read(&rows, |row| Ok((row.get("name")?, row.get("value")?)))?
+        .into_iter()
+        .collect())
 }
 
 /// Fails unless this is the current generation. Within a change, that is the generation before it, since the next one begins after all rows
@@ -47,19 +66,24 @@ pub(crate) async fn next_generation(sql: &mut dyn Transaction) -> Result<u64, St
     add(sql, GENERATION, 1).await
 }
 
-/// Raises the generation above this one. Does nothing if it is higher already.
-pub(crate) async fn outgrow(sql: &mut dyn Transaction, generation: u64) -> Result<(), StoreError> {
-    let next = generation.saturating_add(1);
-    sql.change(RAISE, values![GENERATION, next]).await?;
-    // The only change of the world that has no trigger.
-    add(sql, VERSION, 1).await.map(drop)
+/// Raises all counters above the values that earlier timelines may have reached.
+pub(crate) async fn begin_timeline(sql: &mut dyn Transaction, timeline: Timeline) -> Result<(), StoreError> {
+    sql.change(RAISE, values![GENERATION, timeline.first_generation()])
+        .await?;
+    for name in [TENANT, STREAM] {
+        add(sql, name, NUMBERS_OF_TIMELINE).await?;
+        // The copy may be older than timelines that were begun from it before.
+        sql.change(RAISE, values![name, NUMBERS_OF_TIMELINE * u64::from(timeline.get())])
+            .await?;
+    }
+    Ok(())
 }
 
 /// Allocates `count` consecutive numbers and returns the first.
 pub(crate) async fn allocate(sql: &mut dyn Transaction, counter: Counter, count: u32) -> Result<u64, StoreError> {
     let name = match counter {
-        Counter::Tenant => "tenant",
-        Counter::Stream => "stream",
+        Counter::Tenant => TENANT,
+        Counter::Stream => STREAM,
     };
     let next = add(sql, name, u64::from(count)).await?;
     Ok(next.saturating_sub(u64::from(count)))

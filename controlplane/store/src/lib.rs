@@ -11,14 +11,18 @@ mod clusters;
 mod column;
 #[cfg(feature = "contract")]
 pub mod contract;
+mod control_planes;
 mod counters;
 mod events;
 mod failovers;
 mod gateway;
 mod nodes;
 mod object_store;
+mod open;
 mod operations;
 mod plugins;
+mod postgres;
+mod recovery;
 mod remembered;
 mod removals;
 mod replicas;
@@ -30,6 +34,8 @@ mod sql;
 mod sqlite;
 mod store;
 mod tenants;
+#[cfg(feature = "contract")]
+pub mod testing;
 
 use async_trait::async_trait;
 use tenure_control_model::{
@@ -39,7 +45,9 @@ use tenure_control_model::{
 };
 use tenure_types::WallTime;
 
-pub use sqlite::{OpenError, SqliteStore};
+pub use open::OpenError;
+pub use postgres::PostgresStore;
+pub use sqlite::SqliteStore;
 
 /// Maximum number of rows per table that one call of [`Store::forget`] deletes.
 const FORGET_ROWS_MAX: u32 = 1000;
@@ -53,9 +61,12 @@ pub trait Store: Send + Sync {
     /// Allocates `count` consecutive numbers, which are never allocated again, and returns the first.
     async fn allocate(&self, counter: Counter, count: u32) -> Result<u64, StoreError>;
 
-    /// Returns the world with all changes that were applied before the call, by any process. Takes constant time unless another process has
-    /// changed the database.
+    /// Returns the world with all changes that were applied before the call, by any process. Takes constant time, plus that
+    /// for reading the tables that another process has changed.
     async fn world(&self) -> Result<World, StoreError>;
+
+    /// Returns how often [`world`](Self::world) has found changes that it had to read, such as those of another process.
+    fn reloads(&self) -> u64;
 
     /// Reads the whole world from the database, without the copy in memory.
     async fn read_world(&self) -> Result<World, StoreError>;
@@ -115,7 +126,7 @@ pub trait Store: Send + Sync {
     async fn audit_log(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<AuditRow>, StoreError>;
 
     /// Deletes old data: expired responses, and finished operations, events, failover attempts, audit rows, silent snapshotters and
-    /// ended API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.
+    /// control planes, and ended API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.
     async fn forget(&self, now: WallTime, before: WallTime) -> Result<(), StoreError>;
 }
 

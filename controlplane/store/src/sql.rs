@@ -1,7 +1,6 @@
 //! SQL statements, their parameters and their rows, independent of the database.
-//! The file of each table contains its SQL once, in a form that both SQLite and PostgreSQL accept. An engine (`sqlite`) provides
-//! connections, binds the parameters, classifies errors and begins transactions. Another database needs only one more file like
-//! `sqlite.rs`.
+//! The file of each table contains its SQL once, in a form that both SQLite and PostgreSQL accept. An engine (`sqlite`, `postgres`)
+//! provides connections, binds the parameters, classifies errors and begins transactions.
 //!
 //! Rejected alternatives: functions that are generic over `sqlx::Executor`, whose bounds are longer than the functions, and a macro that
 //! expands each file once per engine, whose compiler errors are unreadable.
@@ -12,6 +11,7 @@
 use std::error::Error;
 
 use async_trait::async_trait;
+use sqlx::error::ErrorKind;
 
 use crate::StoreError;
 use crate::column::Column;
@@ -112,6 +112,18 @@ impl SqlError {
     }
 }
 
+impl From<sqlx::Error> for SqlError {
+    fn from(error: sqlx::Error) -> Self {
+        let kind = error.as_database_error().map(sqlx::error::DatabaseError::kind);
+        let error = Box::new(error);
+        match kind {
+            Some(ErrorKind::UniqueViolation) => Self::NotUnique(error),
+            Some(ErrorKind::ForeignKeyViolation) => Self::ForeignKey(error),
+            _ => Self::Failed(error),
+        }
+    }
+}
+
 impl From<SqlError> for StoreError {
     fn from(error: SqlError) -> Self {
         Self::Unavailable {
@@ -119,6 +131,40 @@ impl From<SqlError> for StoreError {
         }
     }
 }
+
+/// Implements [`Fields`] for the rows of an engine, and `query`, which binds the parameters of a statement.
+macro_rules! conversions {
+    ($database:ty, $row:ty) => {
+        impl $crate::sql::Fields for $row {
+            fn field(&self, column: &str, kind: $crate::sql::Kind) -> Result<Value, SqlError> {
+                use sqlx::Row as _;
+                use $crate::sql::Kind;
+                Ok(match kind {
+                    Kind::Text => Value::Text(self.try_get(column)?),
+                    Kind::Number => Value::Number(self.try_get(column)?),
+                    Kind::Flag => Value::Flag(self.try_get(column)?),
+                    Kind::Bytes => Value::Bytes(self.try_get(column)?),
+                })
+            }
+        }
+
+        fn query(
+            sql: impl sqlx::SqlSafeStr,
+            values: Vec<Value>,
+        ) -> sqlx::query::Query<'static, $database, <$database as sqlx::Database>::Arguments> {
+            values
+                .into_iter()
+                .fold(sqlx::query(sql), |query, value| match value {
+                    // PostgreSQL refuses NUL in text. It can occur in what a caller looks for, and in messages; JSON escapes it.
+                    Value::Text(text) => query.bind(text.map(|text| text.replace('\0', "\u{fffd}"))),
+                    Value::Number(number) => query.bind(number),
+                    Value::Flag(flag) => query.bind(flag),
+                    Value::Bytes(bytes) => query.bind(bytes),
+                })
+        }
+    };
+}
+pub(crate) use conversions;
 
 /// Creates the parameters of a statement, in the order of their numbers.
 macro_rules! values {

@@ -9,23 +9,17 @@
 use std::fs::{OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use sqlx::error::ErrorKind;
-use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
-use sqlx::query::Query;
-use sqlx::sqlite::{
-    Sqlite, SqliteArguments, SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteRow,
-    SqliteSynchronous,
-};
-use sqlx::{AssertSqlSafe, Row as _, SqlSafeStr};
+use sqlx::AssertSqlSafe;
+use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous};
 
-use crate::cache::Cache;
-use crate::sql::{Engine, Fields, Kind, Row, SqlError, Transaction, Value};
+use crate::StoreError;
+use crate::open::{Migrations, OpenError, migrator};
+use crate::sql::{Engine, Row, SqlError, Transaction, Value, conversions};
 use crate::store::{SqlStore, WORLD_TABLES};
-use crate::{StoreError, counters};
 
 /// Store of the control plane in an SQLite file.
 pub type SqliteStore = SqlStore<SqliteEngine>;
@@ -34,7 +28,7 @@ pub type SqliteStore = SqlStore<SqliteEngine>;
 #[derive(Debug)]
 pub struct SqliteEngine {
     writer: SqlitePool,
-    readers: SqlitePool,
+    pub(crate) readers: SqlitePool,
 }
 
 /// Maximum number of concurrent read transactions. Further ones wait.
@@ -43,9 +37,7 @@ const READERS_MAX: u32 = 4;
 /// Maximum time that a transaction waits for a connection, and for locks of other processes.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Migrations from an empty database to the current schema, in order. After the first release, their text never changes. Until then it may
-/// change, and databases of earlier builds are refused. Numbers below 10 belong to such builds.
-const MIGRATIONS: [(i64, &str, &str); 8] = [
+const MIGRATIONS: Migrations = &[
     (10, "init", include_str!("../migrations/sqlite/0010_init.sql")),
     (
         11,
@@ -70,96 +62,42 @@ const MIGRATIONS: [(i64, &str, &str); 8] = [
     (15, "workflows", include_str!("../migrations/sqlite/0015_workflows.sql")),
     (16, "changes", include_str!("../migrations/sqlite/0016_changes.sql")),
     (17, "moves", include_str!("../migrations/sqlite/0017_moves.sql")),
+    (
+        18,
+        "control planes",
+        include_str!("../migrations/sqlite/0018_control_planes.sql"),
+    ),
 ];
-
-/// Error when opening a database.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The file cannot be created, or its permissions cannot be restricted to its owner.
-    #[error("the database {} cannot be created or protected", path.display())]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// Error of the file system.
-        #[source]
-        source: io::Error,
-    },
-    /// The database was written by a newer program version.
-    #[error(
-        "the database {} has schema version {found}, but this program supports only up to {known}: start a newer version",
-        path.display()
-    )]
-    Newer {
-        /// Path of the file.
-        path: PathBuf,
-        /// Schema version of the database.
-        found: i64,
-        /// Newest schema version that this program supports.
-        known: i64,
-    },
-    /// The database was written by an unreleased build, whose migration with this number was different.
-    #[error(
-        "the database {} was created by an unreleased build with a different schema version {found}: create a new database",
-        path.display()
-    )]
-    Unreleased {
-        /// Path of the file.
-        path: PathBuf,
-        /// Number of the migration that has changed since.
-        found: i64,
-    },
-    /// The file is not a database, is damaged or locked by another process, or the disk fails.
-    #[error("the database {} cannot be opened", path.display())]
-    Unusable {
-        /// Path of the file.
-        path: PathBuf,
-        /// Error of the database.
-        #[source]
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
-}
 
 impl SqliteStore {
     /// Opens the database in this file, or creates it. Upgrades an older schema. Restricts the permissions of the file to its owner,
     /// because it contains keys.
     pub async fn open(path: &Path) -> Result<Self, OpenError> {
-        protect(path).map_err(|source| OpenError::File {
-            path: path.to_owned(),
-            source,
-        })?;
-        let unusable = |source| OpenError::Unusable {
-            path: path.to_owned(),
-            source,
-        };
-        let options = options(path);
-        let writer = pool(1, options.clone());
-        let writer = writer.await.map_err(|error| unusable(error.into()))?;
-        migrate(&writer).await.map_err(|error| {
-            let known = MIGRATIONS.map(|(version, ..)| version).into_iter().max().unwrap_or(0);
-            let path = path.to_owned();
-            if let MigrateError::VersionMissing(found) = error
-                && found > known
-            {
-                OpenError::Newer { path, found, known }
-            } else if let MigrateError::VersionMissing(found) | MigrateError::VersionMismatch(found) = error {
-                OpenError::Unreleased { path, found }
-            } else {
-                unusable(error.into())
-            }
-        })?;
-        let readers = pool(READERS_MAX, options.pragma("query_only", "ON"));
-        let readers = readers.await.map_err(|error| unusable(error.into()))?;
-        let engine = SqliteEngine { writer, readers };
-        let cache = Cache::default();
-        Ok(Self { engine, cache })
+        let name = &path.display().to_string();
+        protect(path).map_err(|error| OpenError::unusable(name, error))?;
+        let unusable = |error| OpenError::unusable(name, error);
+        let writer = pool(1, options(path)).await.map_err(unusable)?;
+        let migrated = migrator(MIGRATIONS).run(&writer).await;
+        migrated.map_err(|error| OpenError::not_migrated(name, MIGRATIONS, error))?;
+        create_triggers(&writer).await.map_err(unusable)?;
+        let readers = pool(READERS_MAX, options(path).pragma("query_only", "ON"));
+        let readers = readers.await.map_err(unusable)?;
+        Ok(Self::new(SqliteEngine { writer, readers }))
     }
 
-    /// Raises the generation above `generation`. Needed when an older copy of the database replaces a newer one: nodes that know
-    /// generations of the newer database would otherwise refuse the desired states of this one.
-    pub async fn outgrow(&self, generation: u64) -> Result<(), StoreError> {
-        let mut transaction = self.engine.writing().await?;
-        counters::outgrow(transaction.as_mut(), generation).await?;
-        Ok(transaction.commit().await?)
+    /// Writes a consistent copy of the database to a file, and replaces its content. Does not block writers.
+    pub async fn copy_to(&self, path: &Path) -> Result<(), StoreError> {
+        let emptied = protect(path).and_then(|()| std::fs::write(path, []));
+        emptied.map_err(|error| SqlError::Failed(error.into()))?;
+        // A connection of its own, because those of the readers may not write any file.
+        let own = pool(1, (*self.engine.writer.connect_options()).clone());
+        let own = own.await.map_err(SqlError::from)?;
+        let copied = sqlx::query("VACUUM INTO $1")
+            .bind(path.to_string_lossy())
+            .execute(&own)
+            .await;
+        own.close().await;
+        Ok(copied.map(drop).map_err(SqlError::from)?)
     }
 
     /// Waits for running transactions and closes the file.
@@ -172,12 +110,12 @@ impl SqliteStore {
 #[async_trait]
 impl Engine for SqliteEngine {
     async fn reading(&self) -> Result<Box<dyn Transaction>, SqlError> {
-        let begun = self.readers.begin_with("BEGIN").await.map_err(sql_error)?;
+        let begun = self.readers.begin_with("BEGIN").await?;
         Ok(Box::new(SqliteTransaction(begun)))
     }
 
     async fn writing(&self) -> Result<Box<dyn Transaction>, SqlError> {
-        let begun = self.writer.begin_with("BEGIN IMMEDIATE").await.map_err(sql_error)?;
+        let begun = self.writer.begin_with("BEGIN IMMEDIATE").await?;
         Ok(Box::new(SqliteTransaction(begun)))
     }
 }
@@ -187,50 +125,21 @@ struct SqliteTransaction(sqlx::Transaction<'static, Sqlite>);
 #[async_trait]
 impl Transaction for SqliteTransaction {
     async fn change(&mut self, sql: &'static str, values: Vec<Value>) -> Result<u64, SqlError> {
-        let done = query(sql, values).execute(&mut *self.0).await.map_err(sql_error)?;
+        let done = query(sql, values).execute(&mut *self.0).await?;
         Ok(done.rows_affected())
     }
 
     async fn rows(&mut self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Row>, SqlError> {
-        let rows = query(sql, values).fetch_all(&mut *self.0).await.map_err(sql_error)?;
+        let rows = query(sql, values).fetch_all(&mut *self.0).await?;
         Ok(rows.into_iter().map(Row::new).collect())
     }
 
     async fn commit(self: Box<Self>) -> Result<(), SqlError> {
-        self.0.commit().await.map_err(sql_error)
+        Ok(self.0.commit().await?)
     }
 }
 
-impl Fields for SqliteRow {
-    fn field(&self, column: &str, kind: Kind) -> Result<Value, SqlError> {
-        let value = match kind {
-            Kind::Text => self.try_get(column).map(Value::Text),
-            Kind::Number => self.try_get(column).map(Value::Number),
-            Kind::Flag => self.try_get(column).map(Value::Flag),
-            Kind::Bytes => self.try_get(column).map(Value::Bytes),
-        };
-        value.map_err(sql_error)
-    }
-}
-
-fn query(sql: &'static str, values: Vec<Value>) -> Query<'static, Sqlite, SqliteArguments> {
-    values.into_iter().fold(sqlx::query(sql), |query, value| match value {
-        Value::Text(text) => query.bind(text),
-        Value::Number(number) => query.bind(number),
-        Value::Flag(flag) => query.bind(flag),
-        Value::Bytes(bytes) => query.bind(bytes),
-    })
-}
-
-fn sql_error(error: sqlx::Error) -> SqlError {
-    let kind = error.as_database_error().map(sqlx::error::DatabaseError::kind);
-    let error = Box::new(error);
-    match kind {
-        Some(ErrorKind::UniqueViolation) => SqlError::NotUnique(error),
-        Some(ErrorKind::ForeignKeyViolation) => SqlError::ForeignKey(error),
-        _ => SqlError::Failed(error),
-    }
-}
+conversions!(Sqlite, sqlx::sqlite::SqliteRow);
 
 fn options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
@@ -254,30 +163,21 @@ async fn pool(connections_max: u32, options: SqliteConnectOptions) -> Result<Sql
         .await
 }
 
-async fn migrate(writer: &SqlitePool) -> Result<(), MigrateError> {
-    let migration = |(version, description, text): (i64, &'static str, &'static str)| {
-        Migration::new(
-            version,
-            description.into(),
-            MigrationType::Simple,
-            text.into_sql_str(),
-            false,
-        )
-    };
-    let migrations = MIGRATIONS.map(migration);
-    Migrator::with_migrations(migrations.into()).run(writer).await?;
-    // Not part of a migration, because one that replaces a table would drop its triggers.
+/// Not part of a migration, because one that replaces a table would drop its triggers.
+async fn create_triggers(writer: &SqlitePool) -> Result<(), sqlx::Error> {
     let trigger = |table, event| {
         format!(
-            "CREATE TRIGGER IF NOT EXISTS version_after_{event}_{table} AFTER {event} ON {table}
-             BEGIN UPDATE counters SET value = value + 1 WHERE name = 'version'; END;"
+            "DROP TRIGGER IF EXISTS version_after_{event}_{table};
+             CREATE TRIGGER version_after_{event}_{table} AFTER {event} ON {table}
+             BEGIN UPDATE counters SET value = value + 1 WHERE name = '{table}'; END;"
         )
     };
-    let triggers = WORLD_TABLES.map(|table| ["INSERT", "UPDATE", "DELETE"].map(|event| trigger(table, event)));
+    let triggers = WORLD_TABLES
+        .iter()
+        .flat_map(|table| ["INSERT", "UPDATE", "DELETE"].map(|event| trigger(table, event)));
     // One transaction, so one sync.
-    let triggers = format!("BEGIN; {} COMMIT;", triggers.concat().concat());
-    sqlx::raw_sql(AssertSqlSafe(triggers)).execute(writer).await?;
-    Ok(())
+    let triggers = format!("BEGIN IMMEDIATE; {} COMMIT;", String::from_iter(triggers));
+    sqlx::raw_sql(AssertSqlSafe(triggers)).execute(writer).await.map(drop)
 }
 
 /// Creates the file if it does not exist, and restricts its permissions to the owner. SQLite uses the same permissions for the files beside

@@ -1,5 +1,8 @@
 //! Implementation of [`Store`] for any SQL database: combines the statements of the tables into transactions.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
@@ -8,18 +11,37 @@ use tenure_control_model::{
 use tenure_types::WallTime;
 
 use crate::cache::Cache;
+use crate::counters::Versions;
 use crate::sql::{Engine, Transaction};
 use crate::{
-    Counter, Page, Store, StoreError, api_keys, attachments, audit_log, clusters, counters, events, failovers, gateway,
-    nodes, object_store, operations, plugins, remembered, removals, replicas, reports, saved, shards, snapshotters,
-    tenants,
+    Counter, Page, Store, StoreError, api_keys, attachments, audit_log, clusters, control_planes, counters, events,
+    failovers, gateway, nodes, object_store, operations, plugins, recovery, remembered, removals, replicas, reports,
+    saved, shards, snapshotters, tenants,
 };
 
 /// Store of the control plane in an SQL database.
 #[derive(Debug)]
 pub struct SqlStore<E> {
     pub(crate) engine: E,
-    pub(crate) cache: Cache,
+    cache: Cache,
+    reloads: AtomicU64,
+    changes_to_back_up: AtomicU64,
+}
+
+impl<E> SqlStore<E> {
+    pub(crate) fn new(engine: E) -> Self {
+        Self {
+            engine,
+            cache: Cache::default(),
+            reloads: AtomicU64::new(0),
+            changes_to_back_up: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the number of changes by this process that [need a backup](Change::needs_backup).
+    pub fn changes_to_back_up(&self) -> u64 {
+        self.changes_to_back_up.load(Relaxed)
+    }
 }
 
 /// Runs code in a read transaction. The transaction is dropped at the end, since there is nothing to commit.
@@ -36,7 +58,7 @@ impl<E: Engine> Store for SqlStore<E> {
     async fn apply(&self, change: Change) -> Result<u64, StoreError> {
         let mut transaction = self.engine.writing().await?;
         let sql = transaction.as_mut();
-        let before = counters::version(sql).await?;
+        let before = counters::versions(sql).await?;
         for write in &change.writes {
             apply(sql, write).await?;
         }
@@ -45,14 +67,15 @@ impl<E: Engine> Store for SqlStore<E> {
         } else {
             counters::generation(sql).await?
         };
-        let after = counters::version(sql).await?;
+        let after = counters::versions(sql).await?;
         if after == before {
             transaction.commit().await?;
         } else {
             let updating = self.cache.update().await;
             transaction.commit().await?;
-            updating.apply(before, &change, after);
+            updating.apply(&before, &change, after);
         }
+        self.changes_to_back_up.fetch_add(change.needs_backup().into(), Relaxed);
         Ok(generation)
     }
 
@@ -64,25 +87,33 @@ impl<E: Engine> Store for SqlStore<E> {
     }
 
     async fn world(&self) -> Result<World, StoreError> {
-        let version = reading!(self, sql => counters::version(sql).await)?;
-        if let Some(world) = self.cache.get(version) {
+        let versions = reading!(self, sql => counters::versions(sql).await)?;
+        if let Some(world) = self.cache.get(&versions) {
             return Ok(world);
         }
         // The connection is returned first: whoever is updating may need it.
         let updating = self.cache.update().await;
         reading!(self, sql => {
-            let version = counters::version(sql).await?;
-            if let Some(world) = self.cache.get(version) {
-                return Ok(world);
+            let (versions, (known, mut world)) = (counters::versions(sql).await?, updating.last());
+            if versions != known {
+                read_changed(sql, &mut world, &known, &versions).await?;
+                updating.set(versions, world.clone());
+                self.reloads.fetch_add(1, Relaxed);
             }
-            let world = read_world(sql).await?;
-            updating.set(version, world.clone());
             Ok(world)
         })
     }
 
+    fn reloads(&self) -> u64 {
+        self.reloads.load(Relaxed)
+    }
+
     async fn read_world(&self) -> Result<World, StoreError> {
-        reading!(self, sql => read_world(sql).await)
+        reading!(self, sql => {
+            let (versions, mut world) = (counters::versions(sql).await?, World::default());
+            read_changed(sql, &mut world, &Versions::new(), &versions).await?;
+            Ok(world)
+        })
     }
 
     async fn snapshots(&self, cluster: ClusterId, page: &Page) -> Result<Vec<ListedSnapshot>, StoreError> {
@@ -168,6 +199,7 @@ impl<E: Engine> Store for SqlStore<E> {
         failovers::forget(sql, before).await?;
         audit_log::forget(sql, before).await?;
         snapshotters::forget(sql, before).await?;
+        control_planes::forget(sql, before).await?;
         api_keys::forget(sql, before).await?;
         Ok(transaction.commit().await?)
     }
@@ -176,6 +208,12 @@ impl<E: Engine> Store for SqlStore<E> {
 async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreError> {
     match write {
         Write::ExpectGeneration(expected) => counters::expect_generation(sql, *expected).await,
+        Write::ExpectLeader(process) => control_planes::expect_leader(sql, *process).await,
+        Write::PutControlPlane(row, expect) => control_planes::put(sql, row, *expect).await,
+        Write::DeleteControlPlane(name, revision) => control_planes::delete(sql, name, *revision).await,
+        Write::BeginTimeline(timeline) => counters::begin_timeline(sql, *timeline).await,
+        Write::PutRecovery(row) => recovery::put(sql, *row).await,
+        Write::PutRecalled(row) => recovery::put_recalled(sql, row).await,
         Write::PutTenant(tenant, expect) => tenants::put(sql, tenant, *expect).await,
         Write::DeleteTenant(id, revision) => {
             if operations::has_unfinished(sql, *id).await? {
@@ -219,40 +257,39 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
     }
 }
 
-/// Tables of the world. An engine gives them triggers that raise the version with every change, also one that is made by hand.
-pub(crate) const WORLD_TABLES: [&str; 14] = [
-    "platform",
-    "gateway",
-    "tenants",
-    "clusters",
-    "shards",
-    "replicas",
-    "attachments",
-    "nodes",
-    "node_reports",
-    "operations",
-    "snapshotters",
-    "object_store",
-    "saved_streams",
-    "removals",
-];
+/// Declares the tables of the world, each with its field and the function that reads it.
+macro_rules! world_tables {
+    ($($table:literal: $field:ident = $read:path,)*) => {
+        /// Tables of the world. An engine gives them triggers that raise their versions with every change, also one that is made by hand.
+        pub(crate) const WORLD_TABLES: &[&str] = &[$($table),*];
 
-async fn read_world(sql: &mut dyn Transaction) -> Result<World, StoreError> {
-    Ok(World {
-        platform: object_store::platform(sql).await?,
-        generation: counters::generation(sql).await?,
-        gateway: gateway::get(sql).await?,
-        tenants: tenants::all(sql).await?.into(),
-        clusters: clusters::all(sql).await?.into(),
-        shards: shards::all(sql).await?.into(),
-        replicas: replicas::all(sql).await?.into(),
-        attachments: attachments::all(sql).await?.into(),
-        nodes: nodes::all(sql).await?.into(),
-        reports: reports::all(sql).await?.into(),
-        operations: operations::unfinished(sql).await?.into(),
-        snapshotters: snapshotters::all(sql).await?.into(),
-        object_store: object_store::get(sql).await?,
-        saved: saved::all(sql).await?.into(),
-        removals: removals::all(sql).await?.into(),
-    })
+        /// Updates a world that has the versions `known`.
+        async fn read_changed(sql: &mut dyn Transaction, world: &mut World, known: &Versions, current: &Versions) -> Result<(), StoreError> {
+            world.generation = counters::generation(sql).await?;
+            $(if known.get($table).is_none_or(|known| current.get($table) != Some(known)) {
+                world.$field = $read(sql).await?.into();
+            })*
+            Ok(())
+        }
+    };
+}
+
+world_tables! {
+    "platform": platform = object_store::platform,
+    "gateway": gateway = gateway::get,
+    "tenants": tenants = tenants::all,
+    "clusters": clusters = clusters::all,
+    "shards": shards = shards::all,
+    "replicas": replicas = replicas::all,
+    "attachments": attachments = attachments::all,
+    "nodes": nodes = nodes::all,
+    "node_reports": reports = reports::all,
+    "operations": operations = operations::unfinished,
+    "snapshotters": snapshotters = snapshotters::all,
+    "object_store": object_store = object_store::get,
+    "saved_streams": saved = saved::all,
+    "removals": removals = removals::all,
+    "control_planes": control_planes = control_planes::all,
+    "recovery": recovery = recovery::get,
+    "recalled": recalled = recovery::recalled,
 }

@@ -1,5 +1,4 @@
-//! Runs the contract suite against SQLite with a real file, and tests what only SQLite has: permissions, migrations and crash safety of the
-//! file.
+//! Tests of what only SQLite has: permissions, migrations and crash safety of the file.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::os::unix::fs::PermissionsExt;
@@ -10,11 +9,8 @@ use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection, SqlSafeStr};
 use tenure_control_model::{Change, Expect, Operation, OperationId, Revision, Tenant, TenantKey, Write};
-use tenure_control_store::contract::UnderTest;
 use tenure_control_store::{Counter, OpenError, SqliteStore, Store};
 use tenure_types::{TenantId, TenantSpec, WallTime};
-
-tenure_control_store::store_contract!(run, SqliteFile::new().await);
 
 /// Store in a temporary folder.
 struct SqliteFile {
@@ -37,17 +33,6 @@ impl SqliteFile {
     }
 }
 
-impl UnderTest for SqliteFile {
-    fn store(&self) -> Arc<dyn Store> {
-        Arc::clone(&self.store) as Arc<dyn Store>
-    }
-
-    async fn restart(&mut self) {
-        self.store.close().await;
-        self.store = Arc::new(SqliteStore::open(&self.path()).await.unwrap());
-    }
-}
-
 #[test]
 fn only_the_owner_can_read_a_database() {
     run(async {
@@ -59,18 +44,6 @@ fn only_the_owner_can_read_a_database() {
         };
         for name in ["control.db", "control.db-wal", "control.db-shm"] {
             assert_eq!(mode(name), 0o600, "{name}");
-        }
-    });
-}
-
-#[test]
-fn an_accepted_older_copy_continues_after_the_newest_known_generation() {
-    run(async {
-        let under_test = SqliteFile::new().await;
-        let store = &under_test.store;
-        for (known, generation) in [(9, 10), (9, 10), (4, 10)] {
-            store.outgrow(known).await.unwrap();
-            assert_eq!(store.world().await.unwrap().generation, generation, "after {known}");
         }
     });
 }
@@ -93,9 +66,9 @@ fn a_file_that_cannot_be_opened_is_refused_with_the_reason() {
         let folder = tempfile::tempdir().unwrap();
         let nowhere = folder.path().join("none").join("control.db");
         let error = SqliteStore::open(&nowhere).await.unwrap_err();
-        assert!(matches!(error, OpenError::File { .. }), "{error:?}");
+        assert!(matches!(error, OpenError::Unusable { .. }), "{error:?}");
         assert!(
-            error.to_string().contains("none/control.db cannot be created"),
+            error.to_string().contains("none/control.db cannot be opened"),
             "{error}"
         );
         let invalid = folder.path().join("invalid.db");
@@ -123,7 +96,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 17: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 18: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }
@@ -226,62 +199,20 @@ fn new_tenant(number: u32) -> Change {
 }
 
 #[test]
-fn the_world_has_the_changes_of_other_processes() {
+fn a_copy_has_all_changes_and_replaces_an_earlier_one() {
     run(async {
         let under_test = SqliteFile::new().await;
-        let (own, other) = (&under_test.store, SqliteStore::open(&under_test.path()).await.unwrap());
-        own.world().await.unwrap();
-        other.apply(new_tenant(1)).await.unwrap();
-        assert_eq!(own.world().await.unwrap().tenants.len(), 1);
-        other.apply(new_tenant(2)).await.unwrap();
-        own.apply(new_tenant(3)).await.unwrap();
+        let (store, copy) = (&under_test.store, under_test.folder.path().join("copy"));
+        for number in 1..=2 {
+            store.apply(new_tenant(number)).await.unwrap();
+            store.copy_to(&copy).await.unwrap();
+        }
+        assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(
-            own.world().await.unwrap().tenants.len(),
-            3,
-            "the own change must not hide the other"
+            SqliteStore::open(&copy).await.unwrap().world().await.unwrap(),
+            store.world().await.unwrap()
         );
-    });
-}
-
-/// The guide to snapshots tells operators to do this.
-#[test]
-fn the_world_has_changes_that_are_made_by_hand() {
-    run(async {
-        let under_test = SqliteFile::new().await;
-        let store = &under_test.store;
-        store
-            .apply(Write::PutObjectStore("lost".to_owned()).into())
-            .await
-            .unwrap();
-        assert!(store.world().await.unwrap().object_store.is_some());
-        let options = SqliteConnectOptions::new().filename(under_test.path());
-        let mut shell = options.connect().await.unwrap();
-        sqlx::query("DELETE FROM object_store")
-            .execute(&mut shell)
-            .await
-            .unwrap();
-        assert_eq!(store.world().await.unwrap().object_store, None);
-    });
-}
-
-/// A table is dropped behind the back of the store, so reading the world would fail.
-#[test]
-fn the_world_is_not_read_again_after_changes_of_this_process() {
-    run(async {
-        let under_test = SqliteFile::new().await;
-        let store = &under_test.store;
-        store.world().await.unwrap();
-        let options = SqliteConnectOptions::new().filename(under_test.path());
-        let mut other = options.connect().await.unwrap();
-        sqlx::query("DROP TABLE removals").execute(&mut other).await.unwrap();
-        store.read_world().await.unwrap_err();
-        let changes = async {
-            for number in 1..=50 {
-                store.apply(new_tenant(number)).await.unwrap();
-            }
-        };
-        let reads = async { while store.world().await.unwrap().tenants.len() < 50 {} };
-        tokio::join!(changes, reads);
+        assert_eq!(store.changes_to_back_up(), 2);
     });
 }
 

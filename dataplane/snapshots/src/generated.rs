@@ -19,7 +19,7 @@ pub mod snapshotters_client {
     use tonic::codegen::http::Uri;
     use tonic::codegen::*;
     /// Every snapshotter calls Exchange about once a second. The object store is the source of truth about snapshots, and the control plane
-    /// keeps a copy. While the control plane does not answer, the snapshotter continues with its latest orders.
+    /// keeps a copy. While the control plane does not answer, snapshotters continue with the latest orders, but remove nothing.
     #[derive(Debug, Clone)]
     pub struct SnapshottersClient<T> {
         inner: tonic::client::Grpc<T>,

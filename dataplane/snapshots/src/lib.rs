@@ -2,6 +2,7 @@
 //! Guarantees that every listed snapshot was read back and loaded before, and that the log drops only records that can be restored. If the
 //! object store fails or hangs, snapshots are delayed, and nothing else is affected.
 //! The control plane decides which streams get snapshots and which snapshotter is active. The log decides which records it trims.
+//! The object store also holds the `backups` of the control plane, and the orders for an `outage` of it.
 //!
 //! ```text
 //!   control plane ◀── exchange ──▶ snapshotter ─── scheduler: equal time for tenants ───▶ round, origin
@@ -13,6 +14,7 @@
 mod accepted;
 mod archive;
 mod archiving;
+mod backups;
 mod compression;
 mod due;
 mod exchange;
@@ -26,6 +28,7 @@ mod names;
 mod objects;
 mod orders;
 mod origin;
+mod outage;
 mod pipe;
 mod position;
 mod replay;
@@ -38,6 +41,7 @@ mod stream_state;
 #[cfg(test)]
 mod tests;
 
+pub use backups::{BackupError, BackupName, Backups, RecoveryKey};
 pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;

@@ -8,6 +8,9 @@
 //!                                       archive/<first lsn>-<last lsn>.records                    20 digits each
 //!                                                                                         .lost   manifest or part that was set aside
 //!   v1/store.json                                                                                name of the store, written at first use
+//!   v1/snapshotter/orders                                                                        latest orders
+//!                  heartbeat.json                                                                who works without a control plane
+//!   v1/control/<timeline, 4 digits>-<milliseconds since 1970, 13 digits>.backup                  backups of the control plane
 //!   imports/<anything>                                                                           RDB files of users
 //! ```
 
@@ -16,6 +19,15 @@ use tenure_types::{Lsn, StreamId};
 
 /// Object with the name of the store, which distinguishes it from all others.
 pub(crate) const STORE_NAME: &str = "v1/store.json";
+
+/// Object with the latest orders of the active snapshotter.
+pub(crate) const ORDERS: &str = "v1/snapshotter/orders";
+
+/// Object that the active snapshotter rewrites while no control plane answers.
+pub(crate) const HEARTBEAT: &str = "v1/snapshotter/heartbeat.json";
+
+/// Folder for backups of the control plane.
+pub(crate) const BACKUPS: &str = "v1/control";
 
 /// Folder for RDB files that users want to import.
 const IMPORTS: &str = "imports/";

@@ -9,6 +9,9 @@ use tenure_engine::SLOTS;
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
+/// Restore window that began before the Unix epoch.
+const FOREVER: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
+
 /// Latest orders.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Orders {
@@ -21,6 +24,17 @@ pub(crate) struct Orders {
     /// Random number that identifies the control plane's process.
     pub(crate) control_process: u64,
     pub(crate) streams: BTreeMap<StreamId, Order>,
+}
+
+impl Orders {
+    /// Returns the orders without anything that removes files. Without a control plane, nobody knows which of them a restore will need.
+    pub(crate) fn removing_nothing(mut self) -> Self {
+        self.streams.retain(|_, order| !order.remove);
+        for order in self.streams.values_mut() {
+            (order.window, order.archive_bytes_max) = (FOREVER, None);
+        }
+        self
+    }
 }
 
 /// Order for one stream.

@@ -28,6 +28,7 @@ use crate::due::{self, Facts, Urgency};
 use crate::failure::Failure;
 use crate::metrics::{SNAPSHOTTER_FAMILIES, add};
 use crate::orders::{Order, Orders};
+use crate::outage::Outage;
 use crate::round::{Outcome, Progress, Rounds};
 use crate::scheduler::{Due, Scheduler, Task};
 use crate::store::Store;
@@ -68,6 +69,8 @@ pub struct SnapshotterOptions {
     pub replay_time_min: Duration,
     /// Address of the metrics endpoint for Prometheus. Default none. Since 0.1.
     pub metrics: Option<SocketAddr>,
+    /// Certificate of the platform's authority, PEM. Orders in the object store are followed only if they name the same. Default empty.
+    pub authority: String,
 }
 
 impl SnapshotterOptions {
@@ -80,6 +83,7 @@ impl SnapshotterOptions {
             replay_bytes_min: 64 << 20,
             replay_time_min: Duration::from_secs(5),
             metrics: None,
+            authority: String::new(),
         }
     }
 }
@@ -87,8 +91,9 @@ impl SnapshotterOptions {
 /// Process that creates, verifies and removes snapshots.
 pub struct Snapshotter {
     pub(crate) options: SnapshotterOptions,
-    rounds: Rounds,
-    orders: watch::Sender<Arc<Orders>>,
+    pub(crate) rounds: Rounds,
+    pub(crate) outage: Outage,
+    pub(crate) orders: watch::Sender<Arc<Orders>>,
     streams: Mutex<BTreeMap<StreamId, StreamState>>,
     scheduler: Mutex<Scheduler>,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
@@ -124,6 +129,7 @@ impl Snapshotter {
             accepted: Arc::default(),
         };
         Self {
+            outage: Outage::new(rounds.clock.boot()),
             scheduler: Mutex::new(Scheduler::new(options.memory_bytes_max)),
             options,
             rounds,
@@ -144,6 +150,7 @@ impl Snapshotter {
         let exchanging = async {
             // Read before the first report, which would otherwise contain no store name.
             self.check_name().await;
+            self.learn_timeline().await;
             self.exchange_all(channels).await
         };
         tokio::select! {
@@ -151,6 +158,7 @@ impl Snapshotter {
             never = exchanging => match never {},
             never = Box::pin(self.work()) => match never {},
             never = self.watch_store_name() => match never {},
+            never = Box::pin(self.outlast_outages()) => match never {},
         }
     }
 
@@ -509,7 +517,12 @@ impl Snapshotter {
             // The control plane ignores the reports of a snapshotter that is not active.
             stream_state::mark_answered(&mut self.lock(), &report.streams);
         }
-        let orders = Orders::from(orders);
+        self.outage.answered(self.rounds.clock.boot(), &orders);
+        self.follow(Orders::from(orders));
+    }
+
+    /// Replaces the orders.
+    pub(crate) fn follow(&self, orders: Orders) {
         self.orders.send_if_modified(|newest| {
             let is_new = **newest != orders;
             if is_new {

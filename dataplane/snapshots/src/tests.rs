@@ -31,12 +31,14 @@ pub(crate) fn manifest_of(lsn: Option<Lsn>) -> Manifest {
     }
 }
 
+mod backups;
 mod compressed;
 mod crashes;
 mod exchange;
 mod faults;
 mod limits;
 mod origins;
+mod outages;
 mod rounds;
 mod s3;
 mod stored;

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! <folder>/ca.pem, ca.key                                                   CA, created by the caller
-//! <folder>/control-1/config.toml, output.log, data/tenure.sqlite, data/operator.token
+//! <folder>/control-1/config.toml, output.log, data/tenure.sqlite, data/operator.token, data/recovery.key
 //! ```
 
 use std::collections::BTreeMap;
@@ -18,6 +18,7 @@ use tenure_types::NodeId;
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
+use crate::snapshot_node::SnapshotsSection;
 use crate::{Authority, Fleet, LogNodes, Port, Ports};
 
 /// Number of ports for clients of clusters.
@@ -37,6 +38,8 @@ pub struct ControlNodeOptions {
     /// [`CLIENT_PORTS`] ports on which all data nodes accept clients of any cluster. The first one is shared by all clusters, the others are
     /// for one cluster each. Default: any free ports.
     pub client_ports: Ports,
+    /// Folder of the snapshots, to which the database is backed up. Default: no backups.
+    pub snapshots: Option<PathBuf>,
     /// Port for `/metrics`. Default: none.
     pub metrics: Option<Ports>,
     /// Time in seconds after which a shard without a working replica gets a new one. Default: that of the control
@@ -56,6 +59,7 @@ impl ControlNodeOptions {
             folder: folder.into(),
             ports: Ports::default(),
             client_ports: Ports::default(),
+            snapshots: None,
             metrics: None,
             rescue_after_seconds: None,
             replace_after_seconds: None,
@@ -118,6 +122,11 @@ impl ControlNode {
                 shared_port: clients.first().map(Port::number),
                 ports: clients.iter().skip(1).map(|port| port.number().to_string()).collect(),
             },
+            snapshots: options
+                .snapshots
+                .map(std::path::absolute)
+                .transpose()?
+                .map(|folder| SnapshotsSection { folder }),
             metrics: fleet.metrics_section(NODE),
             limits: Limits {
                 rescue_after_seconds: options.rescue_after_seconds,
@@ -177,6 +186,7 @@ struct Config<'a> {
     authority: AuthorityFiles<'a>,
     log: BTreeMap<String, SocketAddr>,
     clients: Clients,
+    snapshots: Option<SnapshotsSection>,
     metrics: Option<MetricsSection>,
     limits: Limits,
 }

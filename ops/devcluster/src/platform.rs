@@ -58,6 +58,7 @@ impl Platform {
     pub async fn prepare(mut options: PlatformOptions) -> Result<Self> {
         options.log.authority = Some(Arc::new(Authority::kept_in(&options.log.folder)?));
         let log = LogNodes::prepare(options.log).await?;
+        options.control.snapshots = Some(options.snapshot.snapshots.clone());
         let control = ControlNode::prepare(options.control, &log).await?;
         options.data.control = Some(control.nodes_port());
         Ok(Self {

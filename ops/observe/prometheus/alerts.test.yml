@@ -698,6 +698,36 @@ tests:
               runbook: ops/docs/alerts.md#tenurecontrolplanedown
       - {eval_time: 15m, alertname: TenureControlPlaneDown}
 
+  - name: TenureDatabaseBehind
+    interval: 15s
+    input_series:
+      - {series: 'tenure_control_database_behind{instance="control"}', values: '0x3 1x40'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TenureDatabaseBehind}
+      - eval_time: 7m
+        alertname: TenureDatabaseBehind
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "The control plane changes nothing: its database is an older copy, or its recovery waits."
+              description: "Clusters serve, but cannot be changed, and lost replicas are not replaced. `tenure event list` says what is missing."
+              runbook: ops/docs/alerts.md#tenuredatabasebehind
+
+  - name: TenureBackupLate
+    interval: 15s
+    input_series:
+      - {series: 'tenure_control_backup_lag_seconds{instance="control"}', values: '0+15x60'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: TenureBackupLate}
+      - eval_time: 11m
+        alertname: TenureBackupLate
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "Changes of the control plane have not been backed up for ten minutes."
+              description: "If its machine is lost now, new API keys and revocations are lost. Its log says why backups fail."
+              runbook: ops/docs/alerts.md#tenurebackuplate
+
   - name: TenureControlPlaneDown, and not the log, when Prometheus starts during the outage
     interval: 15s
     input_series:

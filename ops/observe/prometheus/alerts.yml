@@ -370,6 +370,25 @@ groups:
           description: "Clients of clusters notice nothing. Clusters cannot be created or changed, and lost replicas are not replaced. Start the control plane, or look at its disk."
           runbook: ops/docs/alerts.md#tenurecontrolplanedown
 
+      - alert: TenureDatabaseBehind
+        expr: max(tenure_control_database_behind) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The control plane changes nothing: its database is an older copy, or its recovery waits."
+          description: "Clusters serve, but cannot be changed, and lost replicas are not replaced. `tenure event list` says what is missing."
+          runbook: ops/docs/alerts.md#tenuredatabasebehind
+
+      - alert: TenureBackupLate
+        expr: max(tenure_control_backup_lag_seconds) > 600
+        labels:
+          severity: warning
+        annotations:
+          summary: "Changes of the control plane have not been backed up for ten minutes."
+          description: "If its machine is lost now, new API keys and revocations are lost. Its log says why backups fail."
+          runbook: ops/docs/alerts.md#tenurebackuplate
+
       # The second part finds snapshotters that run but are refused, for example because they use another object store.
       - alert: TenureNoSnapshotter
         expr: max(tenure_control_snapshotters) == 0 or max(tenure_snapshot_works) == 0

@@ -37,6 +37,8 @@ pub(crate) enum Server {
     Control(control::Arguments),
     /// Run a snapshotter until SIGINT or SIGTERM. Prints the line `ready` on stdout when it accepts jobs; logs go to stderr.
     Snapshot(snapshot::Arguments),
+    /// Bring a lost control plane back on this machine, from its newest backup. Earlier control planes can change nothing afterwards.
+    Recover(control::recover::Arguments),
 }
 
 impl Server {
@@ -46,6 +48,7 @@ impl Server {
             Self::Data(arguments) => data::run(&arguments),
             Self::Control(arguments) => control::run(&arguments),
             Self::Snapshot(arguments) => snapshot::run(&arguments),
+            Self::Recover(arguments) => control::recover::run(&arguments),
         }
     }
 }

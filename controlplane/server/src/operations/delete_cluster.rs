@@ -26,6 +26,7 @@ use super::waits::still_hosted;
 use crate::service::{ApiError, Argument, Call, Code, Decision, Form, IF_MATCH, Reply, Request, Scope};
 use crate::show::data_node;
 use crate::snapshots::{first_moment, lacking, next_begin, obstacle};
+use crate::timeline::is_superseded;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
@@ -191,9 +192,18 @@ impl Workflow for DeleteCluster {
         }
         let progress = run.task(DELETE, |log, progress| {
             let streams = Vec::from_iter(view.shards_of(cluster.id).map(|shard| shard.stream));
+            let timeline = view.timeline();
             async move {
-                let delete = || try_join_all(streams.iter().map(|stream| log.delete(Delete { stream: *stream })));
-                while !matches!(timeout(DELETE_TIMEOUT, delete()).await, Ok(Ok(_))) {
+                let delete = || async {
+                    // A control plane that was recovered meanwhile may serve the cluster.
+                    is_superseded(&*log, timeline)
+                        .await
+                        .filter(|is_superseded| !is_superseded)?;
+                    try_join_all(streams.iter().map(|stream| log.delete(Delete { stream: *stream })))
+                        .await
+                        .ok()
+                };
+                while !matches!(timeout(DELETE_TIMEOUT, delete()).await, Ok(Some(_))) {
                     progress.send_replace(Progress::At(DELETE, "the log does not answer".to_owned()));
                     sleep(DELETE_TIMEOUT).await;
                 }

@@ -32,7 +32,7 @@ impl Generation {
         let mut nodes = view.nodes.iter();
         self.has_reports |=
             view.watching_for >= FIRST_REPORTS_TIMEOUT || nodes.all(|node| view.report_of(node.id).is_some());
-        self.has_reports && view.outrun_by().is_none()
+        self.has_reports && !view.awaits_first_node() && !view.is_behind()
     }
 
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
@@ -47,7 +47,7 @@ impl Generation {
             let message = format!(
                 "{node} has generation {reported} of its desired state, but this database is at {known}, so it seems \
                  to be an older copy. Nodes refuse its changes, and no desired state changes until the newest database \
-                 is restored, or this one is accepted with tenure server control --accept-older-database {reported}"
+                 is restored, or this one is recovered with tenure server recover --existing-database"
             );
             let event = Event {
                 node: Some(report.node),

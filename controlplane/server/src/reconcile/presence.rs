@@ -58,6 +58,11 @@ impl Presence {
         self.last_pass = None;
     }
 
+    /// Forgets which nodes were alive, while another control plane adds the events.
+    pub(super) fn forget_states(&mut self) {
+        self.alive.clear();
+    }
+
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
         let mut changes = Vec::new();
         for node in &view.nodes {

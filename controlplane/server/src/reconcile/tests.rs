@@ -150,6 +150,7 @@ impl Platform {
         let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
         let faulty_store = Arc::new(FaultyStore::new(store.clone()));
         let shared = Shared {
+            process: 1,
             store: faulty_store.clone(),
             log,
             clock: clock.clone(),
@@ -357,7 +358,7 @@ async fn a_shard_with_an_unsettled_attempt_gets_no_second_one() {
 }
 
 #[tokio::test]
-async fn an_older_copy_of_the_database_creates_generations_only_once_accepted() {
+async fn an_older_copy_of_the_database_creates_generations_only_in_a_new_timeline() {
     let mut platform = Platform::new(false).await;
     let mut shard = platform.store.world().await.unwrap().shards[0].clone();
     shard.owned = None;
@@ -373,9 +374,14 @@ async fn an_older_copy_of_the_database_creates_generations_only_once_accepted() 
     let generation = async |platform: &Platform| platform.store.world().await.unwrap().generation;
     assert!(before < 7, "nodes have 7, and it is {before}");
     assert_eq!(generation(&platform).await, before);
-    platform.store.outgrow(7).await.unwrap();
+    let timeline = tenure_types::Timeline::new(1);
+    platform
+        .store
+        .apply(Write::BeginTimeline(timeline).into())
+        .await
+        .unwrap();
     platform.pass().await;
-    assert_eq!(generation(&platform).await, 9);
+    assert_eq!(generation(&platform).await, timeline.first_generation() + 1);
 }
 
 /// Starts an operation. All nodes report that they host nothing.

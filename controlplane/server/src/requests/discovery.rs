@@ -9,10 +9,11 @@ use tenure_control_model::{Node, Role, World};
 use tenure_types::WallTime;
 
 use crate::observed::{Observed, is_recent};
+use crate::options::Options;
 use crate::service::{Answer, ApiError, Call, Reply, Request, Scope, Shape};
 use crate::show;
 
-/// Time without contact after which a snapshotter, or a data node without replicas, is no longer listed. Others do its
+/// Time without contact after which a control plane, a snapshotter, or a data node without replicas, is no longer listed. Others do its
 /// work by then, and its alerts have been active for a day.
 const UNLIST_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -28,17 +29,11 @@ pub(crate) const DISCOVER: Request = Request {
 
 async fn discover(Call { view, input, .. }: &Call) -> Result<Answer, ApiError> {
     let here = input.host.as_deref().map_or("localhost", host_of);
-    Answer::ok(&targets(view, &view.observed, view.options.metrics, here, view.now))
+    Answer::ok(&targets(view, &view.observed, &view.options, here, view.now))
 }
 
 /// Returns the scrape targets. `here` is the host of this process, as the caller knows it.
-fn targets(
-    world: &World,
-    observed: &Observed,
-    control: Option<SocketAddr>,
-    here: &str,
-    now: WallTime,
-) -> Vec<ScrapeTarget> {
+fn targets(world: &World, observed: &Observed, options: &Options, here: &str, now: WallTime) -> Vec<ScrapeTarget> {
     let target = |component: &str, instance: String, zone: &str, listens: Option<SocketAddr>, host: &str| {
         let labels = [("component", component), ("instance", &instance), ("zone", zone)];
         let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
@@ -51,7 +46,12 @@ fn targets(
         let hosts = world.replicas_on(node.id).next().is_some();
         hosts || is_recent(node.seen_at, now, UNLIST_AFTER)
     };
-    let control = target("control", "control".to_owned(), "", control, here);
+    let own = target("control", options.name.clone(), "", options.metrics, here);
+    let others = world.control_planes.iter();
+    let others = others.filter(|other| other.name != options.name && is_recent(other.seen_at, now, UNLIST_AFTER));
+    let control = own
+        .into_iter()
+        .chain(others.filter_map(|other| target("control", other.name.clone(), "", other.metrics, &other.host)));
     let log = observed.log_members.iter().filter_map(|member| {
         let (name, announced) = (show::log_node(member.node), member.announced.as_ref()?);
         target(
@@ -72,7 +72,7 @@ fn targets(
         let name = format!("snapshot-{}", snapshotter.id.get());
         target("snapshot", name, "", snapshotter.metrics, &as_host(snapshotter.host?))
     });
-    control.into_iter().chain(log).chain(data).chain(snapshot).collect()
+    control.chain(log).chain(data).chain(snapshot).collect()
 }
 
 /// Returns `host:port` at which Prometheus reaches a port of a process on `host`. `None` if the port is reachable only on that machine.
@@ -122,7 +122,11 @@ mod tests {
 
     /// Returns each target as one line.
     fn listed(world: &World, observed: &Observed) -> Vec<String> {
-        let targets = targets(world, observed, port("0.0.0.0:7402"), "control.example", NOW);
+        let options = Options {
+            metrics: port("0.0.0.0:7402"),
+            ..Options::default()
+        };
+        let targets = targets(world, observed, &options, "control.example", NOW);
         let line = |target: &ScrapeTarget| format!("{} {:?}", target.targets.join(" "), target.labels);
         targets.iter().map(line).collect()
     }

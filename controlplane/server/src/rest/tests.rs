@@ -4,12 +4,14 @@ mod access;
 mod audit;
 mod clusters;
 mod concurrency;
+mod crashes;
 mod deletion;
 mod failover;
 mod fleet;
 mod idempotency;
 mod input;
 mod keys;
+mod lease;
 mod lists;
 mod moves;
 mod openapi;
@@ -18,6 +20,7 @@ mod passwords;
 mod platform;
 mod plugins;
 mod random_requests;
+mod recovery;
 mod scale;
 mod snapshots;
 mod surface;
@@ -27,3 +30,9 @@ mod updates;
 mod views;
 
 use crate::testing::store;
+
+/// The server in this test runs without syncs, and so shows nothing about power losses.
+#[tokio::test]
+async fn all_of_them_pass_on_postgresql() {
+    tenure_control_store::testing::rerun_on_postgres(&["rest::tests::", "--skip", "on_postgresql"]).await;
+}

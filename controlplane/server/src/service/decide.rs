@@ -10,7 +10,7 @@ use tenure_control_store::StoreError;
 
 use super::answer::to_json;
 use super::concurrency::acquire;
-use super::{Answer, ApiError, Call, DRY_RUN};
+use super::{Answer, ApiError, Call, Code, DRY_RUN};
 use crate::show;
 use crate::view::View;
 
@@ -97,14 +97,18 @@ impl Call {
                 .writes
                 .iter()
                 .any(|write| matches!(write, Write::PutOperation(..)));
+            let has_tenant = change
+                .writes
+                .iter()
+                .any(|write| matches!(write, Write::PutTenant(..) | Write::DeleteTenant(..)));
+            if has_tenant || has_operation || change.changes_what_nodes_host() {
+                check_current(&view, &change)?;
+            }
             if has_operation || change.changes_what_nodes_host() {
                 // Only such changes wait for each other, so that no placement delays the revocation of a key.
                 if permit.is_none() {
                     permit = Some(acquire(&service.deciding, PERMIT_TIMEOUT).await?);
                     continue;
-                }
-                if let Some(ahead) = view.outrun_by() {
-                    return Err(ApiError::database_behind(ahead, view.generation));
                 }
                 change.writes.insert(0, Write::ExpectGeneration(view.generation));
             } else {
@@ -150,6 +154,21 @@ impl Call {
     pub(crate) fn is_dry_run(&self) -> bool {
         self.get(DRY_RUN.0) == Some("true")
     }
+}
+
+/// Checks that the database lacks nothing that nodes host.
+fn check_current(view: &View, change: &Change) -> Result<(), ApiError> {
+    let detail = if let Some(ahead) = view.outrun_by() {
+        return Err(ApiError::database_behind(ahead, view.generation));
+    } else if view.recovery.is_some() {
+        "the control plane was recovered from a backup, and is learning from the data nodes what is newer: try again; if this lasts, the \
+         events of the kind recovery-waiting tell the operator what is missing"
+    } else if view.awaits_first_node() && change.changes_what_nodes_host() {
+        "no data node has connected since the control plane started, so its database may be an older copy: try again when one runs"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(Code::DatabaseBehind, detail))
 }
 
 /// Checks that the locks of new operations are free, or that the change ends their holders. The store refuses a race.

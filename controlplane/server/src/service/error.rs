@@ -177,7 +177,7 @@ impl ApiError {
 
     /// Returns the error for a database that does not answer.
     pub(crate) fn database_unavailable() -> Self {
-        let detail = "the database is unavailable, and it is unknown whether the change was made: send the request \
+        let detail = "the database is unavailable, and it is unknown whether a change was made: send the request \
                       again, with the same Idempotency-Key if it had one";
         Self::new(Code::DatabaseUnavailable, detail)
     }
@@ -186,7 +186,7 @@ impl ApiError {
     pub(crate) fn database_behind(ahead: &NodeReport, known: u64) -> Self {
         let detail = format!(
             "data-{} has generation {} of its desired state, but the database is at {known}: it is an older copy, \
-             whose changes nodes refuse; the operator has to restore the newest database, or to accept this one",
+             whose changes nodes refuse; the operator has to restore the newest database, or to recover this one",
             ahead.node.get(),
             ahead.generation
         );

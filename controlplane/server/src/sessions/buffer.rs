@@ -67,6 +67,19 @@ impl ReportBuffer {
         }
     }
 
+    /// Ends all sessions, and drops their reports, which would replace newer ones.
+    fn end_sessions(&self) {
+        for node_reports in self.nodes.lock().unwrap_or_else(PoisonError::into_inner).values_mut() {
+            node_reports.session.send_modify(|session| *session += 1);
+            node_reports.is_new = false;
+        }
+    }
+
+    /// Has the reports written at once.
+    pub(crate) fn flush(&self) {
+        self.changed.notify_one();
+    }
+
     /// Takes the reports that arrived since the last call.
     fn take_new(&self) -> Vec<NodeReport> {
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -93,7 +106,7 @@ impl SessionEntry {
         self.node
     }
 
-    /// Resolves when a newer session of the node has begun.
+    /// Resolves when a newer session of the node has begun, or all have to end.
     pub(crate) async fn superseded(&mut self) {
         let session = self.session;
         // The buffer lives as long as the control plane.
@@ -155,6 +168,14 @@ pub(crate) async fn store_reports(
             Ok(()) => {}
             Err(error) => {
                 buffer.return_unwritten(&reports);
+                // The other control planes may reach the database, and would take these nodes for lost.
+                if world
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|world| world.control_planes.len() > 1)
+                {
+                    buffer.end_sessions();
+                }
                 if !is_failing {
                     warn!(
                         error = crate::error_chain(&error),
@@ -185,7 +206,8 @@ async fn write(store: &dyn Store, reports: &[NodeReport]) -> Result<(), StoreErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{report, seen};
+    use crate::testing::store::Fate;
+    use crate::testing::{TestDatabase, report, seen};
     use futures::FutureExt;
     use tenure_control_model::{Expect, Standing};
     use tenure_control_store::SqliteStore;
@@ -259,6 +281,31 @@ mod tests {
             })
         ));
         assert!(is_changed(&of(before), &report(1, Vec::new())));
+    }
+
+    #[tokio::test]
+    async fn sessions_end_if_their_reports_cannot_be_stored_and_another_control_plane_may_do_that() {
+        let database = TestDatabase::new(&World::default()).await;
+        database.faulty.intercept(|_| Fate::Fail);
+        let row = |name: &str| tenure_control_model::ControlPlane {
+            name: name.to_owned(),
+            process: 1,
+            leads: false,
+            host: String::new(),
+            metrics: None,
+            seen_at: crate::testing::NOW,
+            revision: tenure_control_model::Revision::FIRST,
+        };
+        let world = World {
+            control_planes: vec![row("a"), row("b")].into(),
+            ..World::default()
+        };
+        let (buffer, (_sender, world)) = (Arc::new(ReportBuffer::default()), watch::channel(Some(Arc::new(world))));
+        let mut session = buffer.begin(NodeId::new(1));
+        session.receive(report(1, Vec::new()));
+        tokio::spawn(store_reports(database.shared.clone(), world, Arc::clone(&buffer)));
+        timeout(Duration::from_secs(60), session.superseded()).await.unwrap();
+        assert_eq!(buffer.take_new(), []);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! gRPC service for snapshotters.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_control_model::{Change, Snapshotter, World, Write};
 use tenure_control_store::StoreError;
@@ -21,12 +22,13 @@ use crate::shared::Shared;
 /// writers must not wait for long.
 const STREAMS_OF_CHANGE_MAX: usize = 100;
 
+/// Time for which an answer waits for a new generation.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// gRPC service for snapshotters.
 #[derive(Clone)]
 pub(crate) struct Exchanges {
     pub(crate) shared: Shared,
-    /// Random id of this process.
-    pub(crate) process: u64,
     /// Newest state that was read from the database. `None` before the first read.
     pub(crate) world: watch::Receiver<Option<Arc<World>>>,
 }
@@ -44,7 +46,7 @@ impl Snapshotters for Exchanges {
 
 impl Exchanges {
     async fn answer(&self, peer: &Peer, report: wire::SnapshotterReport) -> Result<wire::SnapshotterOrders, Status> {
-        let now = self.shared.now();
+        let (now, known) = (self.shared.now(), report.generation);
         let report =
             report::read(report, peer.ip, now).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         let id = report.snapshotter.id;
@@ -66,14 +68,28 @@ impl Exchanges {
             warn!(snapshotter = %id, error = crate::error_chain(&error), "a snapshotter's report could not be stored");
             Status::unavailable("the report could not be stored: send it again")
         })?;
-        let streams = if works { orders(&world, now) } else { Vec::new() };
+        let is_news =
+            |world: &Option<Arc<World>>| !works || world.as_ref().is_some_and(|world| world.generation != known);
+        let _ = tokio::time::timeout(WAIT_MAX, self.world.clone().wait_for(is_news)).await;
+        let world = self.world.borrow().clone().unwrap_or(world);
+        if world.is_behind() {
+            return Err(Status::unavailable(
+                "the database of the control plane may lack shards that nodes host",
+            ));
+        }
+        let streams = if works {
+            orders(&world, self.shared.now())
+        } else {
+            Vec::new()
+        };
         Ok(wire::SnapshotterOrders {
             works,
             streams,
             // The snapshotter names its store next, so there is nothing to warn about.
             refusal: refusal.filter(|_| !is_unnamed),
             platform,
-            control_process: self.process,
+            control_process: self.shared.process,
+            generation: world.generation,
         })
     }
 
@@ -122,7 +138,6 @@ mod tests {
     use super::*;
     use crate::testing::store::Fate;
     use crate::testing::{TestDatabase, certificate_of, failure, removal, stream};
-    use tenure_control_store::Store;
     use tenure_types::NodeId;
     use tonic::Code;
 
@@ -151,6 +166,7 @@ mod tests {
             store: "one".to_owned(),
             metrics: String::new(),
             memory_bytes: 0,
+            generation: 0,
         }
     }
 
@@ -171,7 +187,6 @@ mod tests {
             let world = Arc::new(self.store.world().await.unwrap());
             Exchanges {
                 shared: self.shared.clone(),
-                process: 0,
                 world: watch::channel(Some(world)).1,
             }
         }
@@ -245,7 +260,7 @@ mod tests {
             )
             .await
             .unwrap();
-        assert_eq!(waits, wire::SnapshotterOrders::default());
+        assert_eq!((waits.works, waits.streams, waits.refusal), (false, Vec::new(), None));
         let after = database.store.world().await.unwrap();
         assert_eq!((&after.saved, &after.removals), (&world.saved, &world.removals));
         assert_eq!(after.snapshotters.len(), 2);

@@ -158,7 +158,7 @@ impl<'a> Index<'a> {
 
     fn can_remove(&self, removal: &Removal, now: WallTime) -> bool {
         let is_due = removal.keep_until <= now || self.over_quota.contains(&removal.stream);
-        is_due && !self.needed.contains_key(&removal.stream)
+        is_due && !self.needed.contains_key(&removal.stream) && self.world.shard_of(removal.stream).is_none()
     }
 }
 

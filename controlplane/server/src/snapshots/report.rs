@@ -131,6 +131,7 @@ mod tests {
             store: "one".to_owned(),
             metrics: "0.0.0.0:7403".to_owned(),
             memory_bytes: 0,
+            generation: 0,
         }
     }
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{Change, Expect, World, Write};
-use tenure_control_store::{SqliteStore, Store};
+use tenure_control_store::Store;
+use tenure_control_store::contract::UnderTest;
+use tenure_control_store::testing::TestStore;
 use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
 use tenure_types::Clock;
 use tokio::sync::{Notify, watch};
@@ -15,26 +17,27 @@ use crate::observed::Observed;
 use crate::options::Options;
 use crate::shared::Shared;
 
-/// Database file, and the dependencies of a control plane that works on it.
+/// Database, and the dependencies of a control plane that works on it.
 pub(crate) struct TestDatabase {
-    pub(crate) store: Arc<SqliteStore>,
+    pub(crate) store: Arc<dyn Store>,
     /// Store that `shared` uses, which can fail.
     pub(crate) faulty: Arc<FaultyStore>,
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) shared: Shared,
-    _folder: tempfile::TempDir,
+    _database: TestStore,
 }
 
 impl TestDatabase {
     pub(crate) async fn new(world: &World) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Arc::new(SqliteStore::open(&folder.path().join("a.sqlite")).await.unwrap());
+        let database = TestStore::new().await;
+        let store = database.store();
         store.apply(rows(world)).await.unwrap();
         let faulty = Arc::new(FaultyStore::new(store.clone()));
         let clock = Arc::new(ManualClock::new());
         let behind = NOW.as_unix_millis() - clock.wall().as_unix_millis();
         clock.step_wall(Duration::from_millis(behind));
         let shared = Shared {
+            process: 1,
             store: faulty.clone(),
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
             clock: clock.clone(),
@@ -50,7 +53,7 @@ impl TestDatabase {
             faulty,
             clock,
             shared,
-            _folder: folder,
+            _database: database,
         }
     }
 }

@@ -82,6 +82,10 @@ impl Store for FaultyStore {
         self.inner.world().await
     }
 
+    fn reloads(&self) -> u64 {
+        self.inner.reloads()
+    }
+
     async fn read_world(&self) -> Result<World, StoreError> {
         self.inner.read_world().await
     }

@@ -81,7 +81,7 @@ impl Control {
                 Ok(answer) => {
                     info!("connected to the control plane");
                     self.source.send_replace(Some(Source::ControlPlane(module_channel)));
-                    self.receive(node, answer.into_inner()).await
+                    self.receive(node, answer.into_inner(), &ups).await
                 }
                 Err(status) => Ended::Unreachable {
                     reason: error_chain(&status),
@@ -132,6 +132,7 @@ impl Control {
         &self,
         node: &DataNode,
         downs: impl Stream<Item = Result<Down, E>>,
+        ups: &mpsc::Sender<Up>,
     ) -> Ended {
         let mut downs = pin!(downs);
         while let Some(down) = downs.next().await {
@@ -156,6 +157,16 @@ impl Control {
                     let silent = engines.nodes.iter().filter(|node| node.is_silent);
                     let silent = silent.map(|node| NodeId::new(node.node)).collect();
                     node.engines().set(Some(engines_of(&engines)), silent);
+                }
+                Some(down::Message::Recall(_)) => {
+                    let stored = self.received.wanted.borrow().as_deref().cloned().unwrap_or_default();
+                    info!(
+                        generation = stored.generation,
+                        "returning the desired state to a recovered control plane"
+                    );
+                    if ups.send(up(up::Message::Stored(stored))).await.is_err() {
+                        break;
+                    }
                 }
                 None => debug!("ignoring a message from the control plane that this version doesn't support"),
             }

@@ -131,7 +131,11 @@ async fn a_node_serves_the_desired_state_and_after_a_restart_it_needs_no_control
         let mut ready = Box::pin(control.ready(&node));
         assert!(futures::poll!(&mut ready).is_pending(), "there is no desired state yet");
         let ended = control
-            .receive(&node, stream::iter([down(desired(3, [wanted.clone()]))]))
+            .receive(
+                &node,
+                stream::iter([down(desired(3, [wanted.clone()]))]),
+                &tokio::sync::mpsc::channel(1).0,
+            )
             .await;
         assert!(matches!(ended, Ended::ByControlPlane), "{ended}");
         ready.await;
@@ -373,7 +377,11 @@ async fn a_state_that_cannot_be_stored_is_not_applied() {
     std::fs::create_dir(&in_the_way).unwrap();
     while_applying(&control, &node, async {
         let ended = control
-            .receive(&node, stream::iter([down(desired(1, [wanted.clone()]))]))
+            .receive(
+                &node,
+                stream::iter([down(desired(1, [wanted.clone()]))]),
+                &tokio::sync::mpsc::channel(1).0,
+            )
             .await;
         assert!(matches!(ended, Ended::NotStored(_)), "{ended}");
         assert_eq!((control.generation(), control.applied.borrow().generation), (0, 0));
@@ -381,7 +389,11 @@ async fn a_state_that_cannot_be_stored_is_not_applied() {
         // The control plane sends it again in the next session.
         std::fs::remove_dir(&in_the_way).unwrap();
         control
-            .receive(&node, stream::iter([down(desired(1, [wanted.clone()]))]))
+            .receive(
+                &node,
+                stream::iter([down(desired(1, [wanted.clone()]))]),
+                &tokio::sync::mpsc::channel(1).0,
+            )
             .await;
         control.ready(&node).await;
         set(&wanted).await;
@@ -592,7 +604,9 @@ async fn reported_engine_versions_are_valid_until_the_session_ends() {
     let engines = wire::Engines { nodes: vec![upgraded] };
     let message = Some(down::Message::Engines(engines));
     let latest: Result<_, std::fmt::Error> = Ok(Down { message });
-    control.receive(&node, stream::iter([latest])).await;
+    control
+        .receive(&node, stream::iter([latest]), &tokio::sync::mpsc::channel(1).0)
+        .await;
     let known = || [2, 3].map(|other| node.engines().version_of(NodeId::new(other), old));
     assert_eq!(known(), [Some(new), None], "node 3 is lost");
     let are_silent = || [2, 3].map(|other| node.engines().is_silent(NodeId::new(other)));

@@ -42,6 +42,7 @@ impl UnaryService<wire::SnapshotterReport> for ControlPlane {
             refusal: None,
             platform: Some("ours".to_owned()),
             control_process: 1,
+            generation: 0,
         };
         Box::pin(async { Ok(Response::new(orders)) })
     }

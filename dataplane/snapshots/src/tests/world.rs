@@ -111,6 +111,14 @@ impl World {
         self
     }
 
+    /// Returns another snapshotter on the same store, which no control plane answers.
+    pub(super) async fn another(&self, node: u64, authority: &str) -> Snapshotter {
+        let mut another = snapshotter(&self.clock, &self.log, &self.faulty, self.retry_policy, 100 + node);
+        (another.options.node, another.options.authority) = (NodeId::new(node), authority.to_owned());
+        another.check_name().await;
+        another
+    }
+
     /// Starts a new process of the snapshotter with these orders.
     pub(super) fn restart(&mut self, orders: &[wire::StreamOrder]) {
         self.processes += 1;
@@ -131,6 +139,7 @@ impl World {
             // Present only until the store has a name.
             platform: report.store.is_empty().then(|| "ours".to_owned()),
             control_process: 1,
+            generation: 0,
         };
         self.snapshotter.handle_answer(report, orders);
     }

@@ -12,7 +12,7 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         panel(Stat(Count), "Processes down", &[("", "sum(1 - up{component=~'log|data|control|snapshot'})")]).limits(1.0, 1.0),
         panel(Stat(Count), "Clusters down", &[("", "count(max by (tenant, cluster) (tenure_cluster_condition{condition='Available'}) == 0) or vector(0)")])
             .limits(1.0, 1.0).note("Clusters in which a shard has no working primary. Normal for seconds during a failover."),
-        panel(Stat(Count), "Clusters", &[("", "sum(tenure_control_clusters{state='active'})")]),
+        panel(Stat(Count), "Clusters", &[("", "max(tenure_control_clusters{state='active'})")]),
         panel(Stat(Bytes), "Largest new shard", &[("", "max(tenure_control_largest_new_shard_bytes)")])
             .note("Largest memory limit per shard that is possible for a new cluster with one replica per shard."),
         panel(Stat(Seconds), "Oldest unsaved write", &[("", "max(time() - tenure_cluster_snapshot_timestamp_seconds)")]).limits(7.0 * HOUR, DAY)
@@ -34,7 +34,7 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("commands", "sort_desc(sum by (tenant) (rate(redis_commands_processed_total[..])))"),
             ("processor", "sum by (tenant) (rate(redis_cpu_user_seconds_total[..]))"),
             ("memory", "sum by (tenant) (max by (tenant, cluster, shard) (redis_memory_used_bytes))"),
-            ("object store", "sum by (tenant) (tenure_cluster_stored_bytes)"),
+            ("object store", "sum by (tenant) (max by (tenant, cluster) (tenure_cluster_stored_bytes))"),
         ]).note("Processor time includes all replicas; 100 % is one processor. Memory excludes replicas."),
         panel(Table(&[PerSecond, Seconds, Share, Seconds]), "Busiest clusters", &[
             ("commands", "sort_desc(sum by (tenant, cluster) (rate(redis_commands_processed_total[..])))"),
@@ -49,14 +49,14 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("{{reconciler}} p99", "histogram_quantile(0.99, sum by (le, reconciler) (rate(tenure_control_reconcile_seconds_bucket[..])))"),
         ]).note("Above a second: the database is slow, or the log does not respond. This delays failovers."),
         panel(Lines(Count), "Changes in progress", &[
-            ("operations {{state}}", "sum by (state) (tenure_control_operations)"),
-            ("clusters {{state}}", "sum by (state) (tenure_control_clusters{state!='active'})"),
-            ("snapshots failing", "sum(tenure_control_snapshots_failing)"),
+            ("operations {{state}}", "max by (state) (tenure_control_operations)"),
+            ("clusters {{state}}", "max by (state) (tenure_control_clusters{state!='active'})"),
+            ("snapshots failing", "max(tenure_control_snapshots_failing)"),
         ]).note("Above 0 for long: tenure operation list shows what the changes wait for."),
         panel(Lines(Share), "Memory allocated to shards", &[
             ("{{node}}", "max by (node) (tenure_control_node_promised_bytes / tenure_control_node_memory_bytes)"),
         ]).note("Share of a data node's memory for shards. At 100 %, the node receives no more shards."),
-        panel(Lines(Count), "Data nodes", &[("{{state}}", "sum by (state) (tenure_control_nodes)")])
+        panel(Lines(Count), "Data nodes", &[("{{state}}", "max by (state) (tenure_control_nodes)")])
             .note("Replicas of a silent node are moved to other nodes after a while."),
         panel(Lines(Count), "Failovers in an hour", &[("{{outcome}}", "sum by (outcome) (increase(tenure_control_failovers_total[1h]))")])
             .note("Failovers by the control plane. Many failovers without an upgrade: data nodes stall or lose their network connection."),

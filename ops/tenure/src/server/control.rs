@@ -3,11 +3,13 @@
 //! the process in bounded time. The first start creates what is missing: the authority, the database, and an API key
 //! for the operator, whose token is in `operator.token`. Everything else is done by `tenure_control_server`.
 
+mod backup;
 mod check;
 mod clients;
 mod config;
 mod first_start;
 pub(super) mod plugin_check;
+pub(super) mod recover;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -17,8 +19,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use tenure_control_server::{Parts, RunError};
-use tenure_control_store::{OpenError, SqliteStore, Store};
+use tenure_control_model::Certificate;
+use tenure_control_server::{Authority, Parts, RunError, is_superseded};
+use tenure_control_store::{OpenError, PostgresStore, SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_log_node::transport::{Credentials, TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
@@ -27,6 +30,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
+use self::backup::Backup;
 use self::check::CheckInChild;
 use self::config::Config;
 use crate::failure::{DEFECT, Failure, OrHint};
@@ -42,17 +46,18 @@ use crate::stop_signals::StopSignals;
 /// Timeout of requests to the log. A caller that still needs the answer retries.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Timeout of the backup at a stop.
+const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+const CHECK_DISK: &str = "check data_dir and its disk";
+const CHECK_DATABASE: &str = "check tenure.sqlite in data_dir and its disk, or the server that database names";
+
 #[derive(Args)]
 #[command(after_long_help = config::EXAMPLE)]
 pub(crate) struct Arguments {
     /// Configuration file, in TOML. `--help` shows an example.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Accept an older copy of the database, although nodes have received desired states up to this generation from a
-    /// newer one. The event database-behind reports the generation. Clusters that were created after the copy are
-    /// closed on the nodes; see ops/docs/control-plane.md.
-    #[arg(long, value_name = "GENERATION")]
-    accept_older_database: Option<u64>,
     #[command(flatten)]
     die_with_parent: DieWithParent,
 }
@@ -64,53 +69,34 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_control(config, arguments.accept_older_database));
+    let outcome = runtime.block_on(run_control(config));
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the control plane, and runs it.
-async fn run_control(config: Config, accepted: Option<u64>) -> Result<(), Failure> {
+async fn run_control(config: Config) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
-    let disk = "check data_dir and its disk";
-    make_folder(&config.data_dir).or_hint(disk)?;
+    make_folder(&config.data_dir).or_hint(CHECK_DISK)?;
     close_to_others(&config.data_dir)?;
     let (api, sessions) = (bind(config.listen_api)?, bind(config.listen_nodes)?);
-    let authority = first_start::authority(&config)?;
-    let certificate = authority
-        .control_plane(&config.hosts(), MachineClock.wall())
-        .or_hint("check the files under [authority]")?;
-    let credentials = Credentials {
-        authority_pem: authority.certificate_pem().to_string(),
-        certificate_pem: certificate.certificate_pem.clone(),
-        key_pem: certificate.key_pem.clone(),
-    };
-    let metrics_port = MetricsPort::open(config.metrics.as_ref(), "control", "control", &credentials)?;
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
-    let options = ClientOptions {
-        call_deadline: LOG_TIMEOUT,
-        ..ClientOptions::default()
-    };
-    let log = QuorumLog::new(transport, addresses(&config.log), options, &Handle::current()).map_err(no_client)?;
-    let store = SqliteStore::open(&config.data_dir.join("tenure.sqlite"))
-        .await
-        .map_err(not_opened)?;
-    if let Some(generation) = accepted {
-        store
-            .outgrow(generation)
-            .await
-            .or_hint("check tenure.sqlite in data_dir and its disk")?;
-        warn!(
-            generation,
-            "accepted an older database; nodes may have received more from a newer one"
-        );
+    let (store, sqlite) = open_database(&config).await?;
+    let world = store.world().await.or_hint(CHECK_DATABASE)?;
+    let is_new = first_start::is_unused(&world);
+    if is_new {
+        backup::check_none_exists(&config).await?;
     }
-    first_start::operator_key(&store, &config.data_dir, MachineClock.wall()).await?;
+    let (authority, key_pem) = first_start::authority(&config, is_new)?;
+    let (certificate, credentials) = identity(&config, &authority)?;
+    let metrics_port = MetricsPort::open(config.metrics.as_ref(), "control", "control", &credentials)?;
+    let log = log_client(&config, credentials)?;
+    // A log that does not answer now is asked again and again.
+    if !is_new && is_superseded(&log, world.timeline()).await == Some(true) {
+        return Err(ended(RunError::Superseded(world.timeline())));
+    }
+    first_start::operator_key(&*store, &config.data_dir, MachineClock.wall()).await?;
+    let backup = Backup::of(&config, sqlite, &authority, key_pem, metrics_port.registry())?;
     let options = config.options();
-    let world = store
-        .world()
-        .await
-        .or_hint("check tenure.sqlite in data_dir and its disk")?;
     if let Some(cluster) = options.clients.cluster_on_shared_port(&world) {
         let error = anyhow!("shared_port under [clients] is the port of the cluster {cluster}");
         return Err(Failure::new(
@@ -120,7 +106,7 @@ async fn run_control(config: Config, accepted: Option<u64>) -> Result<(), Failur
     }
     info!(api = %config.listen_api, nodes = %config.listen_nodes, "serving");
     let parts = Parts {
-        store: Arc::new(store),
+        store,
         log: Arc::new(log),
         clock: Arc::new(MachineClock),
         authority,
@@ -139,6 +125,8 @@ async fn run_control(config: Config, accepted: Option<u64>) -> Result<(), Failur
         let _ = stopped.await;
     };
     let mut running = pin!(tenure_control_server::run(parts, stopped));
+    let (tell_last, last) = oneshot::channel::<()>();
+    let backing_up = backup.map(|backup| tokio::spawn(backup.run(last)));
     let outcome = tokio::select! {
         outcome = &mut running => outcome,
         () = stop.next() => {
@@ -148,9 +136,50 @@ async fn run_control(config: Config, accepted: Option<u64>) -> Result<(), Failur
         }
     };
     outcome.map_err(ended)?;
+    drop(tell_last);
+    if let Some(backing_up) = backing_up
+        && tokio::time::timeout(LAST_BACKUP_TIMEOUT, backing_up).await.is_err()
+    {
+        warn!("the last changes are in no backup");
+    }
     metrics_port.close().await;
     info!("stopped");
     Ok(())
+}
+
+/// Opens the database. Returns it a second time if it is SQLite.
+async fn open_database(config: &Config) -> Result<(Arc<dyn Store>, Option<Arc<SqliteStore>>), Failure> {
+    if let Some(url) = &config.database {
+        return Ok((Arc::new(open_postgres(url).await?), None));
+    }
+    let store = Arc::new(SqliteStore::open(&config.sqlite_path()).await.map_err(not_opened)?);
+    Ok((store.clone(), Some(store)))
+}
+
+async fn open_postgres(url: &str) -> Result<PostgresStore, Failure> {
+    let hint = "check database in the configuration: host, user, password and the files that it names. The database must exist";
+    PostgresStore::open(url).await.or_hint(hint)
+}
+
+/// Issues the certificate of this process.
+fn identity(config: &Config, authority: &Authority) -> Result<(Certificate, Credentials), Failure> {
+    let certificate = authority.control_plane(&config.hosts(), MachineClock.wall());
+    let certificate = certificate.or_hint("check the files under [authority]")?;
+    let credentials = Credentials {
+        authority_pem: authority.certificate_pem().to_string(),
+        certificate_pem: certificate.certificate_pem.clone(),
+        key_pem: certificate.key_pem.clone(),
+    };
+    Ok((certificate, credentials))
+}
+
+fn log_client(config: &Config, credentials: Credentials) -> Result<QuorumLog, Failure> {
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
+    let options = ClientOptions {
+        call_deadline: LOG_TIMEOUT,
+        ..ClientOptions::default()
+    };
+    QuorumLog::new(transport, addresses(&config.log), options, &Handle::current()).map_err(no_client)
 }
 
 fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
@@ -162,7 +191,7 @@ fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
 fn not_opened(error: OpenError) -> Failure {
     let hint = match &error {
         OpenError::Unreleased { .. } => "move tenure.sqlite away from data_dir, or configure another data_dir",
-        OpenError::File { .. } | OpenError::Newer { .. } | OpenError::Unusable { .. } => {
+        OpenError::Newer { .. } | OpenError::Unusable { .. } => {
             "check tenure.sqlite in data_dir: it must be of this version of tenure or an older one"
         }
     };
@@ -174,6 +203,9 @@ fn ended(error: RunError) -> Failure {
         RunError::Certificate(_) => "check the files under [authority]",
         RunError::Port(_) | RunError::Sessions(_) | RunError::Rest(_) | RunError::Thread(_) => {
             "check the limit for open files of this machine, and start the control plane again"
+        }
+        RunError::Superseded(_) => {
+            "use the recovered control plane. To go back to this database, stop that one and run tenure server recover --existing-database"
         }
         RunError::Defect(_) | RunError::Metrics(_) => DEFECT,
     };

@@ -105,7 +105,7 @@ async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure>
         ..defaults
     };
     info!(%node, profile = ?config.profile, "starting");
-    let store = config.snapshots.open_to_read()?;
+    let store = config.snapshots.open_optional()?;
     store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
     let snapshots = Arc::new(StoredSnapshots(store));
     let compiler = Arc::new(Compilers::new(metrics_port.registry()).or_hint(DEFECT)?);

@@ -59,6 +59,8 @@ async fn run_snapshotter(config: &Config) -> Result<(), Failure> {
         &credentials,
     )?;
     let channels = control_channels::open(&config.control.addresses, &credentials)?;
+    let mut options = config.options();
+    options.authority.clone_from(&credentials.authority_pem);
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let log = QuorumLog::new(
         transport,
@@ -68,7 +70,7 @@ async fn run_snapshotter(config: &Config) -> Result<(), Failure> {
     );
     let log = Arc::new(log.map_err(no_client)?);
     let store = config.snapshots.open()?;
-    let snapshotter = Snapshotter::new(config.options(), log, store, Arc::new(MachineClock));
+    let snapshotter = Snapshotter::new(options, log, store, Arc::new(MachineClock));
     snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
     info!(node, "serving");
     metrics_port.ready();

@@ -1,4 +1,4 @@
-//! Section `[snapshots]` of data nodes and snapshotters: the object store. The comments here are the manual.
+//! Section `[snapshots]` of data nodes, snapshotters and control planes: the object store. The comments here are the manual.
 //! It is either a folder or a bucket. The configuration itself contains no secret. Reading and writing snapshots is
 //! left to `tenure_snapshots`.
 
@@ -61,9 +61,9 @@ impl SnapshotStoreText {
         self.open_by(Store::in_folder)
     }
 
-    /// Opens the store for reading. A folder may be missing at first, because a replica can start without snapshots as
-    /// long as the log has all records.
-    pub(crate) fn open_to_read(&self) -> Result<Store, Failure> {
+    /// Opens a store whose folder may be missing at first: a replica can start without snapshots as long as the log has all
+    /// records, and a control plane without backups.
+    pub(crate) fn open_optional(&self) -> Result<Store, Failure> {
         self.open_by(Store::in_folder_to_come)
     }
 
@@ -120,7 +120,7 @@ mod tests {
         let mut here = text("folder = \"snapshots\"");
         here.start_at(folder.path());
         assert!(here.open().is_err(), "a missing folder may not be mounted");
-        here.open_to_read().unwrap();
+        here.open_optional().unwrap();
         std::fs::create_dir(folder.path().join("snapshots")).unwrap();
         here.open().unwrap();
         for (wrong, message) in [

@@ -18,6 +18,7 @@ mod compatibility_page;
 mod conformance;
 mod contract;
 mod control;
+mod control_loss;
 mod crashes;
 mod data_node_desired_state;
 mod dev;

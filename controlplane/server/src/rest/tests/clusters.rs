@@ -473,7 +473,8 @@ async fn an_older_copy_of_the_database_does_not_change_the_desired_state() {
     let refused = platform.delete(SHOP).await;
     assert_eq!(refused.is(), (503, "database-behind"), "{}", refused.text);
     assert_eq!(platform.world().await.clusters, world.clusters);
-    platform.tenant("other").await;
+    let tenant = platform.post("/v1/tenants", &json!({"name": "other"})).await;
+    assert_eq!(tenant.status, 503, "its number may be in use");
 }
 
 fn page() -> tenure_control_store::Page {

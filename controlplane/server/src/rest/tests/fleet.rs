@@ -10,7 +10,7 @@ use tenure_control_model::{
     Change, NodePolicy, NodeReport, Replica, ReplicaSeen, ReplicaState, Shard, ShardId, Standing, StreamSeen, World,
     Write,
 };
-use tenure_control_store::Store;
+use tenure_control_store::{Store, StoreError};
 use tenure_types::{Clock, Epoch, NodeId};
 use tokio::sync::watch;
 
@@ -58,7 +58,7 @@ impl Fleet {
         let platform = TestPlatform::new().await;
         platform.tenant("demo").await;
         let mut fleet = Self {
-            reconcilers: reconcilers(&platform),
+            reconcilers: reconcilers(&platform.shared),
             platform,
             dead: BTreeSet::new(),
             cut_off: BTreeSet::new(),
@@ -81,7 +81,7 @@ impl Fleet {
 
     /// Loses all that the control plane has in memory.
     pub(super) fn restart_control(&mut self) {
-        self.reconcilers = reconcilers(&self.platform);
+        self.reconcilers = reconcilers(&self.platform.shared);
     }
 
     /// Returns the operation that a request has started, once it has ended.
@@ -93,7 +93,10 @@ impl Fleet {
     }
 
     pub(super) async fn operation(&self, reply: &Reply) -> Value {
-        let id = reply.body["operation"]["id"].as_str().expect(&reply.text);
+        // Some responses are the operation itself.
+        let id = reply.body.get("operation").unwrap_or(&reply.body)["id"]
+            .as_str()
+            .expect(&reply.text);
         self.get(&format!("/v1/operations/{id}")).await.body
     }
 
@@ -136,6 +139,10 @@ impl Fleet {
 
     /// Lets the nodes act and report, then the control plane. Checks what has to hold at all times.
     pub(super) async fn second(&mut self) {
+        self.try_second().await.unwrap();
+    }
+
+    pub(super) async fn try_second(&mut self) -> Result<(), StoreError> {
         self.clock.advance(Duration::from_secs(1));
         self.seconds += 1;
         assert!(self.seconds < SECONDS_MAX, "stuck: {:?}", self.world().await.operations);
@@ -161,8 +168,9 @@ impl Fleet {
             }
         }
         self.store.apply(Change { writes }).await.unwrap();
-        self.reconcilers.pass().await.unwrap();
+        let passed = self.reconcilers.pass().await;
         self.check(&self.world().await);
+        passed
     }
 
     fn is_connected(&self, node: NodeId) -> bool {
@@ -226,6 +234,7 @@ impl Fleet {
             generation: world.generation,
             applied_generation: world.generation,
             forwarded_clients: self.clients[&node.get()],
+            plugins: self.plugins_seen(world).into(),
             ..crate::testing::report(node.get(), world.shards.iter().filter_map(seen).collect())
         }
     }
@@ -267,10 +276,10 @@ impl Fleet {
     }
 }
 
-fn reconcilers(platform: &TestPlatform) -> Reconcilers {
+pub(super) fn reconcilers(shared: &crate::Shared) -> Reconcilers {
     let (authority, _) = Authority::generate().unwrap();
     Reconcilers::new(
-        platform.shared.clone(),
+        shared.clone(),
         authority,
         watch::channel(None).0,
         watch::channel(None).0,

@@ -1,4 +1,4 @@
-//! Control plane for one test, with a database file that is deleted afterwards.
+//! Control plane for one test, with a database that is deleted afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,9 @@ use tenure_control_model::{
     PluginSeen, PortRange, ReplicaSeen, Revision, Role, Shard, Snapshotter, Standing, StepState, StreamSeen, TenantKey,
     World, Write,
 };
-use tenure_control_store::{SqliteStore, Store};
+use tenure_control_store::Store;
+use tenure_control_store::contract::UnderTest;
+use tenure_control_store::testing::TestStore;
 use tenure_log::{GroupStatus, LogStatus, ManualClock, MemoryLog, MemoryOptions};
 use tenure_types::{Clock, Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, WallTime};
 use tokio::sync::{Notify, watch};
@@ -39,7 +41,7 @@ pub(super) struct TestPlatform {
     pub(super) rest: Rest,
     /// Token of a key with the role owner.
     pub(super) owner: String,
-    _folder: tempfile::TempDir,
+    pub(super) database: TestStore,
 }
 
 /// Response to a request.
@@ -77,13 +79,13 @@ impl TestPlatform {
     }
 
     pub(super) async fn with(options: Options) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let sqlite = SqliteStore::open(&folder.path().join("control.db")).await.unwrap();
-        let store = Arc::new(FaultyStore::new(Arc::new(sqlite)));
+        let database = TestStore::new().await;
+        let store = Arc::new(FaultyStore::new(database.store()));
         let clock = Arc::new(ManualClock::new());
         let log = Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default()));
         let (observed, receiver) = watch::channel(Arc::new(Observed::default()));
         let shared = Shared {
+            process: 1,
             store: store.clone(),
             log: log.clone(),
             clock: clock.clone(),
@@ -104,7 +106,7 @@ impl TestPlatform {
             rest,
             shared,
             owner: String::new(),
-            _folder: folder,
+            database,
         };
         platform.owner = platform.key(None, Role::Owner).await;
         for (number, zone) in [(1, "a"), (2, "b"), (3, "c")] {
@@ -195,6 +197,10 @@ impl TestPlatform {
         for node in &world.nodes {
             self.report(&world, node.id, owner).await;
         }
+        self.report_snapshotter().await;
+    }
+
+    pub(super) async fn report_snapshotter(&self) {
         self.put(Write::PutObjectStore("one".to_owned())).await;
         self.put(Write::PutSnapshotter(Snapshotter {
             id: NodeId::new(1),
@@ -255,7 +261,7 @@ impl TestPlatform {
     }
 
     /// Returns all attached plugins as running.
-    fn plugins_seen(&self, world: &World) -> Vec<PluginSeen> {
+    pub(super) fn plugins_seen(&self, world: &World) -> Vec<PluginSeen> {
         let seen = |attachment: &Attachment| {
             let cluster = world.clusters.iter().find(|cluster| cluster.id == attachment.cluster)?;
             let tenant = world.tenants.iter().find(|tenant| tenant.id == cluster.tenant)?;

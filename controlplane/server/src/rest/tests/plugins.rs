@@ -47,7 +47,7 @@ async fn push_as(
     platform.raw(request.body(body.into()).unwrap()).await
 }
 
-async fn push(platform: &TestPlatform, name: &str, version: &str) -> Reply {
+pub(super) async fn push(platform: &TestPlatform, name: &str, version: &str) -> Reply {
     push_as(
         platform,
         PLUGINS,
@@ -58,7 +58,7 @@ async fn push(platform: &TestPlatform, name: &str, version: &str) -> Reply {
     .await
 }
 
-async fn attach(platform: &TestPlatform, name: &str, version: &str) -> Reply {
+pub(super) async fn attach(platform: &TestPlatform, name: &str, version: &str) -> Reply {
     let path = format!("{SHOP}/plugins/{name}");
     platform
         .send("PUT", &path, &platform.owner, &[], Some(&json!({"version": version})))

@@ -18,7 +18,8 @@ use crate::failure::{Failure, OrHint};
 /// Flags of every command that calls the control plane.
 #[derive(Args)]
 pub(crate) struct ApiArguments {
-    /// URL of the control plane, such as https://127.0.0.1:7400. Default TENURE_API, then `api` of the context file.
+    /// URL of the control plane, such as https://127.0.0.1:7400, or several with commas. Default TENURE_API, then `api` of the
+    /// context file.
     #[arg(long, value_name = "URL", help_heading = "Control plane")]
     api: Option<String>,
     /// File that contains the token of an API key. Default: the token in TENURE_TOKEN, then `token` of the context file.
@@ -35,7 +36,7 @@ pub(crate) struct ApiArguments {
 /// Address of a control plane, and the credentials for it.
 #[cfg_attr(test, derive(Debug))]
 pub(super) struct Target {
-    /// Scheme, host and port, without a trailing slash.
+    /// Scheme, host and port, without a trailing slash. Commas separate those of several control planes.
     pub(super) url: String,
     pub(super) token: String,
     /// Source of the token, for error messages.
@@ -61,9 +62,9 @@ impl ApiArguments {
             Some(path) => context_file::read(&path)?,
             None => ContextFile::default(),
         };
-        let context_api = context.api.as_deref().map(checked_url).transpose()?;
+        let context_api = context.api.as_deref().map(checked_urls).transpose()?;
         let named = self.api.clone().or_else(|| environment("TENURE_API"));
-        let named = named.as_deref().map(checked_url).transpose()?;
+        let named = named.as_deref().map(checked_urls).transpose()?;
         let url = named.or_else(|| context_api.clone()).ok_or_else(|| {
             missing(
                 "no control plane given",
@@ -118,6 +119,12 @@ fn missing(what: &str, ways: &str) -> Failure {
         anyhow!("{what}"),
         format!("use {ways}; `tenure dev` writes the url, token and ca of its control plane to dev.json"),
     )
+}
+
+/// Checks and normalizes URLs that commas separate.
+fn checked_urls(text: &str) -> Result<String, Failure> {
+    let urls = text.split(',').map(str::trim).map(checked_url);
+    Ok(urls.collect::<Result<Vec<_>, _>>()?.join(","))
 }
 
 /// Checks that the text is an HTTPS URL with only host and port, and normalizes it.

@@ -83,7 +83,7 @@ fn hint(problem: &Problem) -> String {
         }
         ("unfit", _) => "fix the module: ops/docs/plugins.md describes what a plugin needs",
         ("too-many-plugins", _) => "tenure plugin list shows unused versions, tenure plugin delete removes them",
-        ("database-behind", _) => "ops/docs/control-plane.md describes how to restore or accept a database",
+        ("database-behind", _) => "tenure event list says more to operators, and ops/docs/recovery.md what to do",
         (_, 413) => "strip debug sections from the module: the limit is 4 MiB",
         ("not-active", _) => "tenure cluster show NAME has its state, and tenure operation list what happened to it",
         ("deletion-protected", _) => "tenure cluster update NAME --deletion-protection off",

@@ -1,9 +1,11 @@
-//! HTTP/1.1 over TLS to one control plane, with ureq.
+//! HTTP/1.1 over TLS to the control plane, with ureq. Of several, the first that can be reached is used, until it fails.
 //! The token is sent only to a server whose certificate the configured CA signed. Redirects are not followed and
 //! proxies not used. A response has at most [`BODY_BYTES_MAX`] bytes. Retries are left to `retry`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use anyhow::anyhow;
@@ -27,6 +29,8 @@ pub(super) struct Transport {
     pub(super) agent: Agent,
     /// Scheme, host and port; also used in messages.
     pub(super) url: String,
+    /// Number of times that the next of several control planes was chosen.
+    switches: AtomicUsize,
     authorization: http::HeaderValue,
 }
 
@@ -84,20 +88,33 @@ impl Transport {
         Ok(Self {
             agent: config.into(),
             url: target.url.clone(),
+            switches: AtomicUsize::new(0),
             authorization,
         })
     }
 
     /// Sends a request once and reads the whole response.
     pub(super) fn send<T>(&self, call: &Call<T>, timeout: Duration) -> Result<Response, Unreachable> {
-        let answer = self.exchange(call, timeout);
-        answer.map_err(|error| unreachable(error, &self.url))
+        let (urls, end) = (Vec::from_iter(self.url.split(',')), Instant::now() + timeout);
+        let mut untried = urls.len();
+        loop {
+            let url = urls[self.switches.load(Relaxed) % urls.len()];
+            let answer = self.exchange(url, call, end.saturating_duration_since(Instant::now()));
+            let answer = answer.map_err(|error| unreachable(error, url));
+            if !answer.as_ref().is_ok_and(|answer| answer.status != 503) {
+                self.switches.fetch_add(1, Relaxed);
+            }
+            untried -= 1;
+            if untried == 0 || !answer.as_ref().is_err_and(|cause| !cause.may_have_arrived) {
+                return answer;
+            }
+        }
     }
 
-    fn exchange<T>(&self, call: &Call<T>, timeout: Duration) -> Result<Response, ureq::Error> {
+    fn exchange<T>(&self, url: &str, call: &Call<T>, timeout: Duration) -> Result<Response, ureq::Error> {
         let mut request = http::Request::builder()
             .method(call.method.as_str())
-            .uri(format!("{}{}", self.url, call.target))
+            .uri(format!("{url}{}", call.target))
             .header("Authorization", &self.authorization);
         for (name, value) in &call.headers {
             request = request.header(*name, value);
@@ -154,8 +171,15 @@ fn authorities(target: &Target) -> Result<Vec<Certificate<'static>>, Failure> {
 )]
 fn unreachable(error: ureq::Error, url: &str) -> Unreachable {
     let check_server = format!("check that the control plane is running at {url}");
-    let is_untrusted = matches!(&error, ureq::Error::Io(error)
-        if matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_))));
+    // Nothing was sent without a connection, or to an untrusted server. For other errors it is unknown how far the request got.
+    let may_have_arrived = match &error {
+        ureq::Error::Io(error) => {
+            error.kind() != io::ErrorKind::ConnectionRefused
+                && !matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_)))
+        }
+        ureq::Error::Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect) | ureq::Error::HostNotFound => false,
+        _ => true,
+    };
     let (message, hint, is_permanent) = match error {
         ureq::Error::Io(error) => match tls_error(&error) {
             Some(tls @ rustls::Error::InvalidCertificate(_)) => (
@@ -194,8 +218,7 @@ fn unreachable(error: ureq::Error, url: &str) -> Unreachable {
         error: anyhow!("could not call the control plane at {url}: {message}"),
         hint,
         is_permanent,
-        // Nothing was sent to an untrusted server. For other errors it is unknown how far the request got.
-        may_have_arrived: !is_untrusted,
+        may_have_arrived,
     }
 }
 

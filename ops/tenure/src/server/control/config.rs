@@ -2,12 +2,13 @@
 //! An unknown key is an error. Relative paths start at the folder of the configuration file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use rustls_pki_types::ServerName;
 use serde::Deserialize;
 use tenure_control_server::Options;
 
@@ -16,6 +17,7 @@ use crate::failure::Failure;
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
 use crate::server::metrics_port::MetricsPortText;
+use crate::server::snapshot_store::SnapshotStoreText;
 use crate::settings;
 
 const EXAMPLE_HINT: &str = "tenure server control --help shows an example";
@@ -26,8 +28,13 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   data_dir = "/var/lib/tenure/control"  # database, authority and operator.token
   listen_api = "127.0.0.1:7400"         # REST API, with TLS
   listen_nodes = "127.0.0.1:7401"       # connections from data nodes
-  hosts = ["127.0.0.1"]                 # IP addresses in its certificate, if not those above
+  hosts = ["127.0.0.1"]                 # IP addresses and DNS names in its certificate, if not those above
   log_format = "text"                   # or "json"
+  # database = "postgres://tenure@db.example.com/tenure"   # for several control planes. Default: SQLite in data_dir
+  # recovery_key_file = "recovery.key"  # encrypts the backups. Default: created in data_dir
+
+  [snapshots]                           # the object store of the snapshotters, for backups of SQLite. Default: no backups
+  folder = "/var/lib/tenure/snapshots"  # or a bucket: see tenure server snapshot --help
 
   [authority]                           # signs all certificates of the platform. Default: created in data_dir
   certificate = "ca.pem"
@@ -56,7 +63,8 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 "#;
 
 /// Configuration of a control plane.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(Debug))] // `database` may contain a password
 #[serde(deny_unknown_fields)]
 pub(super) struct Config {
     /// Folder of the database, the authority and the operator's token. It is created if it does not exist. No default. Since 0.1.
@@ -65,9 +73,18 @@ pub(super) struct Config {
     pub(super) listen_api: SocketAddr,
     /// Address for connections from data nodes. No default. Since 0.1.
     pub(super) listen_nodes: SocketAddr,
-    /// IP addresses in its certificate. Default: those that it listens on. Since 0.1.
+    /// URL of a PostgreSQL database, which several control planes can share. Default: `tenure.sqlite` in `data_dir`. Since 0.1.
+    pub(super) database: Option<String>,
+    /// Name in events and metrics, unique among the control planes on a database. Default `control`; with `database`, followed by the name
+    /// of the machine and the port of the API. Since 0.1.
+    name: Option<String>,
+    /// Object store of the snapshotters, to which SQLite and the authority are backed up. Default: no backups. Since 0.1.
+    pub(super) snapshots: Option<SnapshotStoreText>,
+    /// File with the key that encrypts the backups. Default `recovery.key` in `data_dir`, which the first start creates. Since 0.1.
+    pub(super) recovery_key_file: Option<PathBuf>,
+    /// IP addresses and DNS names in its certificate, such as that of a load balancer. Default: those that it listens on. Since 0.1.
     #[serde(default)]
-    hosts: BTreeSet<IpAddr>,
+    hosts: BTreeSet<String>,
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
     pub(super) log_format: LogFormat,
@@ -141,7 +158,31 @@ impl Config {
             let hint = "add hosts = [\"<address>\"]: clients cannot connect to 0.0.0.0";
             return Err(refused("there is no address for the certificate", hint));
         }
+        if let Some(host) = self
+            .hosts
+            .iter()
+            .find(|host| ServerName::try_from(host.as_str()).is_err())
+        {
+            return Err(refused(
+                &format!("{host:?} in hosts is neither an IP address nor a DNS name"),
+                "write it without a port",
+            ));
+        }
+        let is_postgres = |url: &String| url.starts_with("postgres://") || url.starts_with("postgresql://");
+        if !self.database.iter().all(is_postgres) {
+            return Err(refused(
+                "database is not a URL of PostgreSQL",
+                "write postgres://USER@HOST/DATABASE, or leave it out for SQLite",
+            ));
+        }
+        if self.name.as_ref().is_some_and(|name| !(1..=100).contains(&name.len())) {
+            return Err(refused("name is empty or too long", "use 1 to 100 characters"));
+        }
         let folder = path.parent().unwrap_or(Path::new(""));
+        self.recovery_key_file = self.recovery_key_file.map(|file| folder.join(file));
+        if let Some(snapshots) = &mut self.snapshots {
+            snapshots.start_at(folder);
+        }
         self.data_dir = folder.join(&self.data_dir);
         if let Some(metrics) = &mut self.metrics {
             metrics.start_at(folder);
@@ -154,8 +195,28 @@ impl Config {
         Ok(self)
     }
 
-    /// Returns the IP addresses for the certificate.
-    pub(super) fn hosts(&self) -> BTreeSet<IpAddr> {
+    /// Returns the files of the authority.
+    pub(super) fn authority_files(&self) -> AuthorityFiles {
+        self.authority.clone().unwrap_or_else(|| AuthorityFiles {
+            certificate: self.data_dir.join("ca.pem"),
+            key: self.data_dir.join("ca.key"),
+        })
+    }
+
+    /// Returns the file of the recovery key.
+    pub(super) fn recovery_key_path(&self) -> PathBuf {
+        self.recovery_key_file
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("recovery.key"))
+    }
+
+    /// Returns the file of the SQLite database.
+    pub(super) fn sqlite_path(&self) -> PathBuf {
+        self.data_dir.join("tenure.sqlite")
+    }
+
+    /// Returns the IP addresses and DNS names for the certificate.
+    pub(super) fn hosts(&self) -> BTreeSet<String> {
         if !self.hosts.is_empty() {
             return self.hosts.clone();
         }
@@ -164,6 +225,7 @@ impl Config {
         listens
             .map(|address| address.ip())
             .filter(|host| !host.is_unspecified())
+            .map(|host| host.to_string())
             .collect()
     }
 
@@ -172,7 +234,13 @@ impl Config {
         let default = Options::default();
         let seconds = |set: Option<NonZeroU64>, default| set.map_or(default, |set| Duration::from_secs(set.get()));
         let limits = &self.limits;
+        let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let shared =
+            || Some(format!("control-{machine}-{}", self.listen_api.port())).filter(|_| self.database.is_some());
+        let listens = Some(self.listen_nodes.ip()).filter(|ip| ip.is_ipv4() && !ip.is_unspecified());
         Options {
+            name: self.name.clone().or_else(shared).unwrap_or(default.name),
+            host: listens.map_or(machine, |ip| ip.to_string()),
             node_lease: limits
                 .node_lease_millis
                 .map_or(default.node_lease, |set| Duration::from_millis(set.get())),

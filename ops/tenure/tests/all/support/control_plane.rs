@@ -349,7 +349,7 @@ pub(crate) async fn proxy(caller: &Fleet, node: NodeId, called: SocketAddr) -> P
     proxy
 }
 
-fn edit_config(fleet: &Fleet, node: NodeId, edit: impl FnOnce(&mut toml::Table)) -> toml::Table {
+pub(crate) fn edit_config(fleet: &Fleet, node: NodeId, edit: impl FnOnce(&mut toml::Table)) -> toml::Table {
     let path = config_of(fleet, node);
     let before: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
     let mut after = before.clone();

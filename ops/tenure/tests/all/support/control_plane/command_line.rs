@@ -56,8 +56,12 @@ impl CommandLine {
         }
     }
 
+    /// Returns a terminal for other control planes.
+    pub(crate) fn with_api(&self, api: String) -> Self {
+        Self { api, ..self.clone() }
+    }
+
     /// Returns a terminal without a tenant, for requests about the whole platform.
-    #[cfg(debug_assertions)] // as the only test that needs it
     pub(crate) fn for_platform(&self) -> Self {
         Self {
             tenant: "",

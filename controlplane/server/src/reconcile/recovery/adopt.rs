@@ -1,0 +1,490 @@
+//! Plans the rows for what data nodes know and a recovered database lacks: the inverse of `desired`.
+//! Guarantees that the newest state of a cluster wins, and that a second plan from the same states is empty. Deletes a cluster's rows only
+//! if the nodes have given it up, and the log has none of its streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use tenure_control_model::{
+    Attachment, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState, Expect, Lock, Node, NodePolicy,
+    Operation, Recovery, Removal, Replica, ReplicaState, Revision, Shard, ShardId, SlotRange, Tenant, TenantKey, Write,
+};
+use tenure_control_store::{Store, StoreError};
+use tenure_types::{Epoch, NodeId, StreamId, TenantId, WallTime};
+use tenure_wire::control_v1 as wire;
+
+use super::States;
+use crate::authority::expires_at;
+use crate::show::data_node;
+use crate::view::{View, new_id};
+use crate::workflow::Progress;
+
+/// Time for which the files of a cluster are kept whose deletion the database has missed: the longest that its tenant can have chosen.
+const KEEP_MILLIS: u64 = 365 * 24 * 3600 * 1000;
+
+/// Comparison of the database with the states of the nodes.
+pub(super) struct Adoption<'a> {
+    view: &'a View,
+    recovery: Recovery,
+    states: &'a States,
+    /// Clusters in states that are newer than the database, each from the newest one that has it, with its port. Newest first.
+    clusters: Vec<(&'a wire::Cluster, Option<u16>)>,
+    /// Things that cannot be adopted now, as messages.
+    pub(super) missing: Vec<String>,
+}
+
+impl<'a> Adoption<'a> {
+    pub(super) fn new(view: &'a View, recovery: Recovery, states: &'a States) -> Self {
+        // A node that was away may have a cluster that was deleted since. The newest state has no route for that.
+        let mut ports = BTreeMap::from_iter(states.routes().map(|route| (route.stream, route.port)));
+        let clusters = states.newer(recovery).flat_map(|(_, desired)| &desired.clusters);
+        let clusters = clusters.filter_map(|cluster| {
+            let port = ports.remove(&cluster.shards.first()?.stream)?;
+            Some((cluster, u16::try_from(port).ok().filter(|port| *port != 0)))
+        });
+        Self {
+            view,
+            recovery,
+            states,
+            clusters: clusters.collect(),
+            missing: Vec::new(),
+        }
+    }
+
+    /// Plans the end of clusters that were deleted after the backup. Their names and ports may be in use again.
+    pub(super) fn deletions(&mut self) -> Vec<Change> {
+        let view = self.view;
+        let is_given_up = |cluster: &&Cluster| match view.shards_of(cluster.id).next() {
+            _ if cluster.state == ClusterState::Deleting => true,
+            // Nodes learn of it only when its data is there.
+            Some(first) if matches!(first.beginning, Beginning::Restoring(_)) => {
+                self.is_replaced(cluster, first.stream)
+            }
+            first => first.is_some_and(|first| self.states.has_dropped(self.recovery, first.stream)),
+        };
+        let mut changes = Vec::new();
+        for cluster in Vec::from_iter(view.clusters.iter().filter(is_given_up)) {
+            let streams: Option<Vec<_>> = view.shards_of(cluster.id).map(|shard| view.stream(shard)).collect();
+            match streams {
+                Some(streams) if streams.iter().all(|seen| seen.owned.is_none()) => {
+                    changes.push(deletion(view, cluster))
+                }
+                Some(_) => {}
+                None => self.missing.push(format!(
+                    "the log has not said whether {} still exists",
+                    view.cluster_path(cluster)
+                )),
+            }
+        }
+        changes
+    }
+
+    /// Whether a newer cluster has the port or the name of this one, or a newer tenant that of its tenant.
+    fn is_replaced(&self, cluster: &Cluster, first: StreamId) -> bool {
+        let Some(tenant) = self.view.tenant(cluster.tenant) else {
+            return false;
+        };
+        let mut others = self
+            .clusters
+            .iter()
+            .filter(|(other, _)| other.shards.iter().all(|shard| shard.stream != first.to_bits()));
+        others.any(|(other, port)| {
+            let has_name = other.name == cluster.name.as_str() || other.tenant != tenant.number.get();
+            port.is_some() && *port == cluster.port || other.tenant_name == tenant.name.as_str() && has_name
+        })
+    }
+
+    /// Plans the rows that clusters refer to.
+    pub(super) fn tenants_and_nodes(&mut self) -> Vec<Change> {
+        let (view, mut changes) = (self.view, Vec::new());
+        let (mut tenants, mut nodes) = (BTreeSet::new(), BTreeSet::new());
+        for (cluster, _) in self.clusters.clone() {
+            if tenants.insert(cluster.tenant) {
+                changes.extend(self.tenant(cluster));
+            }
+            let unknown = cluster
+                .shards
+                .iter()
+                .flat_map(replicas_of)
+                .filter(|(node, _)| view.node(*node).is_none());
+            let unknown = unknown.filter(|(node, _)| nodes.insert(*node));
+            changes.extend(
+                unknown.map(|(node, address)| Write::PutNode(self.lost_node(node, address), Expect::Absent).into()),
+            );
+        }
+        for (node, desired) in self.states.newer(self.recovery) {
+            let is_closed = desired.gateway.as_ref().is_some_and(|gateway| gateway.is_closed);
+            if let Some(row) = view
+                .node(*node)
+                .filter(|row| (row.policy == NodePolicy::Drained) != is_closed)
+            {
+                let (policy, word) = if is_closed {
+                    (NodePolicy::Drained, "drained")
+                } else {
+                    (NodePolicy::Active, "undrained")
+                };
+                let event = adopted(view, None, format!("{} was {word} after the backup", data_node(*node)));
+                let mut writes = vec![Write::PutNodePolicy(*node, policy, row.revision), event];
+                let cancelled = view.holder_of(&Lock::node(*node)).filter(|_| !is_closed);
+                writes.extend(cancelled.map(|drain| superseded(view, drain, "the node was undrained")));
+                changes.push(Change { writes });
+            }
+        }
+        changes
+    }
+
+    fn tenant(&self, of: &wire::Cluster) -> Option<Change> {
+        let (view, spec) = (self.view, serde_json::from_str(&of.tenant_spec).unwrap_or_default());
+        let named = view.tenant_named(&of.tenant_name);
+        if let Some(known) = named.filter(|known| known.number.get() == of.tenant) {
+            let event = adopted(
+                view,
+                None,
+                format!("the settings of tenant {} were changed after the backup", known.name),
+            );
+            let write = Write::PutTenant(Tenant { spec, ..known.clone() }, Expect::Revision(known.revision));
+            return (known.spec != spec).then(|| Change::from(write).with(event));
+        }
+        let tenant = Tenant {
+            id: TenantKey::new(new_id()),
+            number: TenantId::new(of.tenant),
+            name: of.tenant_name.parse().ok()?,
+            spec,
+            crashes: Vec::new(),
+            created_at: self.recovery.at,
+            revision: Revision::FIRST,
+        };
+        // One with the same name was deleted, and its keys must not open the new one.
+        let mut writes = Vec::from_iter(named.map(|deleted| Write::DeleteTenant(deleted.id, deleted.revision)));
+        writes.push(adopted(
+            view,
+            None,
+            format!(
+                "tenant {} was created after the backup, and needs new API keys",
+                tenant.name
+            ),
+        ));
+        writes.push(Write::PutTenant(tenant, Expect::Absent));
+        Some(Change { writes })
+    }
+
+    /// Returns the row of a node that has not connected. It completes the row when it does.
+    fn lost_node(&self, id: NodeId, address: SocketAddr) -> Node {
+        Node {
+            id,
+            zone: "unknown".to_owned(),
+            host: address.ip(),
+            ports: Vec::new(),
+            memory_bytes: 0,
+            policy: NodePolicy::Active,
+            process: 0,
+            version: "unknown".to_owned(),
+            engine_version: self
+                .view
+                .nodes
+                .iter()
+                .map(|node| node.engine_version)
+                .max()
+                .unwrap_or(1),
+            certificate_expires_at: None,
+            metrics: None,
+            registered_at: self.recovery.at,
+            seen_at: self.recovery.at,
+            revision: Revision::FIRST,
+        }
+    }
+
+    /// Plans one change for each cluster that differs, after one that frees all addresses: two shards may have swapped theirs.
+    pub(super) async fn clusters(&mut self, store: &dyn Store) -> Result<Vec<Change>, StoreError> {
+        let (view, mut changes) = (self.view, Vec::new());
+        let mut freed = BTreeMap::new();
+        let mut holders = BTreeMap::from_iter(view.replicas.iter().map(|row| ((row.node, row.address), Some(row))));
+        for (stored, port) in self.clusters.clone() {
+            let first = stored
+                .shards
+                .first()
+                .and_then(|first| view.shard_of(StreamId::from_bits(first.stream)));
+            let known = first.and_then(|first| view.cluster(first.cluster));
+            let Some(row) = self.cluster(stored, port, known) else {
+                self.missing.push(format!(
+                    "the settings of {}/{} cannot be read",
+                    stored.tenant_name, stored.name
+                ));
+                continue;
+            };
+            let put = Write::PutCluster(row.clone(), expect(known.map(|known| known.revision)));
+            let parts = [
+                (
+                    "settings or passwords",
+                    Vec::from_iter((known != Some(&row)).then_some(put)),
+                ),
+                (
+                    "replicas",
+                    Vec::from_iter(
+                        stored
+                            .shards
+                            .iter()
+                            .flat_map(|shard| self.shard(row.id, shard, &mut holders)),
+                    ),
+                ),
+                ("plugins", self.attachments(store, &row, stored).await?),
+            ];
+            let differing = Vec::from_iter(
+                parts
+                    .iter()
+                    .filter(|(_, writes)| !writes.is_empty())
+                    .map(|(part, _)| *part),
+            );
+            let message = match known {
+                _ if differing.is_empty() => continue,
+                Some(_) => format!(
+                    "{} has newer {} than in the backup",
+                    view.cluster_path(&row),
+                    differing.join(" and ")
+                ),
+                None => format!(
+                    "{} was created after the backup; set its tags and deletion protection again",
+                    view.cluster_path(&row)
+                ),
+            };
+            let mut writes = Vec::from_iter(parts.into_iter().flat_map(|(_, writes)| writes));
+            writes.retain(|write| {
+                let Write::DeleteReplica(shard, node, _) = write else {
+                    return true;
+                };
+                freed.insert((*shard, *node), write.clone());
+                false
+            });
+            changes.push(Change { writes }.with(adopted(view, Some(&row), message)));
+        }
+        if !freed.is_empty() {
+            changes.insert(
+                0,
+                Change {
+                    writes: freed.into_values().collect(),
+                },
+            );
+        }
+        Ok(changes)
+    }
+
+    fn cluster(&self, stored: &wire::Cluster, port: Option<u16>, known: Option<&Cluster>) -> Option<Cluster> {
+        let (spec, users) = (
+            serde_json::from_str(&stored.spec).ok()?,
+            serde_json::from_str(&stored.users).ok()?,
+        );
+        let certificate = stored.tls.as_ref().and_then(|tls| {
+            Some(Certificate {
+                not_after: expires_at(&CertificateDer::from_pem_slice(tls.certificate_pem.as_bytes()).ok()?)?,
+                certificate_pem: tls.certificate_pem.clone(),
+                key_pem: tls.key_pem.clone(),
+            })
+        });
+        if let Some(known) = known {
+            // An update that waits for moves goes on, unless the nodes have other settings by now.
+            let (spec, held_memory_bytes) = if known.spec_of_nodes() == spec {
+                (known.spec, known.held_memory_bytes)
+            } else {
+                (spec, None)
+            };
+            let certificate = known.certificate.clone().or(certificate);
+            return Some(Cluster {
+                spec,
+                held_memory_bytes,
+                users,
+                certificate,
+                ..known.clone()
+            });
+        }
+        let tenant = self.view.tenant_named(&stored.tenant_name);
+        Some(Cluster {
+            id: ClusterId::new(new_id()),
+            tenant: tenant.filter(|tenant| tenant.number.get() == stored.tenant)?.id,
+            name: stored.name.parse().ok()?,
+            state: ClusterState::Active,
+            spec,
+            tags: BTreeMap::new(),
+            is_protected: false,
+            window_from: None,
+            lowered: None,
+            held_memory_bytes: None,
+            seed: stored.seed,
+            users,
+            certificate,
+            port,
+            slots_crossed_at: None,
+            created_at: self.recovery.at,
+            revision: Revision::FIRST,
+        })
+    }
+
+    /// Plans a shard with its replicas. `holders` has the row that holds each address, or `None` once a newer state has claimed it.
+    fn shard(
+        &self,
+        cluster: ClusterId,
+        stored: &wire::Shard,
+        holders: &mut BTreeMap<(NodeId, SocketAddr), Option<&'a Replica>>,
+    ) -> Vec<Write> {
+        let (view, stream) = (self.view, StreamId::from_bits(stored.stream));
+        let known = view.shard_of(stream);
+        let slots = |range: &wire::SlotRange| {
+            Some(SlotRange {
+                first: range.first.try_into().ok()?,
+                last: range.last.try_into().ok()?,
+            })
+        };
+        let row = Shard {
+            id: known.map_or_else(|| ShardId::new(new_id()), |known| known.id),
+            cluster,
+            name: stored.name.clone(),
+            slots: stored.slots.iter().filter_map(slots).collect(),
+            stream,
+            preferred: NodeId::new(stored.preferred),
+            give_up: stored.give_up_epoch.map(Epoch::new),
+            owned: known.and_then(|known| known.owned),
+            beginning: if stored.begins_with_snapshot {
+                Beginning::Restored
+            } else {
+                Beginning::Empty
+            },
+            revision: known.map_or(Revision::FIRST, |known| known.revision),
+        };
+        let (shard, expected) = (row.id, expect(known.map(|known| known.revision)));
+        let mut writes = Vec::from_iter((known != Some(&row)).then_some(Write::PutShard(row, expected)));
+        // The snapshotter would remove the files of a live shard.
+        writes.extend(view.removal_of(stream).map(|_| Write::DeleteRemoval(stream)));
+        let delete = |row: &Replica| Write::DeleteReplica(row.shard, row.node, row.revision);
+        let mut wanted = BTreeMap::new();
+        for (node, address) in replicas_of(stored) {
+            match holders.insert((node, address), None) {
+                Some(None) => continue,
+                Some(Some(other)) if other.shard != shard => writes.push(delete(other)),
+                Some(Some(_)) | None => {}
+            }
+            wanted.insert(node, address);
+        }
+        let mut rows = BTreeMap::from_iter(view.replicas_of(shard).map(|row| (row.node, row)));
+        for (node, address) in wanted.clone() {
+            let mut known = rows.remove(&node);
+            writes.extend(known.take_if(|known| known.address != address).map(delete));
+            let row = Replica {
+                shard,
+                node,
+                address,
+                state: ReplicaState::Wanted,
+                replaces: known
+                    .and_then(|known| known.replaces)
+                    .filter(|old| wanted.contains_key(&old.node)),
+                why: known.map_or_else(
+                    || "it was there when the control plane was recovered".to_owned(),
+                    |known| known.why.clone(),
+                ),
+                since: known.map_or(view.now, |known| known.since),
+                revision: known.map_or(Revision::FIRST, |known| known.revision),
+            };
+            let expected = expect(known.map(|known| known.revision));
+            writes.extend((known != Some(&row)).then_some(Write::PutReplica(row, expected)));
+        }
+        writes.extend(
+            rows.into_values()
+                .filter(|row| row.state == ReplicaState::Wanted)
+                .map(delete),
+        );
+        writes
+    }
+
+    async fn attachments(
+        &mut self,
+        store: &dyn Store,
+        cluster: &Cluster,
+        stored: &wire::Cluster,
+    ) -> Result<Vec<Write>, StoreError> {
+        let view = self.view;
+        let detached = view
+            .attachments_of(cluster.id)
+            .filter(|row| stored.plugins.iter().all(|plugin| plugin.name != row.name));
+        let mut writes =
+            Vec::from_iter(detached.map(|row| Write::DeleteAttachment(row.cluster, row.name.clone(), row.revision)));
+        for wire::Plugin {
+            name, version, sha256, ..
+        } in &stored.plugins
+        {
+            let (known, sha256) = (
+                view.attachment(cluster.id, name),
+                <[u8; 32]>::try_from(&sha256[..]).unwrap_or_default(),
+            );
+            if known.is_some_and(|known| known.sha256 == sha256) {
+                continue;
+            }
+            let Some(plugin) = store.plugin_of_module(cluster.tenant, sha256).await? else {
+                let path = view.cluster_path(cluster);
+                self.missing.push(format!(
+                    "{path} runs the plugin {name}@{version}, whose module the backup lacks"
+                ));
+                continue;
+            };
+            let row = Attachment {
+                cluster: cluster.id,
+                name: plugin.name,
+                plugin: plugin.id,
+                version: plugin.version,
+                sha256,
+                bytes: plugin.bytes,
+                evicts: plugin.evicts,
+                attached_at: view.now,
+                revision: Revision::FIRST,
+            };
+            writes.push(Write::PutAttachment(row, expect(known.map(|known| known.revision))));
+        }
+        Ok(writes)
+    }
+}
+
+fn deletion(view: &View, cluster: &Cluster) -> Change {
+    let ended = |operation| superseded(view, operation, "the cluster is gone");
+    let mut writes = Vec::from_iter(view.operations_of(cluster.id).map(ended));
+    let removal = |shard: &Shard| {
+        Some(Write::AddRemoval(Removal {
+            stream: shard.stream,
+            tenant: view.tenant(cluster.tenant)?.number,
+            cluster: cluster.name.to_string(),
+            shard: shard.name.clone(),
+            keep_until: WallTime::from_unix_millis(view.now.as_unix_millis().saturating_add(KEEP_MILLIS)),
+            stored_bytes: view.saved_of(shard.stream).map_or(0, |saved| saved.stored_bytes),
+            final_snapshot: None,
+        }))
+    };
+    writes.extend(view.shards_of(cluster.id).filter_map(removal));
+    let first = view
+        .shards_of(cluster.id)
+        .next()
+        .map_or(0, |first| first.stream.to_bits());
+    let message = format!(
+        "{} was deleted after the backup. Its files stay in the object store for a year, from v1/streams/{first:016x} on",
+        view.cluster_path(cluster)
+    );
+    writes.extend([
+        adopted(view, Some(cluster), message),
+        Write::DeleteCluster(cluster.id, cluster.revision),
+    ]);
+    Change { writes }
+}
+
+fn superseded(view: &View, operation: &Operation, why: &str) -> Write {
+    Write::operation(Progress::failed("superseded", why).of(operation, view.now))
+}
+
+fn replicas_of(shard: &wire::Shard) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+    let replica = |replica: &wire::Replica| Some((NodeId::new(replica.node), replica.address.parse().ok()?));
+    shard.replicas.iter().filter_map(replica)
+}
+
+fn expect(known: Option<Revision>) -> Expect {
+    known.map_or(Expect::Absent, Expect::Revision)
+}
+
+fn adopted(view: &View, cluster: Option<&Cluster>, message: String) -> Write {
+    Write::AddEvent(view.event("recovery-adopted", cluster, message))
+}
