@@ -10,7 +10,7 @@ use crate::clients::Clients;
 pub struct Options {
     /// Name of this control plane, unique among those on its database. Default `control`. Since 0.1.
     pub name: String,
-    /// Name or IP address of its machine, for Prometheus. Default `localhost`. Since 0.1.
+    /// Name or IP address of its machine, for Prometheus. Default `127.0.0.1`. Since 0.1.
     pub host: String,
     /// Time without a report after which a data node counts as lost. Default 3 s: nodes report once a second. Since 0.1.
     pub node_lease: Duration,
@@ -36,7 +36,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             name: "control".to_owned(),
-            host: "localhost".to_owned(),
+            host: "127.0.0.1".to_owned(),
             node_lease: Duration::from_secs(3),
             replace_after: Duration::from_secs(300),
             rescue_after: Duration::from_secs(10),

@@ -209,7 +209,7 @@ impl States {
             let (node, named) = (data_node(node), names[..names.len().min(NAMED_MAX)].join("; "));
             match names.len() {
                 0 => format!("{node} has not answered. As far as the other nodes know, they have all of its clusters"),
-                ..=NAMED_MAX => format!("{node} has not answered. No other node has {named}"),
+                1..=NAMED_MAX => format!("{node} has not answered. No other node has {named}"),
                 count => format!(
                     "{node} has not answered. No other node has {named}, and {} more",
                     count - NAMED_MAX

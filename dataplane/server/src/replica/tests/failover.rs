@@ -20,7 +20,7 @@ async fn a_replica_takes_over_only_after_the_owner_was_silent_for_long_enough() 
     old.write("SET k v").await;
     let new = old.follower().await;
     old.cut();
-    old.clock.advance(LEASE + LEASE / 6 - MOMENT);
+    old.clock.advance(LEASE + LEASE / 3 - MOMENT);
     new.poll_and_wait().await;
     assert_eq!(old.owner().await.1, old.node(), "the owner may only be slow");
     old.clock.advance(MOMENT);
@@ -242,7 +242,7 @@ async fn a_replica_does_not_poll_more_often_while_the_log_is_unreachable() {
     let new = old.follower().await;
     old.cut();
     // The silence is almost long enough, so the next query is due very soon.
-    old.clock.advance(LEASE + LEASE / 6 - MOMENT);
+    old.clock.advance(LEASE + LEASE / 3 - MOMENT);
     new.poll_and_wait().await;
     new.cut();
     let before = new.describe_calls();
@@ -335,7 +335,7 @@ async fn the_status_is_requested_again_when_a_takeover_may_be_due() {
     let old = World::serving().await;
     let new = old.follower().await;
     old.cut();
-    old.clock.advance(LEASE + LEASE / 6 - MOMENT * 20);
+    old.clock.advance(LEASE + LEASE / 3 - MOMENT * 20);
     let before = new.describe_calls();
     new.observe_for(MOMENT * 30).await;
     assert_eq!(

@@ -124,7 +124,7 @@ async fn an_epoch_is_never_served_after_its_release_was_sent_even_if_that_was_lo
         assert_eq!(old.replica.standing(), Standing::Replica);
     }
     assert_eq!(old.owner().await, (FIRST, old.node()));
-    old.clock.advance(LEASE + LEASE / 6);
+    old.clock.advance(LEASE + LEASE / 3);
     new.until_owner().await;
     assert_eq!(old.owner().await, (SECOND, new.node()));
 }
