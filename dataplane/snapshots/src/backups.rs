@@ -99,7 +99,7 @@ impl Backups {
         if !self.store.name().await?.is_some_and(|store| is_own(&store)) {
             return Err(BackupError::OtherStore);
         }
-        // Those of later timelines belong to the control plane that has replaced this one.
+        // Backups of later timelines are ignored: they belong to the control plane that has replaced this one.
         let mut names = self.list().await?;
         names.retain(|other| other.timeline <= name.timeline);
         if let Some(newest) = names.first().filter(|newest| **newest >= name) {
