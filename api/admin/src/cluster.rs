@@ -158,6 +158,9 @@ pub struct CreateCluster {
     /// Eviction policy: `noeviction` (default), `allkeys-lru`, `allkeys-lfu`, `allkeys-random`, `allkeys-s3fifo`, `allkeys-sieve` or
     /// `allkeys-gdsf`; their `volatile-` variants, which evict only keys with an expiry; `volatile-ttl`; or `plugin:NAME@VERSION`, which
     /// attaches the plugin when the cluster is created and uses `allkeys-lru` while the plugin cannot run.
+    #[schema(
+        pattern = r"^(noeviction|volatile-ttl|(allkeys|volatile)-(lru|lfu|random|s3fifo|sieve|gdsf)|plugin:[^@]+@((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5}))$"
+    )]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction_policy: Option<String>,
     /// Whether clients connect with TLS. Default true. Without TLS, passwords and data are sent unencrypted.
@@ -218,6 +221,9 @@ pub struct UpdateCluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_bytes_max: Option<u64>,
     /// Eviction policy. It replaces a plugin that is the policy now.
+    #[schema(
+        pattern = r"^(noeviction|volatile-ttl|(allkeys|volatile)-(lru|lfu|random|s3fifo|sieve|gdsf)|plugin:[^@]+@((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5}))$"
+    )]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction_policy: Option<String>,
     /// Length of the restore window in seconds. A shorter window removes the older moments for good.
@@ -395,6 +401,7 @@ pub enum ReplicaRole {
 #[serde(deny_unknown_fields)]
 pub struct Failover {
     /// Node that becomes the primary, such as `data-2`. Default: the replica with the fewest missing records.
+    #[schema(pattern = "^data-(0|[1-9][0-9]{0,17})$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }

@@ -23,6 +23,7 @@ mod plugin;
 mod problem;
 mod record;
 mod snapshot;
+mod status;
 mod tenant;
 
 pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, percent_encoded};
@@ -40,6 +41,7 @@ pub use plugin::{AttachPlugin, ClusterPlugin, Plugin, PluginProblem, PluginProbl
 pub use problem::{FieldError, Problem};
 pub use record::{AuditEntry, Event};
 pub use snapshot::{Restorable, Restore, Snapshot};
+pub use status::{Component, Finding, HealthState, Status};
 pub use tenant::{CreateTenant, Tenant, UpdateTenant};
 pub use tenure_types::{ClusterSpec, TenantSpec};
 

@@ -36,7 +36,7 @@ pub struct Plugin {
 #[serde(deny_unknown_fields)]
 pub struct AttachPlugin {
     /// Version to attach, such as `1.0.2`. It must have been pushed before.
-    #[schema(pattern = r"^[0-9]{1,6}\.[0-9]{1,6}\.[0-9]{1,6}$")]
+    #[schema(pattern = r"^((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5})$")]
     pub version: String,
 }
 

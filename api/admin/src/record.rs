@@ -45,6 +45,9 @@ pub struct AuditEntry {
     pub completed_at: Option<String>,
     /// Id of the API key of the request.
     pub key: String,
+    /// Name of that key. Absent if it was deleted with its tenant, and for a key of the platform if a key of a tenant asks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_name: Option<String>,
     /// Id of the tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,

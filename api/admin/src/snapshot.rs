@@ -40,12 +40,14 @@ pub struct Restorable {
 pub struct Restore {
     /// Name or id of a cluster of the same tenant, which may have been deleted. A name stands for the newest cluster that has or had it.
     /// The new cluster gets the same number of shards.
+    #[schema(pattern = "^([a-z]([a-z0-9-]{0,61}[a-z0-9])?|clu_[0-9a-f]{32})$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// Moment to restore, in RFC 3339 format. Default: now. Only with `cluster`.
     ///
     /// The new cluster contains every write that was acknowledged before this moment and none that was sent after it. Writes that were in
     /// flight at that moment may or may not be included.
+    #[schema(format = DateTime)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
     /// Position to restore each shard to, as an alternative to `at`: LSN of the last record by name of the shard; 0 for an empty shard.
@@ -56,6 +58,10 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugins: Option<bool>,
     /// Name of an RDB file of Redis or Valkey that was put into the object store, below `imports/<tenant>/`.
+    #[schema(
+        max_length = 255,
+        pattern = "^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$"
+    )]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb_file: Option<String>,
 }

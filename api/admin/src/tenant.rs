@@ -40,9 +40,11 @@ pub struct UpdateTenant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugins: Option<bool>,
     /// Maximum number of primaries and replicas of all of the tenant's clusters together.
+    #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_max: Option<u32>,
     /// Maximum memory that nodes reserve for these primaries and replicas together, in bytes.
+    #[schema(minimum = 1_048_576, maximum = 1_125_899_906_842_624_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<u64>,
 }

@@ -8,4 +8,5 @@ pub(crate) mod nodes;
 pub(crate) mod operations;
 pub(crate) mod plugins;
 pub(crate) mod records;
+pub(crate) mod status;
 pub(crate) mod tenants;

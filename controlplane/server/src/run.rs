@@ -62,6 +62,8 @@ pub struct Parts {
     pub authority: Authority,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
+    /// Reason why the database is not backed up, if it should be.
+    pub backup_problem: watch::Receiver<Option<String>>,
     /// Certificate that both ports present.
     pub certificate: Certificate,
     /// Configuration.
@@ -109,6 +111,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let (engines_sender, engines) = watch::channel(None);
     let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
     let shared = Shared {
+        backup_problem: parts.backup_problem,
         process: rand::random(),
         store: parts.store,
         log: parts.log,

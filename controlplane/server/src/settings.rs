@@ -21,7 +21,7 @@ const REQUEST_BYTES_MIN: u64 = MIB;
 /// 35 days.
 const RESTORE_WINDOW_SECONDS_MAX: u64 = 35 * 24 * 3600;
 const TAGS_MAX: usize = 50;
-const TAGS: &str = "an object with at most 50 texts of up to 255 bytes without control characters, whose keys have 1 to 63 letters, \
+const TAGS: &str = "at most 50 texts of up to 255 bytes without control characters, whose keys have 1 to 63 letters, \
                     digits and -_./:";
 
 /// Rule for passwords.
@@ -49,13 +49,13 @@ pub(crate) const FIELDS: &[Field] = &[
     Field {
         name: "memory_bytes",
         optional: true,
-        rule: "memory of one shard in bytes, a whole number from 1048576 (1 MiB) to 17592186044416 (16 TiB)",
+        rule: "from 1 MiB to 16 TiB for one shard, a whole number of bytes",
         is_valid: |value| is_whole(value, MEMORY_BYTES_MIN..=MEMORY_BYTES_MAX),
     },
     Field {
         name: "request_bytes_max",
         optional: true,
-        rule: "size of the largest request in bytes, a whole number from 1048576 (1 MiB) to 536870912 (512 MiB)",
+        rule: "from 1 MiB to 512 MiB, a whole number of bytes",
         is_valid: |value| is_whole(value, REQUEST_BYTES_MIN..=ClusterSpec::REQUEST_BYTES_MAX),
     },
     Field {
@@ -71,13 +71,13 @@ pub(crate) const FIELDS: &[Field] = &[
     Field {
         name: "restore_window_seconds",
         optional: true,
-        rule: "a whole number from 0 to 3024000 (35 days): how far back the cluster can be restored",
+        rule: "from 0 to 35 days, a whole number of seconds",
         is_valid: |value| is_whole(value, 0..=RESTORE_WINDOW_SECONDS_MAX),
     },
     Field {
         name: "archive_bytes_max",
         optional: true,
-        rule: "size of the archive of one shard in bytes, a whole number from 1048576 (1 MiB)",
+        rule: "at least 1 MiB for one shard, a whole number of bytes",
         is_valid: |value| is_whole(value, MIB..=u64::MAX),
     },
     Field {
@@ -117,7 +117,11 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
     let highest = ClusterSpec::request_bytes_highest(memory_bytes);
     let request_bytes_max = match *request_bytes_max {
         Some(bytes) if bytes > highest => {
-            let rule = format!("at most {highest} for a shard with {memory_bytes} bytes of memory");
+            let rule = format!(
+                "at most {} ({highest} bytes) for a shard with {}",
+                size(highest),
+                size(memory_bytes)
+            );
             return Err(ApiError::invalid_field("/request_bytes_max", rule));
         }
         Some(bytes) => bytes,

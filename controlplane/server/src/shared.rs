@@ -30,6 +30,8 @@ pub struct Shared {
     pub clock: Arc<dyn Clock>,
     /// Newest known state of the log.
     pub observed: watch::Receiver<Arc<Observed>>,
+    /// Reason why the database is not backed up, if it should be.
+    pub backup_problem: watch::Receiver<Option<String>>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
     /// Wakes the reconcilers for another pass.

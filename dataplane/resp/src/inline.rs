@@ -4,6 +4,17 @@
 
 use std::ops::Range;
 
+/// Splits a line into the arguments of a request, as redis-cli does. Returns `None` if its quotes are invalid.
+#[must_use]
+pub fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut bytes, mut parts) = (Vec::new(), Vec::new());
+    words(line, &mut bytes, &mut parts)?;
+    parts
+        .into_iter()
+        .map(|part| bytes.get(part).map(<[u8]>::to_vec))
+        .collect()
+}
+
 /// Splits a line into words. Appends their bytes to `out` and their ranges in it to `parts`. Returns `None` if a quote
 /// is not closed, or if a closing quote is not at the end of a word.
 pub(crate) fn words(line: &[u8], out: &mut Vec<u8>, parts: &mut Vec<Range<usize>>) -> Option<()> {

@@ -10,6 +10,7 @@ mod reply;
 mod request;
 mod writer;
 
+pub use inline::split_line;
 pub use reply::{DecodeError, Value, decode, encode_request};
 pub use request::{Parsed, RequestError, RequestParser};
 pub use writer::{ReplyWriter, Version};

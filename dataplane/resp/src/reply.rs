@@ -1,4 +1,4 @@
-//! Decoding of replies, for tests, the benchmark and other clients.
+//! Decoding of replies, for the command line, tests and the benchmark.
 //! Invalid bytes are an error, never a panic. The redis-protocol crate does the parsing. It stores maps and sets in
 //! hash tables, so their elements are in no particular order.
 

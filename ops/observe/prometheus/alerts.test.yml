@@ -263,7 +263,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, tenant: demo, cluster: shop}
             exp_annotations:
-              summary: "Cluster demo/shop has lacked a replica for 30 minutes."
+              summary: "Cluster demo/shop lacks a replica."
               description: "Clients notice nothing while the primaries live. `tenure cluster show shop --tenant demo` says at `ReplicasReady` which one, and why."
               runbook: ops/docs/alerts.md#redismissingreplica
 

@@ -94,7 +94,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} has lacked a replica for 30 minutes."
+          summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} lacks a replica."
           description: "Clients notice nothing while the primaries live. `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}` says at `ReplicasReady` which one, and why."
           runbook: ops/docs/alerts.md#redismissingreplica
 

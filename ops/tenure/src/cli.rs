@@ -4,6 +4,7 @@
 
 pub(crate) mod api_client;
 pub(crate) mod api_key;
+pub(crate) mod audit_log;
 pub(crate) mod cluster;
 pub(crate) mod completion;
 mod confirm;
@@ -12,11 +13,14 @@ pub(crate) mod lease;
 pub(crate) mod log;
 pub(crate) mod node;
 pub(crate) mod operation;
-mod output;
+pub(crate) mod output;
 pub(crate) mod plugin;
 pub(crate) mod snapshot;
+pub(crate) mod status;
 pub(crate) mod tenant;
+mod times;
 pub(crate) mod top;
+pub(crate) mod whoami;
 
 /// Value of an option that turns something on or off.
 #[derive(Clone, Copy, clap::ValueEnum)]

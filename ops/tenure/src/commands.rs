@@ -2,14 +2,26 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::cli::{api_key, cluster, completion, event, lease, log, node, operation, plugin, snapshot, tenant, top};
+use crate::cli::{
+    api_key, audit_log, cluster, completion, event, lease, log, node, operation, plugin, snapshot, status, tenant, top,
+    whoami,
+};
 use crate::dev;
 use crate::failure::Failure;
 use crate::server::{Child, Server};
+use crate::wrap::WIDTH;
+
+const EXAMPLES: &str = "\
+To begin:
+  tenure dev                           # a whole platform on this machine
+  tenure status                        # healthy or not, and why
+  tenure cluster create shop --wait    # prints the URL for your application
+  tenure cluster connect shop          # a prompt for Redis commands
+  tenure help cluster create           # the flags of a command";
 
 /// A self-hosted, multi-tenant, durable platform that speaks the Redis protocol.
 #[derive(Parser)]
-#[command(name = "tenure", version, disable_help_subcommand = true)]
+#[command(name = "tenure", version, max_term_width = WIDTH, after_help = EXAMPLES)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -20,9 +32,8 @@ pub(crate) enum Command {
     /// Run a whole platform on this machine until SIGINT or SIGTERM: log nodes, a control plane, data nodes, a
     /// snapshotter and one cluster. Prints how to connect, then the line `ready`.
     Dev(dev::Arguments),
-    /// Run one process of the platform.
-    #[command(subcommand)]
-    Server(Server),
+    /// Show whether the platform is healthy, and why not. The exit code is 7 if it is not.
+    Status(status::Arguments),
     /// Manage clusters.
     #[command(subcommand)]
     Cluster(Box<cluster::Cluster>),
@@ -44,7 +55,11 @@ pub(crate) enum Command {
     /// Show events.
     #[command(subcommand)]
     Event(event::Event),
-    /// Show data nodes.
+    /// Show who has requested which change, newest first.
+    AuditLog(audit_log::Arguments),
+    /// Show the API key in use, its role, and its control plane.
+    Whoami(whoami::Arguments),
+    /// Manage data nodes.
     #[command(subcommand)]
     Node(node::Node),
     /// Manage a log quorum.
@@ -55,6 +70,9 @@ pub(crate) enum Command {
     Lease(lease::Lease),
     /// Watch the whole platform: clusters, nodes, log groups and current problems.
     Top(top::Arguments),
+    /// Run one process of the platform.
+    #[command(subcommand)]
+    Server(Server),
     #[command(flatten)]
     Child(Child),
     /// Print the completion script for a shell.
@@ -73,12 +91,71 @@ impl Command {
             Self::ApiKey(command) => command.run(),
             Self::Operation(command) => command.run(),
             Self::Event(command) => command.run(),
+            Self::Status(arguments) => status::run(&arguments),
+            Self::AuditLog(arguments) => audit_log::run(&arguments),
+            Self::Whoami(arguments) => whoami::run(&arguments),
             Self::Node(command) => command.run(),
             Self::Log(command) => command.run(),
             Self::Lease(command) => command.run(),
             Self::Top(arguments) => top::run(&arguments),
             Self::Child(child) => child.run(),
             Self::Completion(arguments) => completion::run(&arguments, Cli::command()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::cli::api_client::flag_of;
+
+    fn flags(command: &clap::Command) -> Vec<String> {
+        let own = command
+            .get_arguments()
+            .filter_map(|flag| Some(format!("--{}", flag.get_long()?)));
+        own.chain(command.get_subcommands().flat_map(flags)).collect()
+    }
+
+    #[test]
+    fn every_field_of_a_request_is_reported_as_an_existing_flag() {
+        let document: Value = serde_json::from_str(include_str!("../../../api/admin/openapi.json")).unwrap();
+        let fields_of = |name: &str, prefix: &str| {
+            let fields = document["components"]["schemas"][name]["properties"]
+                .as_object()
+                .unwrap();
+            Vec::from_iter(fields.keys().map(|field| format!("{prefix}/{field}")))
+        };
+        let mut fields = fields_of("Restore", "/restore");
+        for operation in document["paths"]
+            .as_object()
+            .unwrap()
+            .values()
+            .flat_map(|path| path.as_object().unwrap().values())
+        {
+            let body = operation["requestBody"]["content"]["application/json"]["schema"]["$ref"].as_str();
+            fields.extend(
+                body.iter()
+                    .flat_map(|path| fields_of(path.rsplit('/').next().unwrap(), "")),
+            );
+            let query = operation["parameters"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|option| option["in"] == "query");
+            fields.extend(query.map(|option| option["name"].as_str().unwrap().to_owned()));
+        }
+        // The command line chooses these values itself.
+        fields.retain(|field| !["page_size", "page_token", "/action"].contains(&field.as_str()));
+        assert!(fields.len() > 40, "{fields:?}");
+        let known = flags(&Cli::command());
+        for field in fields {
+            let flag = flag_of(&field);
+            assert!(
+                known.contains(&flag) || ["NAME", "VERSION"].contains(&flag.as_str()),
+                "{field}: {flag}"
+            );
         }
     }
 }

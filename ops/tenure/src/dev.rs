@@ -9,7 +9,6 @@ mod contract;
 mod demo;
 mod folder;
 mod greeting;
-mod memory_size;
 mod observe;
 mod platform;
 mod primaries;

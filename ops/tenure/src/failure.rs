@@ -6,6 +6,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use crate::printable::printable_lines;
+use crate::wrap::wrapped;
 
 /// Hint for an error that no operator can fix.
 pub(crate) const DEFECT: &str = "this is a bug in tenure: please report it with the log of this process";
@@ -35,6 +36,8 @@ pub(crate) enum Exit {
     Conflict = 5,
     /// The wait timed out. The operation continues.
     TimedOut = 6,
+    /// `tenure status` has found a problem.
+    Unhealthy = 7,
 }
 
 impl Failure {
@@ -52,6 +55,13 @@ impl Failure {
     /// Creates a failure for an invalid command line.
     pub(crate) fn usage(error: impl Into<anyhow::Error>, hint: impl Into<String>) -> Self {
         Self::new(error, hint).with_exit(Exit::Usage)
+    }
+
+    /// Creates a failure that prints nothing, because the output of the command has said it all.
+    pub(crate) fn silent(exit: Exit) -> Self {
+        Self::new(anyhow::anyhow!("see the output"), "")
+            .with_exit(exit)
+            .with_document(String::new())
     }
 
     /// Replaces the exit code.
@@ -78,6 +88,11 @@ impl Failure {
         format!("{:#}", self.error)
     }
 
+    /// Returns the whole text with line breaks for a terminal. A document stays as it is.
+    pub(crate) fn wrapped(&self) -> String {
+        self.document.clone().unwrap_or_else(|| wrapped(&self.to_string()))
+    }
+
     /// Returns the exit code of the process.
     pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.exit as u8)
@@ -93,7 +108,7 @@ impl fmt::Display for Failure {
     /// Formats the error with all causes, the notes and the hint, each on its own line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(document) = &self.document {
-            return writeln!(f, "{document}");
+            return f.write_str(document);
         }
         writeln!(f, "error: {}", printable_lines(&self.message()))?;
         for note in &self.notes {
@@ -141,6 +156,6 @@ mod tests {
     fn notes_precede_the_hint_and_a_document_replaces_everything() {
         let failure = Failure::new(anyhow!("refused"), "ask").with_note("  /name: too long");
         assert_eq!(failure.to_string(), "error: refused\n  /name: too long\nhint: ask\n");
-        assert_eq!(failure.with_document("{}".to_owned()).to_string(), "{}\n");
+        assert_eq!(failure.with_document("{}\n".to_owned()).to_string(), "{}\n");
     }
 }

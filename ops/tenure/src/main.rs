@@ -16,14 +16,16 @@ mod server;
 mod settings;
 mod stop_signals;
 mod timestamp;
+mod wrap;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use rustix::fs::Mode;
 
-use crate::commands::Cli;
+use crate::commands::{Cli, Command};
+use crate::wrap::wrapped;
 
 /// Memory allocator. The engine arranges and counts keys by the size classes of jemalloc (see `keyspace::memory` there).
 #[global_allocator]
@@ -36,11 +38,18 @@ fn main() -> ExitCode {
     };
     // Files that commands write hold data of tenants or keys, so they are private whatever the user's umask is.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let is_server = matches!(cli.command, Command::Server(_) | Command::Child(_));
     match cli.command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
+            // The error of a server goes to a log, where it should be one line.
+            let text = if is_server {
+                failure.to_string()
+            } else {
+                failure.wrapped()
+            };
             // This fails only if stderr is closed, and then there is no way to report it.
-            let _ = write!(std::io::stderr(), "{failure}");
+            let _ = write!(std::io::stderr(), "{text}");
             failure.exit_code()
         }
     }
@@ -52,15 +61,24 @@ fn refuse(error: &clap::Error) -> ExitCode {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    let _ = write!(std::io::stderr(), "{}", with_hint(&error.render().to_string()));
+    let words = std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
+    let _ = write!(
+        std::io::stderr(),
+        "{}",
+        wrapped(&with_hint(&error.render().to_string(), words))
+    );
     ExitCode::from(2)
 }
 
-/// Replaces the last line of an error from clap by a hint, as all other errors have.
-fn with_hint(text: &str) -> String {
+/// Replaces the last line of an error from clap by a hint, as all other errors have. `words` are those of the command line.
+fn with_hint(text: &str, words: impl Iterator<Item = String>) -> String {
+    let (root, mut path) = (Cli::command(), "tenure help".to_owned());
+    words.into_iter().try_fold(&root, |command, word| {
+        command.find_subcommand(&word).inspect(|_| path += &format!(" {word}"))
+    });
     let text = text.trim_end();
     let text = text.strip_suffix("For more information, try '--help'.").unwrap_or(text);
-    format!("{}\n\nhint: see --help of this command\n", text.trim_end())
+    format!("{}\n\nhint: see {path}\n", text.trim_end())
 }
 
 #[cfg(test)]
@@ -124,8 +142,8 @@ mod tests {
     fn the_error_of_an_invalid_command_line_ends_with_a_hint() {
         for line in [&["tenure"][..], &["tenure", "servr"], &["tenure", "server", "log"]] {
             let error = Cli::try_parse_from(line).err().unwrap();
-            let message = with_hint(&error.render().to_string());
-            assert!(message.ends_with("\nhint: see --help of this command\n"), "{message}");
+            let message = with_hint(&error.render().to_string(), std::iter::empty());
+            assert!(message.ends_with("\nhint: see tenure help\n"), "{message}");
             assert!(!message.contains("For more information"), "{message}");
         }
     }

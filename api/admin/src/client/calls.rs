@@ -7,7 +7,7 @@ use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
     CreateTenant, DeletedCluster, DrainNode, Event, Failover, Lease, List, LogGroups, Moves, NewApiKey, Node,
-    Operation, Plugin, Rebalance, ScrapeTarget, Shard, Snapshot, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
+    Operation, Plugin, Rebalance, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -50,6 +50,12 @@ pub enum KeyScope<'a> {
 #[must_use]
 pub fn whoami() -> Call<WhoAmI> {
     get(Target::path(&["whoami"]))
+}
+
+/// `GET /v1/status`. Describes the platform, or the clusters of one tenant.
+#[must_use]
+pub fn status(tenant: Option<&str>) -> Call<Status> {
+    get(Target::path(&["status"]).with_some("tenant", tenant))
 }
 
 /// `GET /v1/sd/prometheus`

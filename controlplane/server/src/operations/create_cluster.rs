@@ -177,18 +177,18 @@ fn operation(view: &View, cluster: &Cluster, restores: bool) -> Operation {
         .steps
         .retain(|step| restores || step.name != progress::RESTORE);
     if let Some(placed) = operation.steps.first_mut() {
-        let ClusterSpec { shards, replicas, .. } = cluster.spec;
-        let members = u32::from(shards) * (u32::from(replicas) + 1);
-        (placed.state, placed.detail) = (StepState::Done, format!("{shards} shards, {members} replicas in all"));
+        placed.state = StepState::Done;
     }
     operation
 }
 
 /// Returns the event message about the request.
 fn request_message(spec: &ClusterSpec, restore: Option<&Restore>) -> String {
+    let counted = |count: u16, what| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
     let message = format!(
-        "was requested: {} shards with {} replicas each",
-        spec.shards, spec.replicas
+        "was requested: {} with {} each",
+        counted(spec.shards, "shard"),
+        counted(spec.replicas.into(), "replica")
     );
     let Some(Restore {
         cluster,

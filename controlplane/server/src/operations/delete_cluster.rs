@@ -54,7 +54,7 @@ const FINAL_SNAPSHOT: Argument = Argument(
 );
 const RETAIN: Argument = Argument(
     "retain_seconds",
-    Form::Count,
+    Form::Count(3600, Some(31_536_000)),
     "Time for which the final snapshot is kept: 3600 to 31536000 (365 days). Default 7 days, or the restore window if that is longer.",
 );
 

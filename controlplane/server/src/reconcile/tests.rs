@@ -150,6 +150,7 @@ impl Platform {
         let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
         let faulty_store = Arc::new(FaultyStore::new(store.clone()));
         let shared = Shared {
+            backup_problem: tokio::sync::watch::channel(None).1,
             process: 1,
             store: faulty_store.clone(),
             log,

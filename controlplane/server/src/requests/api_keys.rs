@@ -187,6 +187,6 @@ fn permit_expiry_of(caller: &ApiKey, key: &ApiKey) -> Result<(), ApiError> {
     if !caller.expires_at.is_some_and(outlives) {
         return Ok(());
     }
-    let detail = "an API key that expires cannot create one that expires later: set a smaller expires_in_days";
+    let detail = "an API key that expires cannot create one that expires later: choose an earlier expiry";
     Err(ApiError::new(Code::Forbidden, detail))
 }

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 const WAIT: Argument = Argument(
     "wait",
-    Form::Text,
+    Form::Pattern("^[0-9]+s$"),
     "Time to wait for the end, such as `30s`. At most `60s`.",
 );
 

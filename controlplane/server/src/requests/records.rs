@@ -1,5 +1,7 @@
 //! Reads of events and of the audit log.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tenure_admin as api;
 use tenure_control_model::{AuditId, EventId, Role};
 
@@ -44,5 +46,15 @@ pub(crate) const LIST_AUDIT_LOG: Request = Request {
 async fn list_audit_log(call: &Call) -> Result<Answer, ApiError> {
     let paging = Paging::read(call, |key| key.parse::<AuditId>().is_ok())?;
     let rows = call.store().audit_log(call.tenant_asked_for()?, &paging.page()).await?;
-    paging.answer(&rows, |row| row.id.to_string(), show::audit_entry)
+    let mut names = BTreeMap::new();
+    for id in BTreeSet::from_iter(rows.iter().map(|row| row.key)) {
+        let key = call.store().api_key(id).await?;
+        let visible = key.filter(|key| call.key.tenant.is_none() || call.key.tenant == key.tenant);
+        names.extend(visible.map(|key| (id, key.name)));
+    }
+    paging.answer(
+        &rows,
+        |row| row.id.to_string(),
+        |row| show::audit_entry(row, names.get(&row.key).cloned()),
+    )
 }

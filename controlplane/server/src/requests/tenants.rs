@@ -95,7 +95,7 @@ const FIELDS: &[Field] = &[
     Field {
         name: "memory_bytes_max",
         optional: true,
-        rule: "memory in bytes, a whole number from 1048576 (1 MiB) to 1125899906842624 (1 PiB)",
+        rule: "from 1 MiB to 1 PiB, a whole number of bytes",
         is_valid: |value| is_whole(value, 1 << 20..=1 << 50),
     },
 ];

@@ -111,8 +111,12 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         let (place, schema) = match form {
             Form::Text => (ParameterIn::Query, String::schema()),
             Form::Flag => (ParameterIn::Query, bool::schema()),
-            Form::Count => (ParameterIn::Query, u32::schema()),
-            Form::Etags => (ParameterIn::Header, String::schema()),
+            Form::Pattern(pattern) => (ParameterIn::Query, matching(pattern)),
+            Form::Count(min, max) => {
+                let number = ObjectBuilder::new().schema_type(Type::Integer);
+                (ParameterIn::Query, number.minimum(Some(*min)).maximum(*max).into())
+            }
+            Form::Etags => (ParameterIn::Header, matching(r"^[\t -~]*$")),
         };
         operation = operation.parameter(parameter(name, place, schema, doc));
     }
@@ -123,7 +127,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         operation = operation.parameter(parameter(
             "Idempotency-Key",
             ParameterIn::Header,
-            String::schema(),
+            matching("^[!-~]{1,255}$"),
             IDEMPOTENCY_KEY,
         ));
     }
@@ -135,7 +139,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         let body = RequestBodyBuilder::new().content(media_type, Content::new(Some(schema)));
         Some(body.required(Some(required)).build())
     };
-    let bytes = ObjectBuilder::new().schema_type(Type::String);
+    let bytes = ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
     let bytes = bytes.format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
     operation = operation.request_body(match request.body {
         Body::Empty => None,
@@ -148,6 +152,13 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         ),
     });
     with_responses(operation, request.replies, &problems, schemas)
+}
+
+fn matching(pattern: &str) -> RefOr<Schema> {
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .pattern(Some(pattern))
+        .into()
 }
 
 fn parameter(name: &str, place: ParameterIn, schema: RefOr<Schema>, doc: &str) -> ParameterBuilder {

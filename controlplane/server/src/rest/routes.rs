@@ -6,7 +6,7 @@ use crate::operations::{
     change_password, create_cluster, create_snapshots, delete_cluster, drain_node, failover, rebalance, update_cluster,
     verify_log,
 };
-use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, tenants};
+use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, status, tenants};
 use crate::service::Request;
 
 /// Route of a request. `GET` also covers `HEAD`.
@@ -83,6 +83,9 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
         POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
         GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,
+    }
+    "health" {
+        GET    "/v1/status"                                                      => status::GET,
     }
     "metrics" {
         GET    "/v1/sd/prometheus"                                               => discovery::DISCOVER,

@@ -23,6 +23,7 @@ mod random_requests;
 mod recovery;
 mod scale;
 mod snapshots;
+mod status;
 mod surface;
 mod tenants;
 mod tls;

@@ -43,7 +43,8 @@ pub(crate) fn read_with_parts<T: DeserializeOwned>(
     fields: &[Field],
     parts: &[Part],
 ) -> Result<T, ApiError> {
-    let value: Value = serde_json::from_slice(body).map_err(malformed)?;
+    let mut value: Value = serde_json::from_slice(body).map_err(malformed)?;
+    let had_fractions = drop_zero_fractions(&mut value);
     let Value::Object(object) = value else {
         return Err(ApiError::new(Code::Malformed, "the body is not a JSON object"));
     };
@@ -65,7 +66,24 @@ pub(crate) fn read_with_parts<T: DeserializeOwned>(
         return Err(ApiError::invalid(errors));
     }
     // Parsed again from the bytes: `Value` hides duplicate fields.
-    serde_json::from_slice(body).map_err(malformed)
+    let parsed = match serde_json::from_slice(body) {
+        Err(error) if had_fractions && !error.to_string().starts_with("duplicate") => {
+            serde_json::from_value(object.into())
+        }
+        parsed => parsed,
+    };
+    parsed.map_err(malformed)
+}
+
+/// Replaces numbers such as `2.0` and `1e9` by integers, which they are in JSON Schema. Returns whether there were any.
+fn drop_zero_fractions(value: &mut Value) -> bool {
+    if let Value::Object(fields) = value {
+        return fields.values_mut().map(drop_zero_fractions).filter(|had| *had).count() > 0;
+    }
+    let float = value.as_f64().filter(|_| value.is_f64());
+    // Adding 0 turns -0 into 0. A float is displayed without an exponent, and a whole one without a point.
+    let whole = float.and_then(|float| (float + 0.0).to_string().parse::<u64>().ok());
+    whole.map(|whole| *value = whole.into()).is_some()
 }
 
 /// Parses a body that may be empty.

@@ -154,9 +154,7 @@ impl ApiError {
 
     /// Returns the error that another operation has to finish first.
     pub(crate) fn in_progress(Operation { id, kind, target, .. }: &Operation) -> Self {
-        let detail = format!(
-            "{kind} of {target} is in progress: wait until {id} has finished (`GET /v1/operations/{id}?wait=30s`)"
-        );
+        let detail = format!("{kind} of {target} is in progress: wait until {id} has finished");
         Self {
             operation: Some(id.to_string()),
             ..Self::new(Code::OperationInProgress, detail)

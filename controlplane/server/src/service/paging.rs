@@ -10,7 +10,11 @@ use tenure_control_store::Page;
 
 use super::{Answer, ApiError, Argument, Call, Form};
 
-pub(crate) const PAGE_SIZE: Argument = Argument("page_size", Form::Count, "Rows per page. Default 100, maximum 500.");
+pub(crate) const PAGE_SIZE: Argument = Argument(
+    "page_size",
+    Form::Count(1, None),
+    "Rows per page. Default 100. More than 500 count as 500.",
+);
 pub(crate) const PAGE_TOKEN: Argument =
     Argument("page_token", Form::Text, "The `next_page_token` of the previous page.");
 

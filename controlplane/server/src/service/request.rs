@@ -53,8 +53,10 @@ pub(crate) enum Form {
     Text,
     /// `true` or `false`.
     Flag,
-    /// Whole number.
-    Count,
+    /// Text that matches a regular expression. The handler checks it.
+    Pattern(&'static str),
+    /// Whole number with a minimum, and optionally a maximum. The handler checks it.
+    Count(u32, Option<u32>),
     /// List of etags, or `*`.
     Etags,
 }

@@ -163,6 +163,7 @@ mod tests {
         let clock = Arc::new(ManualClock::new());
         let (_, observed) = watch::channel(Arc::new(Observed::default()));
         let shared = Shared {
+            backup_problem: tokio::sync::watch::channel(None).1,
             process: 1,
             store,
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),

@@ -20,12 +20,13 @@ pub(crate) fn event(event: &Event) -> api::Event {
 }
 
 /// Returns a row of the audit log.
-pub(crate) fn audit_entry(row: &AuditRow) -> api::AuditEntry {
+pub(crate) fn audit_entry(row: &AuditRow, key_name: Option<String>) -> api::AuditEntry {
     api::AuditEntry {
         id: row.id.to_string(),
         started_at: time(row.started_at),
         completed_at: row.completed_at.map(time),
         key: row.key.to_string(),
+        key_name,
         tenant: row.tenant.map(|id| id.to_string()),
         method: row.method.clone(),
         path: row.path.clone(),

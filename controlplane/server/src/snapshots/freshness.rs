@@ -66,7 +66,12 @@ pub(crate) fn freshness<'a>(
         let millis = now.as_unix_millis().saturating_sub(since.as_unix_millis());
         let minutes = millis / 60_000;
         let is_late = Duration::from_millis(millis) > LATE_AFTER;
-        is_late.then(|| format!("shard {} has had unsaved writes for {minutes} minutes", shard.name))
+        is_late.then(|| {
+            format!(
+                "shard {} has had writes that are in no snapshot for {minutes} minutes",
+                shard.name
+            )
+        })
     });
     late.map_or(Freshness::Fresh, |message| Freshness::Stale(Stale::Late, message))
 }
@@ -101,7 +106,7 @@ mod tests {
         observed.unsaved.insert(stream(2), since(7 * HOUR_MILLIS));
         assert_eq!(describe(&world, &observed, 0), "fresh");
         observed.unsaved.insert(stream(2), since(7 * HOUR_MILLIS + 60_000));
-        let late = "Late: shard 0002 has had unsaved writes for 421 minutes";
+        let late = "Late: shard 0002 has had writes that are in no snapshot for 421 minutes";
         assert_eq!(describe(&world, &observed, 0), late);
         world.saved[0].failure = Some(failure("the object store does not answer"));
         let failing = "Failing: shard 0001: the object store does not answer";

@@ -37,6 +37,7 @@ impl TestDatabase {
         let behind = NOW.as_unix_millis() - clock.wall().as_unix_millis();
         clock.step_wall(Duration::from_millis(behind));
         let shared = Shared {
+            backup_problem: watch::channel(None).1,
             process: 1,
             store: faulty.clone(),
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),

@@ -26,7 +26,9 @@ use ureq::Agent;
 
 pub(crate) use self::arguments::ApiArguments;
 use self::arguments::Target;
-pub(crate) use self::tenant::TenantArgument;
+#[cfg(test)]
+pub(crate) use self::hints::flag_of;
+pub(crate) use self::tenant::{TenantArgument, Tenants};
 use self::transport::{Transport, Unreachable};
 use crate::cli::output::Output;
 use crate::failure::Failure;
@@ -58,6 +60,8 @@ pub(crate) struct ApiClient {
     timeouts: Timeouts,
     /// Output format of the command.
     pub(crate) output: Output,
+    /// File or variable that the token came from.
+    pub(crate) token_source: String,
 }
 
 /// Error of a call.
@@ -90,7 +94,13 @@ impl ApiClient {
             transport: Transport::new(target, timeouts.connect)?,
             timeouts,
             output,
+            token_source: target.token_source.clone(),
         })
+    }
+
+    /// Returns the URL of the control plane. Commas separate those of several.
+    pub(crate) fn url(&self) -> &str {
+        &self.transport.url
     }
 
     /// Replaces the timeout of a call including its retries.

@@ -9,7 +9,7 @@ use tenure_admin::ApiKey as Body;
 use tenure_admin::calls::KeyScope;
 
 use crate::cli::api_client::{ApiClient, TenantArgument};
-use crate::cli::output::{Table, or_dash, word};
+use crate::cli::output::{Table, or_dash, time, word};
 use crate::failure::Failure;
 
 #[derive(Subcommand)]
@@ -57,16 +57,18 @@ fn key_scope(tenant: Option<&String>) -> KeyScope<'_> {
 }
 
 fn table(keys: &[Body]) -> String {
-    let mut table = Table::new(&["ID", "NAME", "ROLE", "TENANT", "CREATED", "EXPIRES", "REVOKED"]);
+    let mut table = Table::new(&["ID", "NAME", "ROLE", "TENANT", "VALID"]);
     for key in keys {
         table.push(&[
             key.id.as_str(),
             &key.name,
             &word(&key.role),
             or_dash(key.tenant.as_deref()),
-            &key.created_at,
-            or_dash(key.expires_at.as_deref()),
-            or_dash(key.revoked_at.as_deref()),
+            &match (&key.revoked_at, &key.expires_at) {
+                (Some(at), _) => format!("revoked {}", time(at)),
+                (None, Some(at)) => format!("until {}", time(at)),
+                (None, None) => "no expiry".to_owned(),
+            },
         ]);
     }
     table.to_string()
@@ -91,8 +93,10 @@ mod tests {
         };
         assert_eq!(
             table(&[key]),
-            "ID     NAME  ROLE   TENANT  CREATED                   EXPIRES  REVOKED\n\
-             key_1  ann   owner  -       2026-11-28T21:00:00.000Z  -        -\n"
+            "\
+ID     NAME  ROLE   TENANT  VALID
+key_1  ann   owner  -       no expiry
+"
         );
     }
 }

@@ -44,7 +44,7 @@ pub(crate) enum Cluster {
     Url(url::Arguments),
     /// Print the certificate that clients of a cluster have to trust.
     Ca(ca::Arguments),
-    /// Open redis-cli or valkey-cli on a cluster.
+    /// Run Redis commands on a cluster: with redis-cli or valkey-cli if one is installed, otherwise with a built-in client.
     Connect(connect::Arguments),
 }
 

@@ -30,5 +30,5 @@ pub(crate) fn run(arguments: &Arguments, mut command: Command) -> Result<(), Fai
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "tenure", &mut script);
-    output::print(&String::from_utf8_lossy(&script))
+    output::print_verbatim(&String::from_utf8_lossy(&script))
 }

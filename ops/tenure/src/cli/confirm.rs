@@ -7,11 +7,12 @@ use anyhow::anyhow;
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::wrap::wrapped;
 
 #[derive(Args)]
 pub(crate) struct Confirm {
     /// Do not ask for confirmation. Required without a terminal.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 
@@ -26,7 +27,11 @@ impl Confirm {
             return Err(Failure::usage(error, "add --yes to confirm"));
         }
         // If stderr is closed, nobody sees the question, and the line will not be the name.
-        let _ = write!(io::stderr(), "This will {what}. Type {name} to confirm:  ");
+        let _ = write!(
+            io::stderr(),
+            "{}\nType {name} to confirm: ",
+            wrapped(&format!("This will {what}."))
+        );
         let mut line = String::new();
         let read = io::stdin().lock().read_line(&mut line);
         if read.is_ok() && line.trim() == name {

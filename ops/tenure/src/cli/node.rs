@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum Node {
-    /// List data nodes.
+    /// List data nodes. `tenure log show` has the log nodes, and `tenure top` all processes.
     List(list::Arguments),
     /// Show a data node and its replicas.
     Show(show::Arguments),

@@ -1,6 +1,6 @@
 //! Output of commands: a table for people, or the API's JSON for programs.
-//! stdout has only the requested output; with `json`, that is one document on one line. Nothing is truncated, and
-//! control characters are never printed. It is no error if the reader of stdout has gone away.
+//! stdout has only the requested output; with `json`, that is one document on one line. Nothing is truncated: text for people is
+//! wrapped at [`WIDTH`]. Control characters are never printed. It is no error if the reader of stdout has gone away.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,8 +11,14 @@ use serde::Serialize;
 
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::printable::{is_unprintable, printable};
+use crate::wrap::{WIDTH, split, wrapped};
 
 pub(crate) mod size;
+
+/// Spaces between two columns.
+const GAP: usize = 2;
+/// Width below which a column is not narrowed.
+const COLUMN_MIN: usize = 24;
 
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -29,7 +35,7 @@ impl Output {
     pub(crate) fn show(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         match self {
             Self::Table => print(&text()),
-            Self::Json => print(&(json(value)? + "\n")),
+            Self::Json => print_verbatim(&(json(value)? + "\n")),
         }
     }
 }
@@ -51,8 +57,13 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
     Ok(safe)
 }
 
-/// Prints a text to stdout.
+/// Prints a text for people to stdout.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
+    print_verbatim(&wrapped(text))
+}
+
+/// Prints a text for programs to stdout.
+pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         // The reader, such as `head`, needs no more.
@@ -65,12 +76,14 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
 
 /// Prints a message to stderr.
 pub(crate) fn say(line: &str) {
-    let _ = writeln!(io::stderr(), "{}", printable(line));
+    let _ = writeln!(io::stderr(), "{}", wrapped(&printable(line)));
 }
 
-/// Table whose columns fit their widest cell.
+/// Table whose columns fit their widest cell. If it is too wide, the widest cells are wrapped. If that is not enough, each row becomes a
+/// block with a line for each column.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
+    has_head: bool,
     indent: usize,
 }
 
@@ -79,13 +92,17 @@ impl Table {
     pub(crate) fn new(head: &[&str]) -> Self {
         let mut table = Self::bare();
         table.push(head);
-        table
+        Self {
+            has_head: true,
+            ..table
+        }
     }
 
     /// Creates a table without headings.
     pub(crate) fn bare() -> Self {
         Self {
             rows: Vec::new(),
+            has_head: false,
             indent: 0,
         }
     }
@@ -95,31 +112,79 @@ impl Table {
         Self { indent: 2, ..self }
     }
 
+    /// Inserts a column before the others.
+    pub(crate) fn with_first_column(mut self, head: &str, cells: Vec<String>) -> Self {
+        for (row, cell) in self.rows.iter_mut().zip([head.to_owned()].into_iter().chain(cells)) {
+            row.insert(0, printable(&cell));
+        }
+        self
+    }
+
     /// Appends a row.
     pub(crate) fn push<T: AsRef<str>>(&mut self, cells: &[T]) {
         self.rows
             .push(cells.iter().map(|cell| printable(cell.as_ref())).collect());
     }
+
+    /// Returns the widths of the columns, and whether they fit into a line.
+    fn widths(&self) -> (Vec<usize>, bool) {
+        let length = |text: &str| text.chars().count();
+        // Width and minimum width of each column.
+        let mut columns = vec![(0, 0); self.rows.iter().map(Vec::len).max().unwrap_or(0)];
+        for row in &self.rows {
+            for ((width, min), cell) in columns.iter_mut().zip(row) {
+                let longest_word = cell.split(' ').map(length).max().filter(|_| self.has_head);
+                *width = length(cell).max(*width);
+                *min = longest_word.unwrap_or(0).max(*min).max(COLUMN_MIN);
+            }
+        }
+        let total: usize = columns.iter().map(|(width, _)| width + GAP).sum();
+        let fits = (WIDTH + GAP..self.indent + total).all(|_| {
+            let widest = columns.iter_mut().filter(|(width, min)| width > min).max();
+            widest.map(|(width, _)| *width -= 1).is_some()
+        });
+        (columns.into_iter().map(|(width, _)| width).collect(), fits)
+    }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut widths: Vec<usize> = Vec::new();
-        for row in &self.rows {
-            widths.resize(widths.len().max(row.len()), 0);
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
+        let (widths, fits) = self.widths();
+        if let (false, true, [head, rows @ ..]) = (fits, self.has_head, &self.rows[..]) {
+            for (at, row) in rows.iter().enumerate() {
+                let rows = head
+                    .iter()
+                    .zip(row)
+                    .map(|(name, cell)| vec![name.clone(), cell.clone()]);
+                let block = Self {
+                    rows: rows.collect(),
+                    has_head: false,
+                    ..*self
+                };
+                write!(f, "{}{block}", if at == 0 { "" } else { "\n" })?;
             }
+            return Ok(());
         }
         for row in &self.rows {
-            let mut line = " ".repeat(self.indent);
-            for (cell, width) in row.iter().zip(&widths) {
-                line += &format!("{cell:width$}  ");
+            let cells = Vec::from_iter(row.iter().zip(&widths).map(|(cell, width)| split(cell, *width)));
+            for at in 0..cells.iter().map(Vec::len).max().unwrap_or(1) {
+                let mut line = " ".repeat(self.indent);
+                for (parts, width) in cells.iter().zip(&widths) {
+                    let part = parts.get(at).unwrap_or(&"");
+                    // Not `{part:width$}`, which panics above 65,535.
+                    line += &(part.to_string() + &" ".repeat(width.saturating_sub(part.chars().count()) + GAP));
+                }
+                writeln!(f, "{}", line.trim_end())?;
             }
-            writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())
     }
+}
+
+/// Shortens a time of the API to whole seconds.
+pub(crate) fn time(text: &str) -> String {
+    text.split_once('.')
+        .map_or(text.to_owned(), |(seconds, _)| format!("{seconds}Z"))
 }
 
 /// Returns the value, or a dash.
@@ -141,15 +206,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_fit_their_widest_cell() {
-        let long = "x".repeat(300);
-        let mut table = Table::new(&["NAME", "STATE", "WHY"]);
-        table.push(&["é", "ACTIVE", ""]);
-        table.push(&["shop-with-a-name", "-", &long]);
-        assert_eq!(
-            table.to_string(),
-            format!("NAME              STATE   WHY\né                 ACTIVE\nshop-with-a-name  -       {long}\n")
-        );
+    fn columns_fit_their_widest_cell_and_the_widest_column_is_wrapped() {
+        let [first, second] = ["x".repeat(90), "y".repeat(10)];
+        let mut table = Table::new(&["NAME", "WHY", "STATE"]);
+        table.push(&["é", "", "ACTIVE"]);
+        table.push(&["shop-with-a-name", &format!("{first} {second}"), "-"]);
+        let lines = [
+            ["NAME", "WHY", "STATE"],
+            ["é", "", "ACTIVE"],
+            ["shop-with-a-name", &first, "-"],
+            ["", &second, ""],
+        ];
+        let lines =
+            lines.map(|[name, why, state]| format!("{name:16}  {why:94}  {state}").trim_end().to_owned() + "\n");
+        assert_eq!(table.to_string(), lines.concat());
+    }
+
+    #[test]
+    fn a_table_whose_words_do_not_fit_has_a_block_for_each_row() {
+        let long = "x".repeat(100_000);
+        let mut table = Table::new(&["NAME", "STATE"]);
+        table.push(&["shop", "ACTIVE"]);
+        table.push(&[&long, "-"]);
+        assert!(table.to_string() == format!("NAME   shop\nSTATE  ACTIVE\n\nNAME   {long}\nSTATE  -\n"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod update;
 use clap::Subcommand;
 use tenure_admin::Tenant as Body;
 
-use crate::cli::output::{Table, size};
+use crate::cli::output::{Table, size, time};
 use crate::failure::Failure;
 
 #[derive(Subcommand)]
@@ -62,7 +62,7 @@ fn table(tenants: &[Body]) -> String {
             plugins,
             &replicas,
             &memory,
-            &tenant.created_at,
+            &time(&tenant.created_at),
         ]);
     }
     table.to_string()
@@ -82,7 +82,7 @@ mod tests {
         };
         assert_eq!(
             table(&[tenant]),
-            "NAME  ID     SCRIPTS  PLUGINS  REPLICAS MAX  MEMORY MAX  CREATED\ndemo  ten_1  on       on       200           64GiB       2026-11-28T21:00:00.000Z\n"
+            "NAME  ID     SCRIPTS  PLUGINS  REPLICAS MAX  MEMORY MAX  CREATED\ndemo  ten_1  on       on       200           64GiB       2026-11-28T21:00:00Z\n"
         );
     }
 }

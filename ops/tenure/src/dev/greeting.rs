@@ -7,11 +7,12 @@ use std::path::Path;
 use tenure_server::ShardLayout;
 use tenure_types::NodeId;
 
+use super::contract;
 use super::folder::Folder;
 use super::platform::Platform;
 use super::saved_settings::SavedSettings;
-use super::{contract, memory_size};
 use crate::cli::cluster::address::{host_and_port, with_password};
+use crate::cli::output::size;
 
 /// Returns the whole text.
 pub(super) fn text(folder: &Folder, saved: &SavedSettings, platform: &Platform) -> String {
@@ -31,7 +32,7 @@ pub(super) fn text(folder: &Folder, saved: &SavedSettings, platform: &Platform) 
     for cluster in &platform.layout.clusters {
         let tls = if cluster.tls.is_some() { "TLS" } else { "no TLS" };
         let (name, mode) = (&cluster.name, cluster.spec.mode());
-        let memory = memory_size::text(cluster.spec.memory_bytes.saturating_mul(cluster.spec.shards.into()));
+        let memory = size::text(cluster.spec.memory_bytes.saturating_mul(cluster.spec.shards.into()));
         text += &format!("\ncluster {name}: mode {mode}, memory {memory}, {tls}, user default\n");
         text += &format!("  {}\n", with_password(&platform.url, &saved.password));
         for shard in &cluster.shards {

@@ -14,7 +14,7 @@ use tenure_devcluster::{CLIENT_PORTS, PRIVATE, Placement, replace};
 use tenure_types::ClusterMode;
 
 use super::folder::Folder;
-use super::memory_size;
+use crate::cli::output::size;
 use crate::failure::{Failure, OrHint};
 use crate::settings;
 
@@ -78,8 +78,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u16>,
     /// Memory for the keys of the cluster, such as 512mb. Its shards share it evenly. Default 256mb.
-    #[arg(long, value_name = "SIZE", value_parser = memory_size::parse)]
-    memory: Option<NonZeroU64>,
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
+    memory: Option<u64>,
     /// Serve clients without TLS. For development only.
     #[arg(long)]
     no_tls: bool,
@@ -300,7 +300,7 @@ impl Flags {
             shards,
             mode: self.mode.unwrap_or(ClusterMode::default_for(shards.into())),
             replicas: self.replicas.unwrap_or(shape.replicas),
-            memory_bytes: self.memory.unwrap_or(shape.memory_bytes),
+            memory_bytes: self.memory.and_then(NonZeroU64::new).unwrap_or(shape.memory_bytes),
             tls: shape.tls && !self.no_tls,
         }
     }
@@ -320,8 +320,9 @@ impl Flags {
         agree("--shards", self.shards, saved.shards)?;
         agree("--mode", self.mode, saved.mode)?;
         agree("--replicas", self.replicas, saved.replicas)?;
-        let size = |bytes: NonZeroU64| memory_size::text(bytes.get());
-        agree("--memory", self.memory.map(size), size(saved.memory_bytes))?;
+        let exact = |bytes| Some(size::text(bytes)).filter(|text| size::parse(text) == Ok(bytes));
+        let size = |bytes: u64| exact(bytes).unwrap_or_else(|| bytes.to_string());
+        agree("--memory", self.memory.map(size), size(saved.memory_bytes.get()))?;
         ensure!(!(self.no_tls && saved.tls), "it was created with TLS, not --no-tls");
         Ok(())
     }

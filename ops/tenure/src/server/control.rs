@@ -95,7 +95,8 @@ async fn run_control(config: Config) -> Result<(), Failure> {
         return Err(ended(RunError::Superseded(world.timeline())));
     }
     first_start::operator_key(&*store, &config.data_dir, MachineClock.wall()).await?;
-    let backup = Backup::of(&config, sqlite, &authority, key_pem, metrics_port.registry())?;
+    let (problem, backup_problem) = tokio::sync::watch::channel(None);
+    let backup = Backup::of(&config, sqlite, &authority, key_pem, metrics_port.registry(), problem)?;
     let options = config.options();
     if let Some(cluster) = options.clients.cluster_on_shared_port(&world) {
         let error = anyhow!("shared_port under [clients] is the port of the cluster {cluster}");
@@ -110,6 +111,7 @@ async fn run_control(config: Config) -> Result<(), Failure> {
         log: Arc::new(log),
         clock: Arc::new(MachineClock),
         authority,
+        backup_problem,
         certificate,
         plugin_check: Arc::new(CheckInChild::default()),
         options,

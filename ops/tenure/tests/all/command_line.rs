@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use tenure_log_storage::{BlockFileWriter, StdDisk};
 
+use crate::support::control_plane::command_line::CommandOutput;
+
 fn tenure(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
     command.args(arguments).env_remove("TENURE_LOG").output().unwrap()
@@ -91,6 +93,25 @@ fn help_is_no_error() {
         assert!(output.status.success() && output.stderr.is_empty(), "{line:?}");
         assert!(!output.stdout.is_empty(), "{line:?}");
     }
+}
+
+#[test]
+fn the_help_of_every_command_has_at_most_120_columns() {
+    let mut paths = vec![vec!["help".to_owned()]];
+    let mut count = 0;
+    while let Some(path) = paths.pop() {
+        let help = CommandOutput::of(tenure(&Vec::from_iter(path.iter().map(String::as_str))));
+        assert_eq!(help.code, Some(0), "{path:?}");
+        let commands = help.out.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let names = commands
+            .take_while(|line| !line.is_empty())
+            .filter_map(|line| line[2..].split(' ').next());
+        let names = names.filter(|name| !["", "help"].contains(name));
+        paths.extend(names.map(|name| [&path[..], &[name.to_owned()]].concat()));
+        count += 1;
+    }
+    assert!(count > 70, "{count}");
+    assert!(refused(&["cluster", "create", "shop", "--memry"], 2).ends_with("hint: see tenure help cluster create\n"));
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use tenure_admin::CreateCluster;
 use tenure_control_model::{
-    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Lowered, Origin, Shard, SlotRange, Tenant, slots_of,
+    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Lowered, Origin, Shard, SlotRange, Tenant, size,
+    slots_of,
 };
 use tenure_log::StreamStatus;
 use tenure_types::{ClusterSpec, Lsn, StreamId, WallTime};
@@ -156,7 +157,10 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
     // The data is loaded regardless of the limit, so at least as much memory has to be reserved.
     let needed = source.spec.memory_bytes;
     if requested.memory_bytes.is_some_and(|bytes| bytes < needed) {
-        let rule = format!("at least {needed}, as the cluster {name:?} has, or absent");
+        let rule = format!(
+            "at least {} ({needed} bytes), as the cluster {name:?} has",
+            size(needed)
+        );
         return Err(ApiError::invalid_field("/memory_bytes", rule));
     }
     // Only the default: the data may have been smaller. The snapshotter checks that it fits.

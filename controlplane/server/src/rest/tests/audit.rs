@@ -128,3 +128,19 @@ async fn long_paths_are_truncated() {
     assert_eq!(truncated(&path), &path[..255]);
     assert_eq!(truncated("/v1"), "/v1");
 }
+
+#[tokio::test]
+async fn a_tenant_sees_the_names_of_its_own_keys_only() {
+    let platform = TestPlatform::new().await;
+    let admin = platform.key(Some(platform.tenant("demo").await), Role::Admin).await;
+    platform.delete("/v1/tenants/demo/clusters/none").await;
+    platform
+        .send("DELETE", "/v1/tenants/demo/clusters/none", &admin, &[], None)
+        .await;
+    let named = |rows: serde_json::Value| [0, 1].map(|at| rows["items"][at]["key_name"].is_string());
+    assert_eq!(named(platform.get("/v1/audit-log").await.body), [true, true]);
+    assert_eq!(
+        named(platform.send("GET", "/v1/audit-log", &admin, &[], None).await.body),
+        [true, false]
+    );
+}

@@ -304,3 +304,26 @@ async fn an_if_match_that_is_not_text_is_refused() {
     assert_eq!(platform.raw(request).await.is(), (400, "invalid"));
     assert_eq!(platform.world().await.tenants.len(), 1);
 }
+
+#[tokio::test]
+async fn a_whole_number_may_be_written_as_a_float() {
+    let platform = TestPlatform::new().await;
+    platform.tenant("demo").await;
+    let reply = platform
+        .patch(
+            "/v1/tenants/demo",
+            &json!({"replicas_max": 2.0, "memory_bytes_max": 1e9}),
+        )
+        .await;
+    let spec = &reply.body["spec"];
+    assert_eq!(
+        (&spec["replicas_max"], &spec["memory_bytes_max"]),
+        (&json!(2), &json!(1_000_000_000))
+    );
+    for refused in [2.5, -2.0, 1e30] {
+        let reply = platform
+            .patch("/v1/tenants/demo", &json!({"replicas_max": refused}))
+            .await;
+        assert_eq!(reply.is(), (400, "invalid"), "{refused}");
+    }
+}

@@ -36,6 +36,7 @@ pub(super) struct TestPlatform {
     pub(super) clock: Arc<ManualClock>,
     pub(super) log: Arc<MemoryLog>,
     pub(super) observed: watch::Sender<Arc<Observed>>,
+    pub(super) backup_problem: watch::Sender<Option<String>>,
     pub(super) shared: Shared,
     pub(super) router: Router,
     pub(super) rest: Rest,
@@ -84,7 +85,9 @@ impl TestPlatform {
         let clock = Arc::new(ManualClock::new());
         let log = Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default()));
         let (observed, receiver) = watch::channel(Arc::new(Observed::default()));
+        let backup_problem = watch::Sender::new(None);
         let shared = Shared {
+            backup_problem: backup_problem.subscribe(),
             process: 1,
             store: store.clone(),
             log: log.clone(),
@@ -102,6 +105,7 @@ impl TestPlatform {
             clock,
             log,
             observed,
+            backup_problem,
             router: router_of(rest.clone()),
             rest,
             shared,

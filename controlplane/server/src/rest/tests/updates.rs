@@ -116,7 +116,11 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
             "3 replicas and the primary need 4 nodes, but the platform has 3",
         ),
         (json!({"mode": "cluster"}), "slots-crossed", "CROSSSLOT"),
-        (json!({"request_bytes_max": 65 * MIB}), "invalid", "at most 67108864"),
+        (
+            json!({"request_bytes_max": 65 * MIB}),
+            "invalid",
+            "at most 64 MiB (67108864 bytes)",
+        ),
         (
             json!({"eviction_policy": "plugin:none@1.0.0"}),
             "not-found",

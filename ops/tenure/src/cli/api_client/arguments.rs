@@ -29,7 +29,13 @@ pub(crate) struct ApiArguments {
     #[arg(long, value_name = "FILE", help_heading = "Control plane")]
     ca: Option<PathBuf>,
     /// Output format: a table for people, or one JSON document. With json, errors of the control plane are printed to stderr as JSON, too.
-    #[arg(long, value_name = "FORMAT", default_value = "table", help_heading = "Control plane")]
+    #[arg(
+        short,
+        long,
+        value_name = "FORMAT",
+        default_value = "table",
+        help_heading = "Control plane"
+    )]
     output: Output,
 }
 

@@ -43,7 +43,7 @@ fn of_problem(problem: &Problem, output: Output) -> Failure {
     let error = anyhow!("{}", printable(message));
     let mut failure = Failure::new(error, printable(&hint(problem))).with_exit(exit(problem.status));
     for field in &problem.errors {
-        failure = failure.with_note(printable(&format!("  {}: {}", field.field, field.rule)));
+        failure = failure.with_note(printable(&format!("  {}: {}", flag_of(&field.field), field.rule)));
     }
     if !problem.instance.is_empty() {
         failure = failure.with_note(printable(&format!("request: {}", problem.instance)));
@@ -51,10 +51,30 @@ fn of_problem(problem: &Problem, output: Output) -> Failure {
     match output {
         Output::Table => failure,
         Output::Json => match output::json(problem) {
-            Ok(document) => failure.with_document(document),
+            Ok(document) => failure.with_document(document + "\n"),
             Err(_) => failure,
         },
     }
+}
+
+/// Returns the flag that sets a field of a request, such as `--request-max` for `/request_bytes_max`.
+pub(crate) fn flag_of(field: &str) -> String {
+    let name = match field {
+        "/name" => return "NAME".to_owned(),
+        "/version" => return "VERSION".to_owned(),
+        "/password" => "password-file",
+        "/tags" => "tag",
+        "/restore" | "/restore/cluster" => "from",
+        "/restore/lsns" => "lsn",
+        "/restore/plugins" => "no-plugins",
+        "final_snapshot" => "no-final-snapshot",
+        other => other.rsplit('/').next().unwrap_or(other),
+    };
+    // The values of flags have their own units.
+    format!(
+        "--{}",
+        name.replace("_bytes", "").replace("_seconds", "").replace('_', "-")
+    )
 }
 
 /// Returns the exit code for an HTTP status. Scripts rely on it.
@@ -77,7 +97,7 @@ fn hint(problem: &Problem) -> String {
     }
     let text = match (problem.code.as_str(), problem.status) {
         ("already-exists", _) if problem.detail.contains("being deleted") => "tenure operation list shows the deletion",
-        ("already-exists", _) => "choose another name; the list command shows those in use",
+        ("already-exists", _) => "the list command shows the names in use",
         ("in-use", _) => {
             "remove what uses it first: tenure cluster list shows clusters, tenure plugin list which plugins they run"
         }
@@ -103,9 +123,9 @@ fn hint(problem: &Problem) -> String {
             "add or undrain a data node, or lower --replicas of that cluster; a drain can also --keep-replicas"
         }
         (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
-        (_, 400) => "correct the request; --help lists the allowed values",
+        (_, 400) => "correct it; --help of this command describes each flag",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
-        (_, 403) => "use a key with a higher role; tenure api-key list shows keys and their roles",
+        (_, 403) => "use another API key; tenure whoami shows the one in use, and its role",
         (_, 404) => "the list command shows what exists; --tenant selects the tenant",
         (_, 412) => "it was changed in the meantime: check its current state, then try again",
         (_, 409 | 422) => "check its state with the show command, then try again",
@@ -171,8 +191,13 @@ mod tests {
         ];
         assert_eq!(
             of_problem(&wrong, Output::Table).to_string(),
-            "error: it is so\n  /name: 1 to 63 letters [2J\n  /shards: 1 to 500\nrequest: 7f\n\
-             hint: correct the request; --help lists the allowed values\n"
+            "\
+error: it is so
+  NAME: 1 to 63 letters [2J
+  --shards: 1 to 500
+request: 7f
+hint: correct it; --help of this command describes each flag
+"
         );
     }
 
@@ -197,7 +222,7 @@ mod tests {
         }];
         let message = of_problem(&wrong, Output::Table).to_string();
         assert!(
-            message.starts_with("error: Title\n  /shards: 1 to 500\nrequest: 7f\n"),
+            message.starts_with("error: Title\n  --shards: 1 to 500\nrequest: 7f\n"),
             "{message}"
         );
     }

@@ -1,13 +1,16 @@
-//! `--tenant`, or its default.
+//! `--tenant`, or its default, and `--all-tenants`.
 //! Fails if several tenants are possible, instead of choosing one.
 
 use std::env;
 
 use anyhow::anyhow;
 use clap::Args;
-use tenure_admin::{Tenant, calls};
+use serde::de::DeserializeOwned;
+use tenure_admin::calls::{self, Page};
+use tenure_admin::{Call, List, Tenant};
 
 use super::ApiClient;
+use crate::cli::output::{Table, say};
 use crate::failure::Failure;
 use crate::printable::printable;
 
@@ -35,9 +38,75 @@ impl TenantArgument {
     }
 
     /// Returns the tenant from the flag or the environment, if it is set there.
-    pub(crate) fn named(&self) -> Option<String> {
+    fn named(&self) -> Option<String> {
         let given = || env::var("TENURE_TENANT").ok().filter(|name| !name.is_empty());
         self.tenant.clone().or_else(given)
+    }
+}
+
+/// Tenants that a list covers.
+#[derive(Args)]
+pub(crate) struct Tenants {
+    #[command(flatten)]
+    pub(crate) one: TenantArgument,
+    /// List for all tenants that the API key may see, whatever TENURE_TENANT is.
+    #[arg(
+        short = 'A',
+        long = "all-tenants",
+        conflicts_with = "tenant",
+        help_heading = "Control plane"
+    )]
+    pub(crate) all: bool,
+}
+
+impl Tenants {
+    /// Reads a list that each tenant has, of one tenant or of all. Returns each element with the name of its tenant.
+    pub(crate) fn list<T: DeserializeOwned>(
+        &self,
+        client: &ApiClient,
+        page: impl Fn(&str, &Page) -> Call<List<T>>,
+    ) -> Result<(Vec<String>, List<T>), Failure> {
+        let names = if !self.all {
+            vec![self.one.resolve(client)?]
+        } else if let Some(own) = client.send(calls::whoami())?.key.tenant {
+            vec![own]
+        } else {
+            let tenants = client.all(usize::MAX, calls::list_tenants)?.items;
+            tenants.into_iter().map(|tenant| tenant.name).collect()
+        };
+        let (mut owners, mut items) = (Vec::new(), Vec::new());
+        for name in names {
+            items.extend(client.all(usize::MAX, |asked| page(&name, asked))?.items);
+            owners.resize(items.len(), name);
+        }
+        Ok((
+            owners,
+            List {
+                items,
+                next_page_token: None,
+            },
+        ))
+    }
+
+    /// Returns the tenant to which a list of the whole platform is limited, if any. Says so if the command line does not show it.
+    pub(crate) fn filter(&self) -> Option<String> {
+        let name = self.one.named().filter(|_| !self.all)?;
+        if self.one.tenant.is_none() && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+            say(&format!(
+                "only of tenant {name}, from TENURE_TENANT; --all-tenants includes the others and the platform"
+            ));
+        }
+        Some(name)
+    }
+
+    /// Adds a first column with the tenants that [`list`](Self::list) has returned, if there can be several.
+    pub(crate) fn label(&self, table: Table, owners: Vec<String>) -> String {
+        if self.all {
+            table.with_first_column("TENANT", owners)
+        } else {
+            table
+        }
+        .to_string()
     }
 }
 
@@ -53,7 +122,10 @@ fn only(tenants: &[Tenant], there_are_more: bool) -> Result<String, Failure> {
             let more = if there_are_more { " and others" } else { "" };
             let names = printable(&names.join(", "));
             let error = anyhow!("there are several tenants: {names}{more}");
-            Err(Failure::usage(error, "choose one: --tenant NAME or TENURE_TENANT"))
+            Err(Failure::usage(
+                error,
+                "choose one: --tenant NAME or TENURE_TENANT; lists also take --all-tenants",
+            ))
         }
     }
 }

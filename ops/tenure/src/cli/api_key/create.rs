@@ -114,10 +114,12 @@ mod tests {
         };
         assert_eq!(
             text(&made),
-            "ID     NAME  ROLE    TENANT  CREATED                   EXPIRES                   REVOKED\n\
-             key_1  ci    viewer  demo    2026-11-28T21:00:00.000Z  2026-12-28T21:00:00.000Z  -\n\
-             \n\
-             token, shown only once: tnr_1_2\n"
+            "\
+ID     NAME  ROLE    TENANT  VALID
+key_1  ci    viewer  demo    until 2026-12-28T21:00:00Z
+
+token, shown only once: tnr_1_2
+"
         );
     }
 }

@@ -7,11 +7,16 @@ use crate::cli::output::Table;
 /// Formats the address of a cluster. The password is shown if it is known; the URL has the word PASSWORD otherwise.
 pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
     let mut table = Table::bare();
-    let shared = cluster.sni_url.as_ref().filter(|url| cluster.url.as_ref() != Some(url));
-    for (label, url) in [("url", cluster.url.as_ref()), ("sni url", shared)] {
-        if let Some(url) = url {
-            table.push(&[label, &with_password(url, password.unwrap_or("PASSWORD"))]);
-        }
+    let complete = |url: &str| with_password(url, password.unwrap_or("PASSWORD"));
+    if let Some(url) = &cluster.url {
+        table.push(&["url", &complete(url)]);
+    }
+    if let Some(url) = cluster.sni_url.as_ref().filter(|url| cluster.url.as_ref() != Some(url)) {
+        table.push(&["sni url", &complete(url)]);
+        table.push(&[
+            "",
+            "(on the port that all clusters share, for clients that send the host name in TLS)",
+        ]);
     }
     if let Some(password) = password {
         table.push(&["password", &format!("{password} (shown only once)")]);
@@ -62,6 +67,7 @@ ca        tenure cluster ca shop --tenant demo > ca.pem
             "\
 url      rediss://default:PASSWORD@redis.example.com:20000/0
 sni url  rediss://default:PASSWORD@shop.demo.redis.example.com:6379/0
+         (on the port that all clusters share, for clients that send the host name in TLS)
 ca       tenure cluster ca shop --tenant demo > ca.pem
 
 "

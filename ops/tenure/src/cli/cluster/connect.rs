@@ -1,6 +1,10 @@
-//! `tenure cluster connect`: starts redis-cli or valkey-cli for a cluster.
+//! `tenure cluster connect`: starts redis-cli or valkey-cli for a cluster, or else the built-in client.
 //! The password is passed in the client's environment and never in its `argv`. The client replaces this process, so
 //! signals and the exit code are its own.
+
+mod connection;
+mod replies;
+mod session;
 
 use std::env;
 use std::ffi::OsString;
@@ -30,12 +34,15 @@ pub(crate) struct Arguments {
     /// Name of the cluster.
     #[arg(value_name = "NAME")]
     name: String,
-    /// File that contains the password of the user. Default: the password in TENURE_PASSWORD.
+    /// File that contains the password of the user. Default: the password in TENURE_PASSWORD, or a question at the terminal.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// User to log in as.
     #[arg(long, value_name = "USER", default_value = "default")]
     user: String,
+    /// Use the built-in client even if redis-cli is installed. It has these options of redis-cli: -n, -e, -x, --raw, --no-raw.
+    #[arg(long)]
+    built_in: bool,
     /// Arguments for the client, such as a command to run: -- GET key
     #[arg(last = true, value_name = "ARGUMENTS")]
     arguments: Vec<OsString>,
@@ -47,16 +54,13 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
-    let program = find(&env::var_os("PATH").unwrap_or_default()).ok_or_else(|| {
-        let error = anyhow!("found neither {} in PATH", CLIENTS.join(" nor "));
-        Failure::new(
-            error,
-            "install one of them, or give the URL that tenure cluster show prints to another client",
-        )
-    })?;
-    let password = password::for_login(arguments.password_file.as_deref())?;
     let tenant = arguments.tenant.resolve(&client)?;
     let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    let password = password::for_login(arguments.password_file.as_deref())?;
+    let Some(program) = find(&env::var_os("PATH").unwrap_or_default()).filter(|_| !arguments.built_in) else {
+        let login = connection::Login::new(&cluster, address(&cluster)?, &arguments.user, password)?;
+        return session::run(login, &cluster.name, &arguments.arguments);
+    };
     let ca = match &cluster.ca_pem {
         Some(pem) if cluster.spec.tls => Some(write_ca(&cache_folder()?, &cluster, pem)?),
         Some(_) | None => None,
@@ -79,11 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns the options for the cluster's URL. The URL itself would not do: redis-cli 7.0 cannot read IPv6 addresses in it.
 fn client_arguments(cluster: &Cluster, user: &str, ca: Option<&Path>) -> Result<Vec<OsString>, Failure> {
-    let url = cluster.url.as_deref();
-    let (host, port) = url
-        .and_then(host_and_port)
-        .with_context(|| format!("{}/{} has no address for clients", cluster.tenant, cluster.name))
-        .or_hint("check the section [clients] in the configuration of the control plane")?;
+    let (host, port) = address(cluster)?;
     let mut all: Vec<OsString> = ["-c", "-h", host, "-p", port, "--user", user]
         .map(OsString::from)
         .to_vec();
@@ -91,10 +91,18 @@ fn client_arguments(cluster: &Cluster, user: &str, ca: Option<&Path>) -> Result<
         all.extend(["--tls", "--cacert"].map(OsString::from));
         all.push(ca.into());
     }
-    if url == cluster.sni_url.as_deref() {
+    if cluster.url == cluster.sni_url {
         all.extend(["--sni", host].map(OsString::from));
     }
     Ok(all)
+}
+
+/// Returns host and port of the cluster's URL.
+fn address(cluster: &Cluster) -> Result<(&str, &str), Failure> {
+    let address = cluster.url.as_deref().and_then(host_and_port);
+    address
+        .with_context(|| format!("{}/{} has no address for clients", cluster.tenant, cluster.name))
+        .or_hint("check the section [clients] in the configuration of the control plane")
 }
 
 /// Finds a client program in a `PATH`.

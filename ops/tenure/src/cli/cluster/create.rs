@@ -10,12 +10,12 @@ use tenure_admin::{Cluster, ClusterChange, CreateCluster, Restore, calls};
 use tenure_types::ClusterMode;
 
 use super::{address, details, password};
-use crate::cli::Switch;
 use crate::cli::api_client::{ApiArguments, ApiClient, TenantArgument};
 use crate::cli::operation::follow::{self, Waiting};
 use crate::cli::operation::say_how_to_wait;
 use crate::cli::output::{self, Output, say, size};
 use crate::cli::plugin::attach;
+use crate::cli::{Switch, times};
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -62,7 +62,7 @@ pub(super) struct ClusterSettings {
     no_tls: bool,
     /// Restore window: how far back the cluster can be restored to any moment, such as 7d. 0s to 35d. Default 24h, or
     /// the value of the source cluster.
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = times::seconds)]
     restore_window: Option<u64>,
     /// Maximum size of the archive of one shard, which serves the restore window. At the limit, the window gets shorter.
     /// Default 100 times the memory, and at least 256MiB. More needs an API key of the platform.
@@ -72,7 +72,7 @@ pub(super) struct ClusterSettings {
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = tag)]
     tags: Vec<(String, String)>,
     /// Whether requests to delete the cluster are refused. Default off.
-    #[arg(long)]
+    #[arg(long, value_name = "on|off")]
     deletion_protection: Option<Switch>,
     /// File that contains the password of the user `default`. By default, a password is generated and shown only once.
     #[arg(long, value_name = "FILE")]
@@ -153,7 +153,7 @@ pub(super) fn create_cluster(
     })?;
     if settings.dry_run {
         say("dry run: nothing was created");
-        return show(&client, &change, None);
+        return client.output.show(&change, || details::plan(&change));
     }
     finish(&client, change, generated.as_deref(), &settings.waiting)
 }
@@ -174,15 +174,6 @@ pub(super) fn tag(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Parses a time that may be days long. The API accepts whole seconds only.
-pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok());
-    match days {
-        Some(days) => Ok(days.saturating_mul(24 * 60 * 60)),
-        None => follow::parse_duration(text).map(|window| window.as_secs()),
-    }
-}
-
 /// Shows the new cluster: at once, or with `--wait` when it is ready.
 fn finish(
     client: &ApiClient,
@@ -190,41 +181,22 @@ fn finish(
     generated: Option<&str>,
     waiting: &Waiting,
 ) -> Result<(), Failure> {
-    let first = change.operation.clone().filter(|_| waiting.wait);
-    let Some(first) = first else {
-        if let Some(operation) = &change.operation {
-            say_how_to_wait(operation);
-        }
-        return show(client, &change, generated);
+    let Some(first) = change.operation.clone().filter(|_| waiting.wait) else {
+        let text = || address::text(&change.cluster, generated) + &details::summary(&change.cluster);
+        with_password(
+            generated,
+            client.output.show(&WithPassword::new(&change, generated), text),
+        )?;
+        change.operation.iter().for_each(say_how_to_wait);
+        return Ok(());
     };
     show_address_early(client.output, &change.cluster, generated)?;
-    let end = follow::wait_for_end(client, first, waiting.timeout.timeout);
-    let (outcome, change, text) = match end {
-        Ok(operation) => {
-            let outcome = follow::outcome(&operation);
-            let after = details::after(client, change, operation);
-            let text = after.text();
-            (outcome, after.change, text)
-        }
-        Err(failure) => {
-            let text = details::text(&change.cluster, &change.shards);
-            (Err(failure), change, text)
-        }
+    let (outcome, after) = match follow::wait_for_end(client, first, waiting.timeout.timeout) {
+        Ok(operation) => (follow::outcome(&operation), details::after(client, change, operation)),
+        Err(failure) => (Err(failure), details::After::outdated(change)),
     };
-    let shown = match client.output {
-        // The address was printed before the wait.
-        Output::Table => output::print(&text),
-        Output::Json => show(client, &change, generated),
-    };
-    outcome.and(shown)
-}
-
-fn show(client: &ApiClient, change: &ClusterChange, password: Option<&str>) -> Result<(), Failure> {
-    let created = WithPassword::new(change, password);
-    let shown = client.output.show(&created, || {
-        address::text(&change.cluster, password) + &details::text(&change.cluster, &change.shards)
-    });
-    with_password(password, shown)
+    let text = || after.text(|change| details::summary(&change.cluster));
+    outcome.and(client.output.show(&WithPassword::new(&after.change, generated), text))
 }
 
 /// Shows the password with the address before the wait, because the wait may be interrupted. JSON output is a single document on stdout
@@ -272,12 +244,5 @@ mod tests {
         assert_eq!(with["cluster"]["name"], "shop");
         assert_eq!(with["shards"][0]["name"], "0001");
         assert_eq!(created(None), output::json(&change).unwrap());
-    }
-
-    #[test]
-    fn a_restore_window_can_be_in_days() {
-        assert_eq!(seconds("7d"), Ok(7 * 86_400));
-        assert_eq!(seconds("90m"), Ok(5400));
-        assert!(seconds("a day").is_err());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     no_final_snapshot: bool,
     /// Time for which the final snapshot is kept, 1h to 365d. Default 7d, or the restore window if that is longer.
-    #[arg(long, value_name = "TIME", value_parser = super::create::seconds, conflicts_with = "no_final_snapshot")]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::times::seconds, conflicts_with = "no_final_snapshot")]
     retain: Option<u64>,
     #[command(flatten)]
     confirm: Confirm,

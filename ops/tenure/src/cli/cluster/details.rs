@@ -1,7 +1,7 @@
-//! Description of a cluster and its shards, printed by `show` and by the commands that change a cluster.
+//! Descriptions of a cluster: all of it for `show`, and a few lines for the commands that change it.
 //! The JSON output is always a [`ClusterChange`].
 
-use tenure_admin::{Cluster, ClusterChange, Operation, Shard, calls};
+use tenure_admin::{Cluster, ClusterChange, ClusterState, ConditionStatus, Operation, Shard, calls};
 use tenure_types::ClusterMode;
 
 use crate::cli::api_client::ApiClient;
@@ -32,15 +32,11 @@ pub(super) fn after(client: &ApiClient, change: ClusterChange, operation: Operat
         Err(failure) => {
             let why = failure.message();
             say(&format!("could not read the current state of {tenant}/{name}: {why}"));
-            let change = ClusterChange {
+            After::outdated(ClusterChange {
                 operation: Some(operation),
                 shards: Vec::new(),
                 ..change
-            };
-            After {
-                change,
-                is_current: false,
-            }
+            })
         }
     }
 }
@@ -71,10 +67,18 @@ pub(super) fn finish(
 }
 
 impl After {
-    /// Returns the description, or an empty text if it would be out of date.
-    pub(super) fn text(&self) -> String {
+    /// Returns a state that has changed since it was read.
+    pub(super) fn outdated(change: ClusterChange) -> Self {
+        Self {
+            change,
+            is_current: false,
+        }
+    }
+
+    /// Returns a description, or an empty text if it would be out of date.
+    pub(super) fn text(&self, describe: impl FnOnce(&ClusterChange) -> String) -> String {
         if self.is_current {
-            text(&self.change.cluster, &self.change.shards)
+            describe(&self.change)
         } else {
             String::new()
         }
@@ -95,6 +99,60 @@ pub(super) fn read(
         operation,
         shards: shards.items,
     })
+}
+
+/// Formats state and main settings of a cluster in one line, and the conditions that an active one does not meet.
+pub(super) fn summary(cluster: &Cluster) -> String {
+    let (name, state) = (format!("{}/{}", cluster.tenant, cluster.name), word(&cluster.state));
+    let mut lines = Table::bare();
+    lines.push(&[format!("cluster {name} is {state}: {}", shape(cluster))]);
+    if cluster.state == ClusterState::Active {
+        for unmet in cluster
+            .conditions
+            .iter()
+            .filter(|condition| condition.status == ConditionStatus::False)
+        {
+            lines.push(&[format!("note: {}", unmet.message)]);
+        }
+    }
+    lines.to_string()
+}
+
+/// Formats the result of a dry run of a creation.
+pub(super) fn plan(ClusterChange { cluster, shards, .. }: &ClusterChange) -> String {
+    let mut table = Table::new(&["SHARD", "NODE", "ZONE", "PLACEMENT REASON"]);
+    for shard in shards {
+        for replica in &shard.replicas {
+            table.push(&[&shard.name, &replica.node, &replica.zone, &replica.why]);
+        }
+    }
+    format!("{}\n\n{table}", printable(&shape(cluster)))
+}
+
+fn shape(cluster: &Cluster) -> String {
+    let spec = &cluster.spec;
+    let plural = |count: u16| if count == 1 { "" } else { "s" };
+    let mut parts = vec![
+        format!("mode {}", spec.mode()),
+        format!(
+            "{} shard{} of {}",
+            spec.shards,
+            plural(spec.shards),
+            size::text(spec.memory_bytes)
+        ),
+        format!("{} replica{}", spec.replicas, plural(spec.replicas.into())),
+        if spec.tls { "TLS" } else { "NO TLS" }.to_owned(),
+    ];
+    if !cluster.plugins.iter().any(|plugin| plugin.evicts) {
+        parts.push(spec.eviction_policy.to_string());
+    }
+    parts.extend(
+        cluster
+            .plugins
+            .iter()
+            .map(|plugin| format!("plugin {}@{}", plugin.name, plugin.version)),
+    );
+    parts.join(", ")
 }
 
 /// Formats a cluster and its shards.
@@ -177,9 +235,7 @@ fn head(cluster: &Cluster) -> Table {
         ""
     };
     table.push(&["users", &(cluster.users.join(" ") + rotation)]);
-    for (at, endpoint) in cluster.endpoints.iter().enumerate() {
-        table.push(&[if at == 0 { "endpoints" } else { "" }, endpoint]);
-    }
+    table.push(&["endpoints", &cluster.endpoints.join(" ")]);
     table
 }
 
@@ -211,16 +267,7 @@ fn shard_text(shard: &Shard) -> String {
         shard.tail
     )]);
     let mut replicas = Table::new(&[
-        "NODE",
-        "ZONE",
-        "ADDRESS",
-        "ROLE",
-        "LSN",
-        "LAG",
-        "KEYS",
-        "MEMORY",
-        "CLIENTS",
-        "PLACEMENT REASON",
+        "NODE", "ZONE", "ADDRESS", "ROLE", "LSN", "LAG", "KEYS", "MEMORY", "CLIENTS",
     ])
     .indented();
     let mut notes = Table::bare().indented();
@@ -235,7 +282,6 @@ fn shard_text(shard: &Shard) -> String {
             &replica.keys.to_string(),
             &size::text(replica.memory_bytes),
             &replica.clients.to_string(),
-            &replica.why,
         ]);
         if let Some(loading) = &replica.loading {
             let (loaded, all) = (size::text(loading.loaded_bytes), size::text(loading.total_bytes));
@@ -335,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_shows_conditions_replicas_and_placement_reasons() {
+    fn it_shows_settings_conditions_and_replicas() {
         let (cluster, mut shard) = (samples::cluster(), samples::shard());
         shard.replicas[1].problem = Some("port 7502 is taken".to_owned());
         shard.replicas[1].lag_records = 12;
@@ -358,17 +404,16 @@ archive    up to 25GiB per shard
 deletion   protected
 tags       team=checkout
 users      default
-endpoints  127.0.0.1:7501
-           127.0.0.1:7502
+endpoints  127.0.0.1:7501 127.0.0.1:7502
 
 CONDITION      STATUS  REASON                  MESSAGE
 Available      True    OwnersAnswer            every shard has an owner that answers
 ZoneRedundant  False   FewerZonesThanReplicas  there is 1 zone
 
 shard 0001, slots 0-16383: epoch 3, owner data-1, last contact 120 ms ago, preferred data-1, tail 812
-  NODE    ZONE  ADDRESS         ROLE     LSN  LAG  KEYS  MEMORY  CLIENTS  PLACEMENT REASON
-  data-1  a     127.0.0.1:7501  PRIMARY  812  0    1000  1.5MiB  2        least promised in zone a
-  data-2  a     127.0.0.1:7502  REPLICA  812  12   1000  1.5MiB  2        least promised in zone a
+  NODE    ZONE  ADDRESS         ROLE     LSN  LAG  KEYS  MEMORY  CLIENTS
+  data-1  a     127.0.0.1:7501  PRIMARY  812  0    1000  1.5MiB  2
+  data-2  a     127.0.0.1:7502  REPLICA  812  12   1000  1.5MiB  2
   problem on data-2: port 7502 is taken
 "
         );

@@ -2,12 +2,13 @@
 
 use anyhow::anyhow;
 use clap::Args;
-use tenure_admin::{Failover, calls};
+use tenure_admin::{ClusterChange, Failover, calls};
 
 use super::details;
 use crate::cli::api_client::{ApiArguments, ApiClient, TenantArgument};
 use crate::cli::operation::follow::Waiting;
 use crate::failure::Failure;
+use crate::printable::printable;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -38,7 +39,21 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     let change = client.send(calls::failover(&tenant, &arguments.name, &shard, &body))?;
     let (after, outcome) = details::finish(&client, change, &arguments.waiting)?;
-    let shown = client.output.show(&after.change, || after.text());
+    let describe = |change: &ClusterChange| {
+        let owner = change
+            .shards
+            .iter()
+            .find(|known| known.name == shard)
+            .and_then(|shard| shard.owner.as_deref());
+        let (name, owner) = (&arguments.name, owner.unwrap_or("unknown"));
+        let verb = if arguments.waiting.wait {
+            "is"
+        } else {
+            "is being moved from"
+        };
+        printable(&format!("the primary of {tenant}/{name}/{shard} {verb} {owner}")) + "\n"
+    };
+    let shown = client.output.show(&after.change, || after.text(describe));
     outcome.and(shown)
 }
 

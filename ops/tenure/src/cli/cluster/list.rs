@@ -3,8 +3,8 @@
 use clap::Args;
 use tenure_admin::{Cluster, ConditionStatus, DeletedCluster, calls};
 
-use crate::cli::api_client::{ApiArguments, TenantArgument};
-use crate::cli::output::{Table, size, word};
+use crate::cli::api_client::{ApiArguments, Tenants};
+use crate::cli::output::{Table, size, time, word};
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -16,25 +16,27 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "tag")]
     deleted: bool,
     #[command(flatten)]
-    tenant: TenantArgument,
+    tenants: Tenants,
     #[command(flatten)]
     api: ApiArguments,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
-    let tenant = arguments.tenant.resolve(&client)?;
+    let tenants = &arguments.tenants;
     if arguments.deleted {
-        let list = client.all(usize::MAX, |page| calls::list_deleted_clusters(&tenant, page))?;
-        return client.output.show(&list, || deleted_table(&list.items));
+        let (owners, list) = tenants.list(&client, calls::list_deleted_clusters)?;
+        return client
+            .output
+            .show(&list, || tenants.label(deleted_table(&list.items), owners));
     }
-    let list = client.all(usize::MAX, |page| {
-        calls::list_clusters(&tenant, arguments.tag.as_deref(), page)
+    let (owners, list) = tenants.list(&client, |tenant, page| {
+        calls::list_clusters(tenant, arguments.tag.as_deref(), page)
     })?;
-    client.output.show(&list, || table(&list.items))
+    client.output.show(&list, || tenants.label(table(&list.items), owners))
 }
 
-fn deleted_table(clusters: &[DeletedCluster]) -> String {
+fn deleted_table(clusters: &[DeletedCluster]) -> Table {
     let mut table = Table::new(&["NAME", "ID", "STORED", "DELETED", "EXPIRES"]);
     for cluster in clusters {
         let stored = size::text(cluster.stored_bytes);
@@ -42,23 +44,16 @@ fn deleted_table(clusters: &[DeletedCluster]) -> String {
             &cluster.name,
             &cluster.id,
             &stored,
-            &cluster.restorable.to,
-            &cluster.expires_at,
+            &time(&cluster.restorable.to),
+            &time(&cluster.expires_at),
         ]);
     }
-    table.to_string()
+    table
 }
 
-fn table(clusters: &[Cluster]) -> String {
+fn table(clusters: &[Cluster]) -> Table {
     let mut table = Table::new(&[
-        "NAME",
-        "STATE",
-        "PROBLEMS",
-        "SHARDS",
-        "REPLICAS",
-        "SHARD MEMORY",
-        "TLS",
-        "CREATED",
+        "NAME", "STATE", "PROBLEMS", "SHARDS", "REPLICAS", "MEMORY", "TLS", "CREATED",
     ]);
     for cluster in clusters {
         table.push(&[
@@ -69,10 +64,10 @@ fn table(clusters: &[Cluster]) -> String {
             &cluster.spec.replicas.to_string(),
             &size::text(cluster.spec.memory_bytes),
             if cluster.spec.tls { "yes" } else { "NO" },
-            &cluster.created_at,
+            &time(&cluster.created_at),
         ]);
     }
-    table.to_string()
+    table
 }
 
 /// Lists the conditions that are false or unknown.
@@ -86,7 +81,7 @@ fn problems(cluster: &Cluster) -> String {
     if names.is_empty() {
         "-".to_owned()
     } else {
-        names.join(",")
+        names.join(", ")
     }
 }
 
@@ -102,11 +97,11 @@ mod tests {
         healthy.conditions.truncate(1);
         healthy.spec.tls = false;
         assert_eq!(
-            table(&[samples::cluster(), healthy]),
+            table(&[samples::cluster(), healthy]).to_string(),
             "\
-NAME   STATE   PROBLEMS       SHARDS  REPLICAS  SHARD MEMORY  TLS  CREATED
-shop   ACTIVE  ZoneRedundant  1       1         256MiB        yes  2026-11-28T21:00:00.000Z
-games  ACTIVE  -              1       1         256MiB        NO   2026-11-28T21:00:00.000Z
+NAME   STATE   PROBLEMS       SHARDS  REPLICAS  MEMORY  TLS  CREATED
+shop   ACTIVE  ZoneRedundant  1       1         256MiB  yes  2026-11-28T21:00:00Z
+games  ACTIVE  -              1       1         256MiB  NO   2026-11-28T21:00:00Z
 "
         );
     }

@@ -3,11 +3,13 @@
 
 use std::env;
 use std::fs;
+use std::io::{Write, stderr, stdin};
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use rand::RngExt;
 use rand::distr::Alphanumeric;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::failure::{Failure, OrHint};
 
@@ -40,9 +42,9 @@ pub(super) fn given(file: Option<&Path>) -> Result<Option<String>, Failure> {
     Ok(file.map(read_file).transpose()?.or_else(of_environment))
 }
 
-/// Returns the password for a login.
+/// Returns the password for a login. Asks for it at a terminal if none is given.
 pub(super) fn for_login(file: Option<&Path>) -> Result<String, Failure> {
-    given(file)?.ok_or_else(|| {
+    given(file)?.or_else(ask).ok_or_else(|| {
         let error = anyhow!("no password given; the control plane does not store passwords");
         Failure::usage(
             error,
@@ -50,6 +52,18 @@ pub(super) fn for_login(file: Option<&Path>) -> Result<String, Failure> {
              tenure cluster password NAME --replace replaces a lost one",
         )
     })
+}
+
+/// Reads a password without showing it. Returns `None` if stdin is no terminal, or if the line is empty.
+fn ask() -> Option<String> {
+    let before = tcgetattr(stdin()).ok()?;
+    let mut hidden = before.clone();
+    hidden.local_modes = (hidden.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(stdin(), OptionalActions::Now, &hidden).ok()?;
+    let _ = write!(stderr(), "password: ");
+    let line = stdin().lines().next();
+    let _ = tcsetattr(stdin(), OptionalActions::Now, &before);
+    line?.ok().filter(|line| !line.is_empty())
 }
 
 #[cfg(test)]

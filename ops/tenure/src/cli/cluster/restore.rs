@@ -6,6 +6,8 @@ use clap::Args;
 use tenure_admin::Restore;
 
 use super::create::{self, ClusterSettings};
+use crate::cli::output::say;
+use crate::cli::times;
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -17,9 +19,9 @@ pub(crate) struct Arguments {
     /// the same number of shards.
     #[arg(long, value_name = "CLUSTER", required_unless_present = "rdb_file")]
     from: Option<String>,
-    /// Point in time to restore, such as 2026-11-22T10:15:00Z. The new cluster has every write that was acknowledged
-    /// before it, and none that was sent after it. Default now.
-    #[arg(long, value_name = "TIME", requires = "from")]
+    /// Point in time to restore, such as "5m ago" or 2026-11-22T10:15:00Z. The new cluster has every write that was
+    /// acknowledged before it, and none that was sent after it. Default now.
+    #[arg(long, value_name = "TIME", requires = "from", value_parser = times::moment)]
     at: Option<String>,
     /// Last record to restore of a shard, such as 0001=4711, instead of a point in time. Repeat it for each shard; 0
     /// restores nothing. `cluster show` and `snapshot list` show LSNs.
@@ -47,6 +49,9 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
             return Err(Failure::usage(error, "put it first: tenure cluster restore NAME …"));
         }
     };
+    if let Some(at) = &arguments.at {
+        say(&format!("point in time: {at}"));
+    }
     let restore = Restore {
         cluster: arguments.from,
         at: arguments.at,

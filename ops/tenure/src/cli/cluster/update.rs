@@ -5,14 +5,15 @@ use tenure_admin::{Cluster, ClusterChange, ReplicaRole, UpdateCluster, calls};
 use tenure_types::ClusterMode;
 
 use super::{create, details};
-use crate::cli::Switch;
 use crate::cli::api_client::{ApiArguments, TenantArgument};
 use crate::cli::operation::follow::Waiting;
 use crate::cli::output::{self, Output, Table, say, size};
+use crate::cli::{Switch, times};
 use crate::failure::Failure;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("settings").required(true).multiple(true))]
+#[command(override_usage = "tenure cluster update <NAME> <SETTING>... [OPTIONS]")]
 pub(crate) struct Arguments {
     /// Name of the cluster.
     #[arg(value_name = "NAME")]
@@ -35,7 +36,7 @@ pub(crate) struct Arguments {
     #[arg(long, group = "settings", value_name = "MODE")]
     mode: Option<ClusterMode>,
     /// Restore window, such as 7d. 0s to 35d. A shorter one removes the older moments for good.
-    #[arg(long, group = "settings", value_name = "TIME", value_parser = create::seconds)]
+    #[arg(long, group = "settings", value_name = "TIME", value_parser = times::seconds)]
     restore_window: Option<u64>,
     /// Maximum size of the archive of one shard. More than 100 times the memory needs an API key of the platform.
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
@@ -47,7 +48,7 @@ pub(crate) struct Arguments {
     #[arg(long = "untag", group = "settings", value_name = "KEY")]
     removed_tags: Vec<String>,
     /// Whether requests to delete the cluster are refused.
-    #[arg(long, group = "settings")]
+    #[arg(long, group = "settings", value_name = "on|off")]
     deletion_protection: Option<Switch>,
     /// Switch to cluster mode although the application has used keys of different slots together within a week.
     #[arg(long, requires = "mode")]

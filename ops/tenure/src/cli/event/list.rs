@@ -5,17 +5,17 @@ use std::num::NonZeroUsize;
 use clap::Args;
 use tenure_admin::{Event, calls};
 
-use crate::cli::api_client::{ApiArguments, TenantArgument};
+use crate::cli::api_client::{ApiArguments, Tenants};
 use crate::cli::output::{Table, or_dash};
 use crate::failure::Failure;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// Show only events of this cluster.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "all")]
     cluster: Option<String>,
     #[command(flatten)]
-    tenant: TenantArgument,
+    tenants: Tenants,
     /// Maximum number of events. The newest are listed first.
     #[arg(long, value_name = "NUMBER", default_value = "100")]
     limit: NonZeroUsize,
@@ -28,8 +28,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let cluster = arguments.cluster.as_deref();
     // A cluster name is unique only within its tenant. Without a cluster, all events that the key may read are listed.
     let tenant = match cluster {
-        Some(_) => Some(arguments.tenant.resolve(&client)?),
-        None => arguments.tenant.named(),
+        Some(_) => Some(arguments.tenants.one.resolve(&client)?),
+        None => arguments.tenants.filter(),
     };
     let list = client.all(arguments.limit.get(), |page| {
         calls::list_events(tenant.as_deref(), cluster, page)

@@ -4,7 +4,7 @@ use clap::Args;
 use tenure_admin::{Node, calls};
 
 use crate::cli::api_client::ApiArguments;
-use crate::cli::output::{Table, size, word};
+use crate::cli::output::{Table, size, time, word};
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -43,7 +43,7 @@ fn table(nodes: &[Node]) -> String {
             &size::text(node.promised_bytes),
             &size::text(node.memory_bytes),
             &node.version,
-            &node.seen_at,
+            &time(&node.seen_at),
         ]);
     }
     table.to_string()
@@ -78,7 +78,7 @@ mod tests {
             table(&[node]),
             "\
 NAME    ZONE  HOST       ALIVE  POLICY  REPLICAS  RESERVED  MEMORY  VERSION  LAST SEEN
-data-1  a     127.0.0.1  NO     ACTIVE  0         256MiB    8GiB    0.1.0    2026-11-28T21:00:00.000Z
+data-1  a     127.0.0.1  NO     ACTIVE  0         256MiB    8GiB    0.1.0    2026-11-28T21:00:00Z
 "
         );
     }

@@ -24,10 +24,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn text(node: &Node) -> String {
     let (promised, memory) = (size::text(node.promised_bytes), size::text(node.memory_bytes));
+    // A range of one port is shown as that port.
+    let single = |range: &&String| {
+        range
+            .split_once('-')
+            .filter(|(first, last)| first == last)
+            .map(|(first, _)| first.to_owned())
+    };
+    let ports = Vec::from_iter(
+        node.ports
+            .iter()
+            .map(|range| single(&range).unwrap_or_else(|| range.clone())),
+    );
     let mut head = Table::bare();
     head.push(&["node", &node.name]);
     head.push(&["zone", &node.zone]);
-    head.push(&["address", &format!("{}, ports {}", node.host, node.ports.join(", "))]);
+    head.push(&["address", &format!("{}, ports {}", node.host, ports.join(", "))]);
     head.push(&[
         "alive",
         &format!("{}, last seen {}", super::alive(node.alive), node.seen_at),

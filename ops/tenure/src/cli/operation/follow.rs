@@ -12,6 +12,7 @@ use tenure_admin::{Operation, OperationState, Step, calls};
 
 use crate::cli::api_client::{ApiClient, CallError};
 use crate::cli::output::{say, word};
+use crate::cli::times;
 use crate::failure::{Exit, Failure};
 use crate::printable::printable;
 
@@ -34,7 +35,7 @@ pub(crate) struct Waiting {
 #[derive(Args)]
 pub(crate) struct Timeout {
     /// Maximum time to wait, such as 90s, 5m or 1h. The operation continues after it.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = times::duration)]
     pub(crate) timeout: Duration,
 }
 
@@ -135,7 +136,7 @@ fn timed_out(operation: &Operation, timeout: Duration) -> Failure {
     let message = format!(
         "{} of {target} has not ended after {}",
         operation.kind,
-        format_duration(timeout)
+        humantime::format_duration(timeout)
     );
     let hint = format!("it continues; wait again with: tenure operation wait {}", operation.id);
     Failure::new(anyhow!(printable(&message)), printable(&hint)).with_exit(Exit::TimedOut)
@@ -160,30 +161,6 @@ fn changes(known: &[Step], now: &Operation) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Parses a duration such as `90s`.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration: expected for example 90s, 5m or 1h");
-    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let number: u32 = digits.parse().map_err(|_| wrong())?;
-    let number = u64::from(number);
-    match text.get(digits.len()..) {
-        Some("ms") => Ok(Duration::from_millis(number)),
-        Some("s") => Ok(Duration::from_secs(number)),
-        Some("m") => Ok(Duration::from_secs(number * 60)),
-        Some("h") => Ok(Duration::from_secs(number * 3600)),
-        Some(_) | None => Err(wrong()),
-    }
-}
-
-fn format_duration(duration: Duration) -> String {
-    let (secs, millis) = (duration.as_secs(), duration.subsec_millis());
-    match secs {
-        _ if millis > 0 => format!("{} ms", duration.as_millis()),
-        _ if secs >= 60 && secs % 60 == 0 => format!("{} min", secs / 60),
-        _ => format!("{secs} s"),
-    }
 }
 
 #[cfg(test)]
@@ -312,8 +289,10 @@ mod tests {
         assert_eq!(failure.exit(), Exit::TimedOut);
         assert_eq!(
             failure.to_string(),
-            "error: create-cluster of demo/shop has not ended after 0 s\n\
-             hint: it continues; wait again with: tenure operation wait op_1\n"
+            "\
+error: create-cluster of demo/shop has not ended after 0s
+hint: it continues; wait again with: tenure operation wait op_1
+"
         );
         // An operation that has ended is a success, even with a timeout of 0.
         let (end, _) = waited(operation(OperationState::Succeeded, &[]), vec![], Duration::ZERO);
@@ -385,21 +364,10 @@ mod tests {
         );
         assert_eq!(
             timed_out(&strange, Duration::from_secs(1)).to_string(),
-            "error: create-cluster of demo/ [2J hint: a has not ended after 1 s\n\
-             hint: it continues; wait again with: tenure operation wait op_1 b\n"
+            "\
+error: create-cluster of demo/ [2J hint: a has not ended after 1s
+hint: it continues; wait again with: tenure operation wait op_1 b
+"
         );
-    }
-
-    #[test]
-    fn durations_have_a_unit() {
-        for (text, secs) in [("90s", 90), ("5m", 300), ("1h", 3600), ("0s", 0), ("3000ms", 3)] {
-            assert_eq!(parse_duration(text), Ok(Duration::from_secs(secs)), "{text}");
-        }
-        for text in ["", "5", "m", "-1s", "1.5m", "5 m", "1d", "99999999999s"] {
-            assert!(parse_duration(text).is_err(), "{text}");
-        }
-        for (secs, text) in [(90, "90 s"), (300, "5 min"), (3600, "60 min"), (0, "0 s")] {
-            assert_eq!(format_duration(Duration::from_secs(secs)), text);
-        }
     }
 }

@@ -3,16 +3,16 @@
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use tenure_admin::{Operation, calls};
+use tenure_admin::{Operation, OperationState, calls};
 
-use crate::cli::api_client::{ApiArguments, TenantArgument};
-use crate::cli::output::{Table, word};
+use crate::cli::api_client::{ApiArguments, Tenants};
+use crate::cli::output::{Table, time, word};
 use crate::failure::Failure;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    tenant: TenantArgument,
+    tenants: Tenants,
     /// Maximum number of operations. The newest are listed first.
     #[arg(long, value_name = "NUMBER", default_value = "100")]
     limit: NonZeroUsize,
@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     // Without a tenant, all operations that the key may read are listed.
-    let tenant = arguments.tenant.named();
+    let tenant = arguments.tenants.filter();
     let list = client.all(arguments.limit.get(), |page| {
         calls::list_operations(tenant.as_deref(), page)
     })?;
@@ -31,16 +31,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn table(operations: &[Operation]) -> String {
-    let mut table = Table::new(&["ID", "KIND", "TARGET", "STATE", "PROGRESS", "CREATED", "FINISHED"]);
+    let mut table = Table::new(&["ID", "KIND", "TARGET", "STATE", "CREATED"]);
     for operation in operations {
+        let state = match operation.state {
+            OperationState::Running => format!("RUNNING {}%", operation.progress_percent),
+            OperationState::Pending | OperationState::Succeeded | OperationState::Failed => word(&operation.state),
+        };
         table.push(&[
             &operation.id,
             &operation.kind,
             &operation.target,
-            &word(&operation.state),
-            &format!("{}%", operation.progress_percent),
-            &operation.created_at,
-            operation.finished_at.as_deref().unwrap_or("-"),
+            &state,
+            &time(&operation.created_at),
         ]);
     }
     table.to_string()
@@ -69,8 +71,10 @@ mod tests {
         };
         assert_eq!(
             table(&[operation]),
-            "ID    KIND      TARGET                    STATE    PROGRESS  CREATED                   FINISHED\n\
-             op_1  failover  demo/shop/0001 to data-2  RUNNING  33%       2026-11-28T21:00:00.000Z  -\n"
+            "\
+ID    KIND      TARGET                    STATE        CREATED
+op_1  failover  demo/shop/0001 to data-2  RUNNING 33%  2026-11-28T21:00:00Z
+"
         );
     }
 }

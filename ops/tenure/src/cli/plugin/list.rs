@@ -3,8 +3,8 @@
 use clap::Args;
 use tenure_admin::{Plugin, calls};
 
-use crate::cli::api_client::{ApiArguments, TenantArgument};
-use crate::cli::output::{Table, size};
+use crate::cli::api_client::{ApiArguments, Tenants};
+use crate::cli::output::{Table, size, time};
 use crate::failure::Failure;
 
 #[derive(Args)]
@@ -13,33 +13,36 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     #[command(flatten)]
-    tenant: TenantArgument,
+    tenants: Tenants,
     #[command(flatten)]
     api: ApiArguments,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
-    let tenant = arguments.tenant.resolve(&client)?;
     let name = arguments.name.as_deref();
-    let list = client.all(usize::MAX, |page| calls::list_plugins(&tenant, name, page))?;
-    client.output.show(&list, || table(&list.items))
+    let (owners, list) = arguments
+        .tenants
+        .list(&client, |tenant, page| calls::list_plugins(tenant, name, page))?;
+    client
+        .output
+        .show(&list, || arguments.tenants.label(table(&list.items), owners))
 }
 
-fn table(plugins: &[Plugin]) -> String {
+fn table(plugins: &[Plugin]) -> Table {
     let mut table = Table::new(&["NAME", "VERSION", "COMMANDS", "SIZE", "CLUSTERS", "PUSHED"]);
     for plugin in plugins {
-        let clusters = plugin.clusters.join(",");
+        let clusters = plugin.clusters.join(", ");
         table.push(&[
             plugin.name.as_str(),
             &plugin.version,
             &plugin.commands.len().to_string(),
             &size::text(plugin.bytes),
             if clusters.is_empty() { "-" } else { &clusters },
-            &plugin.created_at,
+            &time(&plugin.created_at),
         ]);
     }
-    table.to_string()
+    table
 }
 
 #[cfg(test)]
@@ -53,11 +56,11 @@ mod tests {
         idle.version = "1.10.0".to_owned();
         idle.clusters.clear();
         assert_eq!(
-            table(&[sample(), idle]),
+            table(&[sample(), idle]).to_string(),
             "\
-NAME       VERSION  COMMANDS  SIZE  CLUSTERS    PUSHED
-ratelimit  1.0.0    2         2KiB  shop,games  2026-11-28T21:00:00.000Z
-ratelimit  1.10.0   2         2KiB  -           2026-11-28T21:00:00.000Z
+NAME       VERSION  COMMANDS  SIZE  CLUSTERS     PUSHED
+ratelimit  1.0.0    2         2KiB  shop, games  2026-11-28T21:00:00Z
+ratelimit  1.10.0   2         2KiB  -            2026-11-28T21:00:00Z
 "
         );
     }

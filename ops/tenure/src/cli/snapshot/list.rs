@@ -36,7 +36,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn table(snapshots: &[Snapshot]) -> String {
-    let mut table = Table::new(&["SHARD", "LSN", "STARTED", "NEWEST WRITE", "KEYS", "SIZE", "FILE"]);
+    let mut table = Table::new(&["SHARD", "LSN", "STARTED", "NEWEST WRITE", "KEYS", "SIZE"]);
     for snapshot in snapshots {
         table.push(&[
             snapshot.shard.as_str(),
@@ -45,7 +45,6 @@ fn table(snapshots: &[Snapshot]) -> String {
             snapshot.written_at.as_deref().unwrap_or("-"),
             &snapshot.keys.to_string(),
             &size::text(snapshot.bytes),
-            &snapshot.file,
         ]);
     }
     table.to_string()
@@ -56,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_a_row_with_its_file() {
+    fn a_snapshot_is_a_row() {
         let snapshot = Snapshot {
             shard: "0001".to_owned(),
             lsn: 42,
@@ -69,8 +68,8 @@ mod tests {
         assert_eq!(
             table(&[snapshot]),
             "\
-SHARD  LSN  STARTED                   NEWEST WRITE              KEYS  SIZE  FILE
-0001   42   2026-12-18T21:00:00.000Z  2026-12-18T20:59:59.000Z  1000  2KiB  v1/a.rdb
+SHARD  LSN  STARTED                   NEWEST WRITE              KEYS  SIZE
+0001   42   2026-12-18T21:00:00.000Z  2026-12-18T20:59:59.000Z  1000  2KiB
 "
         );
     }

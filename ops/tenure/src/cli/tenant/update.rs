@@ -10,6 +10,7 @@ use crate::failure::Failure;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("settings").required(true).multiple(true))]
+#[command(override_usage = "tenure tenant update <NAME> <SETTING>... [OPTIONS]")]
 pub(crate) struct Arguments {
     /// Name of the tenant.
     #[arg(value_name = "NAME")]

@@ -21,6 +21,7 @@ r              reverse the order
 p              pause
 ?              this help
 
+SHARDS: primaries/replicas. MEMORY, DISK: used/limit. VOTERS: up/all.
 A wider screen shows more columns. ops/docs/cli.md explains them.";
 
 pub(super) struct Screen {

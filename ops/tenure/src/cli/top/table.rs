@@ -69,7 +69,8 @@ impl Cell {
     }
 
     pub(super) fn bytes(value: f64) -> Self {
-        Self::new(short(value, 1024.0), value, value)
+        let unit = if value < 999.5 { "B" } else { "" };
+        Self::new(short(value, 1024.0) + unit, value, value)
     }
 
     /// Creates a cell for a share; 1 is 100 %.
@@ -239,7 +240,7 @@ mod tests {
         let texts = [0.0, 0.04, 0.46, 9.97, 9999.4, 12_345.0, 1.5e6].map(|value| Cell::count(value).text);
         assert_eq!(texts, ["0", "0", "0.5", "10", "9999", "12K", "1.5M"]);
         let texts = [999.0, 1023.0, 1536.0, 268_435_456.0].map(|value| Cell::bytes(value).text);
-        assert_eq!(texts, ["999", "1K", "1.5K", "256M"]);
+        assert_eq!(texts, ["999B", "1K", "1.5K", "256M"]);
         let texts = [0.000_06, 0.0042, 0.25, 4.0].map(|value| Cell::latency(Some(value)).text);
         assert_eq!(texts, ["60us", "4.2ms", "250ms", "4.0s"]);
         let shop = json!({"name": "shop", "used": [1536.0, 2048.0], "ops_per_second": null});

@@ -8,6 +8,7 @@ use super::samples::{Sample, Samples};
 use super::table::{Cell, Row, Sort, Table};
 use crate::printable::printable;
 use crate::timestamp;
+use crate::wrap::WIDTH;
 
 /// Days until a certificate expires, from which on that is no problem.
 const CERTIFICATE_DAYS_MIN: f64 = 30.0;
@@ -87,13 +88,13 @@ impl View {
         }
     }
 
-    /// Formats all tables with all columns.
+    /// Formats all tables, with the columns that fit into a line.
     pub(super) fn text(&self) -> String {
         let mut lines = vec![format!("{}   {}", timestamp::text(self.at), self.totals)];
         lines.extend(self.problems.iter().map(|problem| format!("problem: {problem}")));
         for (table, sort) in self.tables.iter().zip(SORTS) {
             lines.extend([String::new(), table.title.to_owned()]);
-            lines.extend(table.lines(usize::MAX, sort, ""));
+            lines.extend(table.lines(WIDTH, sort, ""));
         }
         lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
     }
@@ -120,6 +121,9 @@ fn problem(sample: &Sample<'_>, at: WallTime) -> Option<String> {
         ("tenure_cluster_condition", _) if sample.label("condition") == "Available" && sample.value == 0.0 => Some(
             format!("{tenant}/{cluster} is down: a shard has no primary that answers"),
         ),
+        ("tenure_cluster_condition", _) if sample.label("condition") == "ReplicasReady" && sample.value == 0.0 => {
+            Some(format!("{tenant}/{cluster} lacks a replica"))
+        }
         ("tenure_log_stalled", _) if sample.value == 1.0 => Some(format!("the disk of {process} is full")),
         ("tenure_certificate_expires_at_seconds" | "tenure_cluster_certificate_expires_at_seconds", _) => {
             let days = days_until(sample.value, at);

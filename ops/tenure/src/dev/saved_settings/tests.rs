@@ -93,10 +93,10 @@ fn a_flag_that_contradicts_the_folder_is_refused() {
         ),
         (
             Flags {
-                memory: NonZeroU64::new(1 << 30),
+                memory: Some(1 << 30),
                 ..flags.clone()
             },
-            "--memory 256mb, not 1gb",
+            "--memory 256MiB, not 1GiB",
         ),
         (Flags { no_tls: true, ..flags }, "with TLS, not --no-tls"),
     ];
@@ -166,7 +166,7 @@ fn invalid_settings_are_refused_and_not_saved() {
         (
             Flags {
                 shards: Some(2),
-                memory: NonZeroU64::new(1),
+                memory: Some(1),
                 ..flags
             },
             "each shard needs memory",

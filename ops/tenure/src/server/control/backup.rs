@@ -19,7 +19,7 @@ use tenure_control_store::{SqliteStore, Store};
 use tenure_devcluster::{PRIVATE, replace};
 use tenure_snapshots::{BackupName, Backups, RecoveryKey};
 use tenure_types::{Clock, WallTime};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
@@ -64,6 +64,8 @@ pub(super) struct Backup {
     /// Last time at which all changes were in a backup, or the start.
     complete_at: Arc<Mutex<Instant>>,
     failures: IntCounter,
+    /// Reason why the last attempt failed.
+    problem: watch::Sender<Option<String>>,
     started_at: WallTime,
 }
 
@@ -75,9 +77,11 @@ impl Backup {
         authority: &Authority,
         authority_key_pem: String,
         registry: &Registry,
+        problem: watch::Sender<Option<String>>,
     ) -> Result<Option<Self>, Failure> {
         let Some(store) = sqlite else { return Ok(None) };
         let Some(snapshots) = &config.snapshots else {
+            problem.send_replace(Some("the configuration has no [snapshots]".to_owned()));
             warn!("the database is not backed up: add [snapshots] to the configuration");
             return Ok(None);
         };
@@ -118,6 +122,7 @@ impl Backup {
             copy: config.data_dir.join("backup.sqlite"),
             complete_at,
             failures,
+            problem,
             started_at: MachineClock.wall(),
         }))
     }
@@ -125,7 +130,7 @@ impl Backup {
     /// Makes backups until `last` resolves, and then one more if there are changes.
     pub(super) async fn run(self, mut last: oneshot::Receiver<()>) {
         // The number of changes in the newest backup, and its beginning. Earlier processes may have left changes.
-        let (mut saved, mut next, mut is_failing) = (None::<(u64, Instant)>, Instant::now(), false);
+        let (mut saved, mut next) = (None::<(u64, Instant)>, Instant::now());
         loop {
             let is_last = tokio::select! {
                 _ = &mut last => true,
@@ -140,14 +145,14 @@ impl Backup {
                 match self.make().await {
                     Ok(None) => next = began + SPACING_MIN,
                     Ok(Some(name)) => {
-                        if std::mem::take(&mut is_failing) || saved.is_none() {
+                        if self.problem.send_replace(None).is_some() || saved.is_none() {
                             info!(%name, "the database is backed up");
                         }
                         (saved, next) = (Some((changes, began)), began + SPACING_MIN.max(began.elapsed() * 10));
                         self.set_complete_at(began);
                     }
                     Err(error) => {
-                        if std::mem::replace(&mut is_failing, true) {
+                        if self.problem.send_replace(Some(format!("{error:#}"))).is_some() {
                             debug!(error = format!("{error:#}"), "a backup failed again");
                         } else {
                             warn!(error = format!("{error:#}"), "the database cannot be backed up");

@@ -28,11 +28,17 @@ pub(crate) struct CommandOutput {
 }
 
 impl CommandOutput {
+    /// Checks the width of all lines, whichever test has run the command. Joins the wrapped lines of stderr again.
     pub(crate) fn of(output: Output) -> Self {
+        let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        for line in out.lines().chain(err.lines()).filter(|line| !line.starts_with('{')) {
+            let is_one_word = !line.trim().contains(' ');
+            assert!(line.chars().count() <= 120 || is_one_word, "too wide: {line}");
+        }
         Self {
             code: output.status.code(),
-            out: String::from_utf8(output.stdout).unwrap(),
-            err: String::from_utf8(output.stderr).unwrap(),
+            out,
+            err: err.replace("\n    ", " ").replace("\n  ", " "),
         }
     }
 }
@@ -71,6 +77,11 @@ impl CommandLine {
 
     /// Runs `tenure` until it ends. Blocks the thread.
     pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
+        CommandOutput::of(self.command(arguments).output().unwrap())
+    }
+
+    /// Returns `tenure` with the environment of this terminal.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tenure"));
         command
             .args(arguments)
@@ -81,7 +92,7 @@ impl CommandLine {
             .env("TENURE_TOKEN", &self.token)
             .env("TENURE_CA", &self.ca)
             .env("TENURE_TENANT", self.tenant);
-        CommandOutput::of(command.output().unwrap())
+        command
     }
 
     /// Runs a command that must succeed, and returns its output.

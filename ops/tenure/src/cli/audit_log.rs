@@ -1,0 +1,48 @@
+//! `tenure audit-log`
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+use tenure_admin::{AuditEntry, calls};
+
+use crate::cli::api_client::{ApiArguments, Tenants};
+use crate::cli::output::{Table, time};
+use crate::failure::Failure;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Maximum number of requests. The newest are listed first.
+    #[arg(long, value_name = "NUMBER", default_value = "100")]
+    limit: NonZeroUsize,
+    #[command(flatten)]
+    tenants: Tenants,
+    #[command(flatten)]
+    api: ApiArguments,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments.api.connect()?;
+    let tenant = arguments.tenants.filter();
+    let list = client.all(arguments.limit.get(), |page| {
+        calls::list_audit_log(tenant.as_deref(), page)
+    })?;
+    client.output.show(&list, || table(&list.items))
+}
+
+fn table(entries: &[AuditEntry]) -> String {
+    let mut table = Table::new(&["TIME", "KEY", "FROM", "STATUS", "REQUEST"]);
+    for entry in entries {
+        // The end of an id is its random part.
+        let id_end = entry.key.get(entry.key.len().saturating_sub(8)..).unwrap_or_default();
+        let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
+        let problem = entry.problem.as_ref().map(|code| format!(" ({code})"));
+        table.push(&[
+            time(&entry.started_at),
+            entry.key_name.clone().unwrap_or_else(|| format!("key_…{id_end}")),
+            entry.source.clone(),
+            entry.status.map_or("-".to_owned(), |status| status.to_string()),
+            format!("{} {path}{}", entry.method, problem.unwrap_or_default()),
+        ]);
+    }
+    table.to_string()
+}

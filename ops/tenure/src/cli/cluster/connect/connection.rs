@@ -1,0 +1,178 @@
+//! Connection of the built-in client: TCP, TLS and the login.
+//! The password is sent only to a server whose certificate names the host of the cluster's URL, unless the cluster has no TLS.
+//! Connecting and the login have a deadline. Replies have none, because commands such as `BLPOP` wait.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use bytes::{Buf, Bytes, BytesMut};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, ServerName};
+use tenure_admin::Cluster;
+use tenure_resp::{Value, Version, decode, encode_request};
+
+use crate::failure::{Exit, Failure, OrHint};
+
+/// Timeout of each step up to the login. Longer than a failover, for which nodes hold new connections.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Pause in the bytes of a reply after which they are decoded. Decoding after every read would take quadratic time.
+const PAUSE: Duration = Duration::from_millis(2);
+/// Maximum size of a reply.
+const REPLY_BYTES_MAX: usize = 2 << 30;
+
+/// Address and credentials of a cluster. Has no `Debug`, because of the password.
+pub(super) struct Login {
+    /// Host and port of the URL.
+    pub(super) address: String,
+    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    user: String,
+    password: String,
+}
+
+pub(super) struct Connection {
+    /// The socket of `stream`, for its timeout.
+    socket: TcpStream,
+    stream: Box<dyn Stream>,
+    /// Received bytes that are not decoded yet.
+    received: Bytes,
+}
+
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+impl Login {
+    pub(super) fn new(
+        cluster: &Cluster,
+        (host, port): (&str, &str),
+        user: &str,
+        password: String,
+    ) -> Result<Self, Failure> {
+        let tls = cluster
+            .spec
+            .tls
+            .then(|| tls(cluster.ca_pem.as_deref().unwrap_or_default(), host));
+        Ok(Self {
+            address: format!("{host}:{port}"),
+            tls: tls
+                .transpose()
+                .or_hint("tenure cluster ca NAME prints the certificate")?,
+            user: user.to_owned(),
+            password,
+        })
+    }
+
+    /// Connects to `host:port`, logs in, and selects a database.
+    pub(super) fn connect(&self, address: &str, database: u32) -> Result<Connection, Failure> {
+        let unreachable = |error: anyhow::Error| {
+            let error = error.context(format!("could not connect to {address}"));
+            Failure::new(
+                error,
+                "tenure status shows whether the cluster serves; if it does, check the network",
+            )
+        };
+        let mut connection = self.open(address).map_err(unreachable)?;
+        let mut require = |request: &[&str], hint: &str, exit| {
+            let reply = connection
+                .send(request)
+                .and_then(|()| connection.receive_within(Some(LOGIN_TIMEOUT)));
+            let Value::Error(message) = reply.map_err(unreachable)? else {
+                return Ok(());
+            };
+            Err(Failure::new(anyhow!("{}", String::from_utf8_lossy(&message)), hint).with_exit(exit))
+        };
+        let hint = "check --user and the password; tenure cluster password NAME --replace replaces a lost one";
+        require(&["AUTH", &self.user, &self.password], hint, Exit::Auth)?;
+        if database != 0 {
+            require(
+                &["SELECT", &database.to_string()],
+                "choose another database with -n",
+                Exit::Usage,
+            )?;
+        }
+        Ok(connection)
+    }
+
+    fn open(&self, address: &str) -> anyhow::Result<Connection> {
+        // Redirections have IPv6 addresses without brackets.
+        let (host, port) = address.rsplit_once(':').context("it has no port")?;
+        let mut socket = Err(io::Error::from(ErrorKind::AddrNotAvailable));
+        for resolved in (host, port.parse::<u16>()?).to_socket_addrs()? {
+            socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, LOGIN_TIMEOUT));
+        }
+        let socket = socket?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(LOGIN_TIMEOUT))?;
+        let plain = socket.try_clone()?;
+        let stream: Box<dyn Stream> = match self.tls.clone() {
+            Some((config, name)) => Box::new(StreamOwned::new(ClientConnection::new(config, name)?, plain)),
+            None => Box::new(plain),
+        };
+        Ok(Connection {
+            socket,
+            stream,
+            received: Bytes::new(),
+        })
+    }
+}
+
+impl Connection {
+    pub(super) fn send(&mut self, request: &[impl AsRef<[u8]>]) -> anyhow::Result<()> {
+        let mut bytes = BytesMut::new();
+        encode_request(&Vec::from_iter(request.iter().map(AsRef::as_ref)), &mut bytes);
+        self.stream.write_all(&bytes)?;
+        Ok(self.stream.flush()?)
+    }
+
+    /// Waits for the next reply.
+    pub(super) fn receive(&mut self) -> anyhow::Result<Value> {
+        self.receive_within(None)
+    }
+
+    fn receive_within(&mut self, timeout: Option<Duration>) -> anyhow::Result<Value> {
+        loop {
+            // `HELLO 3` changes the protocol.
+            let decoded = decode(&self.received, Version::Resp2).or_else(|_| decode(&self.received, Version::Resp3));
+            if let Some((reply, length)) = decoded? {
+                self.received.advance(length);
+                return Ok(reply);
+            }
+            let (tried, mut bytes) = (self.received.len(), Vec::from(std::mem::take(&mut self.received)));
+            ensure!(tried <= REPLY_BYTES_MAX, "the reply has more than 2 GiB");
+            ensure!(
+                self.read(&mut bytes, timeout)? > 0,
+                "the server has closed the connection"
+            );
+            while bytes.len() < 2 * tried && self.read(&mut bytes, Some(PAUSE)).is_ok_and(|count| count > 0) {}
+            self.received = bytes.into();
+        }
+    }
+
+    /// Appends the next bytes, and returns their number: 0 at the end.
+    fn read(&mut self, bytes: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<usize> {
+        self.socket.set_read_timeout(timeout)?;
+        let mut chunk = [0; 16 << 10];
+        let count = match self.stream.read(&mut chunk) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(ErrorKind::TimedOut.into()),
+            other => other?,
+        };
+        bytes.extend_from_slice(&chunk[..count]);
+        Ok(count)
+    }
+}
+
+fn tls(ca_pem: &str, host: &str) -> anyhow::Result<(Arc<ClientConfig>, ServerName<'static>)> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+        roots.add(certificate.context("the CA certificate of the cluster is invalid")?)?;
+    }
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots);
+    Ok((Arc::new(config.with_no_client_auth()), host.to_owned().try_into()?))
+}

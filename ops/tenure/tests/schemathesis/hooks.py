@@ -1,0 +1,57 @@
+"""Responses that schemathesis reports although they are right, because OpenAPI cannot describe their cause."""
+
+import schemathesis
+
+# Refusals that depend on the state of the platform. Each must still be in the document, with the right shape.
+BY_STATE = {
+    "too-many-requests",  # also in place of a 401, after ten failed logins
+    "precondition-failed",
+    "idempotency-key-reused",
+    "unfit",  # random bytes are no WebAssembly
+    "no-capacity",  # 507
+    "no-room-to-move",  # 507
+}
+
+# Rules that compare a value with another one or with the state, or that count bytes: the field, and a part of the rule.
+RELATIONS = [
+    ("page_token", "the unchanged next_page_token"),
+    ("cluster", "needs its tenant"),
+    ("/name", "the name in the path"),
+    ("/password", "rotate and replace"),
+    ("/password", "16 to 128 printable"),  # absent, although the action needs it
+    ("/password", "another one than the cluster has"),
+    ("/mode", "a standalone cluster has one shard"),
+    ("/request_bytes_max", "for a shard with"),
+    ("/tags", "up to 255 bytes"),
+    ("/restore", "either cluster or rdb_file"),
+    ("/restore/at", "only with cluster"),
+    ("/restore/lsns", "only with cluster"),
+    ("/restore/lsns", "the LSN of each shard"),
+    ("/restore/lsns", "either at or lsns"),
+    ("/restore/plugins", "only with cluster"),
+]
+
+# Checks that only look at the status.
+BY_STATUS = ("ServerError", "RejectedPositiveData", "MissingHeaderNotRejected")
+
+
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    kind = type(failure).__name__
+    if kind == "IgnoredAuth":
+        # The response is that of the request with the key, not that of the probe without one.
+        return "429 Too Many Requests" not in failure.message
+    if kind not in BY_STATUS or response.headers.get("content-type") != ["application/problem+json"]:
+        return True
+    problem = response.json()
+    errors = problem.get("errors", [])
+    return not (problem["code"] in BY_STATE or (errors and all(map(is_relation, errors))))
+
+
+def is_relation(error):
+    return any(error["field"] == field and part in error["rule"] for field, part in RELATIONS)
+
+
+@schemathesis.serializer("application/wasm")
+def module(context, value):
+    return value if isinstance(value, bytes) else getattr(value, "data", None) or str(value).encode(errors="replace")
