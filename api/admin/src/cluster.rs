@@ -278,6 +278,9 @@ pub enum PasswordAction {
 pub struct DeletedCluster {
     /// Id that the cluster had.
     pub id: String,
+    /// Name of the tenant that owned the cluster.
+    #[serde(default)]
+    pub tenant: String,
     /// Name that the cluster had. Several deleted clusters may have the same.
     pub name: String,
     /// Settings that the cluster had.

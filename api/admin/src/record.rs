@@ -53,7 +53,7 @@ pub struct AuditEntry {
     pub tenant: Option<String>,
     /// HTTP method, such as `POST`.
     pub method: String,
-    /// Path, without the query.
+    /// Path. Of the query it has only `?dry_run=true`.
     pub path: String,
     /// Address of the caller.
     pub source: String,

@@ -59,6 +59,11 @@ pub enum DecodeError {
 
 /// Decodes the reply at the start of the buffer. Returns it with its length in bytes, or `None` if it is incomplete.
 pub fn decode(buffer: &Bytes, version: Version) -> Result<Option<(Value, usize)>, DecodeError> {
+    // Errors repeat arguments, which can be any bytes. The crate accepts only UTF-8 there.
+    if buffer.starts_with(b"-") {
+        let end = buffer.windows(2).position(|pair| pair == b"\r\n");
+        return Ok(end.map(|end| (Value::Error(buffer.slice(1..end)), end + 2)));
+    }
     let malformed = |source| DecodeError::Malformed { version, source };
     match version {
         Version::Resp2 => match resp2::decode::decode_bytes(buffer).map_err(malformed)? {

@@ -98,7 +98,7 @@ impl Failure {
         ExitCode::from(self.exit as u8)
     }
 
-    #[cfg(test)]
+    /// Returns the kind of the failure.
     pub(crate) fn exit(&self) -> Exit {
         self.exit
     }

@@ -22,19 +22,28 @@ pub(crate) fn wrapped(text: &str) -> String {
 }
 
 /// Splits one line into parts of at most `width` characters. Prefers the end of a clause, which keeps a command that follows it whole.
-pub(crate) fn split(mut line: &str, width: usize) -> Vec<&str> {
-    let mut parts = Vec::new();
-    while let Some((end, last)) = line.char_indices().nth(width) {
+/// A command that is longer than a part is continued with ` \`, so that it can still be pasted.
+pub(crate) fn split(mut line: &str, width: usize) -> Vec<String> {
+    let (mut parts, mut is_command) = (Vec::new(), false);
+    while line.chars().nth(width).is_some() {
+        is_command |= line.starts_with("tenure ");
+        let mark = if is_command { " \\" } else { "" };
+        let Some((end, last)) = line.char_indices().nth(width.saturating_sub(mark.len())) else {
+            break;
+        };
         let fitting = &line[..end + last.len_utf8()];
         let clause = fitting.rfind(": ").max(fitting.rfind("; ")).map(|at| at + 1);
-        let blank = clause.filter(|at| *at > width / 3).or_else(|| fitting.rfind(' '));
+        let blank = clause
+            .filter(|at| *at > width / 3 || line[*at..].starts_with(" tenure "))
+            .or_else(|| fitting.rfind(' '));
         let Some(at) = blank.or_else(|| line.find(' ')) else {
             break;
         };
-        parts.push(line[..at].trim_end_matches(' '));
+        is_command &= Some(at) != clause;
+        parts.push(line[..at].trim_end_matches(' ').to_owned() + if is_command { mark } else { "" });
         line = line[at..].trim_start_matches(' ');
     }
-    parts.extend((!line.is_empty() || parts.is_empty()).then_some(line));
+    parts.extend((!line.is_empty() || parts.is_empty()).then(|| line.to_owned()));
     parts
 }
 
@@ -48,6 +57,7 @@ mod tests {
         assert_eq!(split("one two three four", 7), ["one two", "three", "four"]);
         assert_eq!(split("a rediss://very-long b", 5), ["a", "rediss://very-long", "b"]);
         assert_eq!(split("äää öööö üü", 3), ["äää", "öööö", "üü"]);
+        assert_eq!(split("tenure ca shop > ca.pem", 16), ["tenure ca shop \\", "> ca.pem"]);
         assert_eq!(split("", 0), [""]);
     }
 

@@ -145,7 +145,7 @@ fn requested(call: &Call, view: &View, cluster: &Cluster) -> Result<DeleteCluste
     let seconds = |text: &str| {
         let is_allowed =
             |seconds: &u64| (RETAIN_SECONDS_MIN..=RETAIN_SECONDS_MAX).contains(seconds) && is_wanted != Some(false);
-        let rule = "a whole number from 3600 (an hour) to 31536000 (365 days), and only with a final snapshot";
+        let rule = "from an hour to 365 days, a whole number of seconds, and only with a final snapshot";
         text.parse()
             .ok()
             .filter(is_allowed)

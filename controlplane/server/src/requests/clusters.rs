@@ -58,10 +58,11 @@ pub(crate) const LIST_DELETED: Request = Request {
 
 async fn list_deleted(call: &Call) -> Result<Answer, ApiError> {
     let (view, paging) = (&call.view, Paging::read(call, |key| key.parse::<ClusterId>().is_ok())?);
-    let deleted = view.deleted_clusters(call.tenant(view)?.number, view.now);
+    let tenant = call.tenant(view)?;
+    let deleted = view.deleted_clusters(tenant.number, view.now);
     let following = deleted
         .iter()
-        .map(show::deleted_cluster)
+        .map(|cluster| show::deleted_cluster(tenant.name.as_str(), cluster))
         .filter(|cluster| cluster.id.as_str() > paging.after());
     paging.answer(following, |cluster| cluster.id.clone(), |cluster| cluster)
 }

@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
-use tenure_control_model::{Cluster, ClusterState, Inventory, NodePolicy, Role, TenantKey, size};
+use tenure_control_model::{
+    Cluster, ClusterState, Inventory, Node, NodePolicy, Role, Shard, Standing, TenantKey, size,
+};
 use tenure_types::TenantCode;
 
 use super::discovery::UNLIST_AFTER;
 use crate::observed::{is_recent, since};
 use crate::service::{Answer, ApiError, Argument, Call, Form, Reply, Request, Scope};
 use crate::show::{self, data_node, log_node};
-use crate::snapshots::{Idle, idle, responding};
+use crate::snapshots::{Idle, SNAPSHOTTER_TIMEOUT, idle, responding};
 use crate::view::View;
 
 /// Maximum number of subjects that a finding names.
@@ -25,7 +27,7 @@ const OPERATIONS_MAX: usize = 3;
 /// Time without a renewal of its row after which a control plane is down.
 const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Remaining validity below which a certificate is a problem.
-const CERTIFICATE_DAYS_MIN: u64 = 30;
+const CERTIFICATE_LEFT_MIN: Duration = Duration::from_secs(30 * 24 * 3600);
 
 pub(crate) const GET: Request = Request {
     name: "get_status",
@@ -152,11 +154,17 @@ fn log(view: &View) -> Component {
     let mut found = Findings::default();
     let start = "start the log nodes that are down; tenure top shows which";
     let Some(log) = &view.observed.log else {
+        // Primaries lose their leases without a log. If they have not, only this process is cut off.
+        let health = if has_primary(view, &view.shards) {
+            Degraded
+        } else {
+            Down
+        };
         found.add(
-            Down,
+            health,
             "LogNotObserved",
             "log",
-            "no log node answers the control plane",
+            "it does not answer the control plane",
             start,
         );
         return found.into_component("log", "unknown".to_owned());
@@ -201,24 +209,32 @@ fn data_nodes(view: &View) -> Component {
             "start one: tenure server data",
         );
     }
-    for node in &view.nodes {
+    let alive = view.nodes.iter().filter(|node| view.is_alive(node.id)).count();
+    let is_expected = |node: &&Node| view.is_alive(node.id) || node.policy != NodePolicy::Drained;
+    for node in view.nodes.iter().filter(is_expected) {
         let name = &data_node(node.id);
-        if !view.is_alive(node.id) && node.policy != NodePolicy::Drained {
-            let (message, hint) = (
-                show::time(node.seen_at),
-                format!("start it, or remove it: tenure node remove {name}"),
-            );
-            found.add(Degraded, "DataNodeDown", name, format!("silent since {message}"), &hint);
+        if !view.is_alive(node.id) {
+            let message = format!("silent since {}", show::time(node.seen_at));
+            let hint = match alive > 0 && view.watching_for > view.options.node_lease {
+                true => format!("start it; if it is lost for good: tenure node remove {name}"),
+                false => "ask again in a few seconds, then check the nodes and their network".to_owned(),
+            };
+            let health = if alive > 0 || view.shards.iter().any(|shard| view.may_be_heard(shard)) {
+                Degraded
+            } else {
+                Down
+            };
+            found.add(health, "DataNodeDown", name, message, &hint);
         }
         if let Some(refusal) = view.report_of(node.id).and_then(|report| report.refusals.first()) {
             let message = format!("refuses a part of its desired state: {}", refusal.reason);
             found.add(Degraded, "DataNodeRefuses", name, message, "see the log of the node");
         }
-        let days = node
+        if let Some(end) = node
             .certificate_expires_at
-            .map(|end| since(view.now, end).as_secs() / 86_400);
-        if let Some(days) = days.filter(|days| *days < CERTIFICATE_DAYS_MIN) {
-            let message = format!("its certificate expires in {days} days");
+            .filter(|end| since(view.now, *end) < CERTIFICATE_LEFT_MIN)
+        {
+            let message = format!("its certificate is valid only until {}", show::time(end));
             found.add(
                 Degraded,
                 "CertificateExpires",
@@ -228,7 +244,6 @@ fn data_nodes(view: &View) -> Component {
             );
         }
     }
-    let alive = view.nodes.iter().filter(|node| view.is_alive(node.id)).count();
     let drained = view
         .nodes
         .iter()
@@ -252,7 +267,8 @@ fn data_nodes(view: &View) -> Component {
 
 fn snapshots(view: &View) -> Component {
     let mut found = Findings::default();
-    let problem = idle(view, view.now).map(|idle| match idle {
+    let is_known = |idle: &Idle| *idle != Idle::Silent || view.watching_for > SNAPSHOTTER_TIMEOUT;
+    let problem = idle(view, view.now).filter(is_known).map(|idle| match idle {
         Idle::Silent => ("NoSnapshotter", "none responds, so the log fills up".to_owned()),
         Idle::Refused(message) => ("OtherObjectStore", message),
     });
@@ -264,6 +280,21 @@ fn snapshots(view: &View) -> Component {
             message,
             "check tenure server snapshot and its log",
         );
+    }
+    for (saved, shard) in view
+        .saved
+        .iter()
+        .filter_map(|saved| Some((saved, view.shard_of(saved.stream)?)))
+    {
+        if let Some(failure) = &saved.failure {
+            found.add(
+                Degraded,
+                "SnapshotsFail",
+                &view.path_of(shard),
+                &failure.reason,
+                "see ops/docs/snapshots.md",
+            );
+        }
     }
     let stored = view.saved.iter().map(|saved| saved.stored_bytes);
     let stored = size(stored.fold(0, u64::saturating_add));
@@ -289,7 +320,7 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
                 "an operator turns them on: tenure tenant update {name} --{} on",
                 code.name()
             );
-            found.add(Degraded, "CodeBlocked", name, message, &hint);
+            found.add(Degraded, &format!("{code:?}Blocked"), name, message, &hint);
         }
         for cluster in view.clusters_of(tenant.id) {
             let problem = worst_problem(view, cluster);
@@ -322,9 +353,11 @@ fn worst_problem(view: &View, cluster: &Cluster) -> Option<(HealthState, String,
     }
     let conditions = shown.conditions.into_iter().filter_map(|condition| {
         let health = match (condition.kind, condition.status) {
-            (ConditionType::Available | ConditionType::Durable, ConditionStatus::False | ConditionStatus::Unknown) => {
+            (ConditionType::Available | ConditionType::Durable, ConditionStatus::False) => Down,
+            (ConditionType::Available, ConditionStatus::Unknown) if !has_primary(view, view.shards_of(cluster.id)) => {
                 Down
             }
+            (ConditionType::Available, ConditionStatus::Unknown) => Degraded,
             (ConditionType::ZoneRedundant, _) | (_, ConditionStatus::True | ConditionStatus::Unknown) => return None,
             (_, ConditionStatus::False) => Degraded,
         };
@@ -355,6 +388,16 @@ fn operations(view: &View, only: Option<TenantKey>) -> Component {
     };
     let summary = format!("in progress: {named}{}", also(running.count(), "more"));
     Findings::default().into_component("operations", summary)
+}
+
+/// Whether a live node reports that it is the primary of one of these shards.
+fn has_primary<'a>(view: &View, shards: impl IntoIterator<Item = &'a Shard>) -> bool {
+    shards.into_iter().any(|shard| {
+        let mut seen = view
+            .replicas_of(shard.id)
+            .filter_map(|replica| view.seen(shard, replica.node));
+        seen.any(|seen| seen.standing == Standing::Primary)
+    })
 }
 
 /// Returns a further part of a summary, or nothing if its number is 0.

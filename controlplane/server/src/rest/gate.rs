@@ -58,7 +58,16 @@ pub(super) async fn gate(
             .map(|(_, value)| value.clone()),
         operation: names.iter().find_map(|(_, value)| value.parse().ok()),
         method: parts.method.to_string(),
-        path: path.clone(),
+        path: match parts
+            .uri
+            .query()
+            .unwrap_or_default()
+            .split('&')
+            .any(|pair| pair == "dry_run=true")
+        {
+            true => format!("{path}?dry_run=true"),
+            false => path.clone(),
+        },
     };
     let answer = admitted.run(origin, input(request, names, parts, body)).await;
     let mut response = answer.map(|answer| response(answer, &path)).into_response();

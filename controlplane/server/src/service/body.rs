@@ -65,14 +65,13 @@ pub(crate) fn read_with_parts<T: DeserializeOwned>(
     if !errors.is_empty() {
         return Err(ApiError::invalid(errors));
     }
-    // Parsed again from the bytes: `Value` hides duplicate fields.
-    let parsed = match serde_json::from_slice(body) {
-        Err(error) if had_fractions && !error.to_string().starts_with("duplicate") => {
-            serde_json::from_value(object.into())
-        }
-        parsed => parsed,
-    };
-    parsed.map_err(malformed)
+    // Parsed again from the bytes, because `Value` hides duplicate fields. That fails for floats: then the last of them counts, as above.
+    if had_fractions {
+        serde_json::from_value(object.into())
+    } else {
+        serde_json::from_slice(body)
+    }
+    .map_err(malformed)
 }
 
 /// Replaces numbers such as `2.0` and `1e9` by integers, which they are in JSON Schema. Returns whether there were any.

@@ -46,10 +46,14 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
 }
 
 /// Returns what is kept of a deleted cluster.
-pub(crate) fn deleted_cluster(DeletedCluster { first, shards }: &DeletedCluster<'_>) -> api::DeletedCluster {
+pub(crate) fn deleted_cluster(
+    tenant: &str,
+    DeletedCluster { first, shards }: &DeletedCluster<'_>,
+) -> api::DeletedCluster {
     let (removal, snapshot) = first;
     api::DeletedCluster {
         id: snapshot.cluster.to_string(),
+        tenant: tenant.to_owned(),
         name: removal.cluster.clone(),
         spec: snapshot.spec,
         restorable: api::Restorable {

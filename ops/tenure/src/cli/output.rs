@@ -170,9 +170,9 @@ impl fmt::Display for Table {
             for at in 0..cells.iter().map(Vec::len).max().unwrap_or(1) {
                 let mut line = " ".repeat(self.indent);
                 for (parts, width) in cells.iter().zip(&widths) {
-                    let part = parts.get(at).unwrap_or(&"");
+                    let part = parts.get(at).map_or("", String::as_str);
                     // Not `{part:width$}`, which panics above 65,535.
-                    line += &(part.to_string() + &" ".repeat(width.saturating_sub(part.chars().count()) + GAP));
+                    line += &(part.to_owned() + &" ".repeat(width.saturating_sub(part.chars().count()) + GAP));
                 }
                 writeln!(f, "{}", line.trim_end())?;
             }

@@ -10,15 +10,18 @@ const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Parses a duration such as `90s`, `1h30m` or `7d`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    // `5M` would be five months, which nobody means.
-    let parsed = humantime::parse_duration(&text.to_lowercase()).ok();
+    // `1M` could mean a minute or a month.
+    let parsed = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
     let bounded = parsed.filter(|duration| *duration <= DURATION_MAX);
     bounded.ok_or_else(|| "expected a duration, such as 90s, 5m, 1h30m or 7d".to_owned())
 }
 
 /// Parses a duration for the API, which takes whole seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    duration(text).map(|duration| duration.as_secs())
+    let whole = Some(duration(text)?).filter(|duration| duration.subsec_nanos() == 0);
+    whole
+        .map(|duration| duration.as_secs())
+        .ok_or_else(|| "expected whole seconds".to_owned())
 }
 
 /// Parses a point in time: RFC 3339, or a duration before now by the clock of this machine, such as `5m ago`. Returns RFC 3339 in UTC.
@@ -47,15 +50,15 @@ mod tests {
         for (text, expected) in [
             ("0s", 0),
             ("90s", 90),
-            ("5M", 300),
+            ("5m", 300),
             ("1h30m", 5400),
             ("7d", 604_800),
             ("5 minutes", 300),
         ] {
             assert_eq!(seconds(text), Ok(expected), "{text}");
         }
-        for text in ["", "5", "s", "-1s", "5x", "18446744073709551615s"] {
-            assert!(duration(text).is_err(), "{text}");
+        for text in ["", "5", "s", "-1s", "5x", "1M", "500ms", "18446744073709551615s"] {
+            assert!(seconds(text).is_err(), "{text}");
         }
     }
 

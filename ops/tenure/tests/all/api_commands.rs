@@ -142,7 +142,7 @@ fn an_unavailable_server_gets_three_requests() {
 #[test]
 fn the_exit_code_depends_on_the_status() {
     for (status, code) in [
-        (400, 1),
+        (400, 2),
         (401, 4),
         (403, 4),
         (404, 3),

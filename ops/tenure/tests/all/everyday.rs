@@ -59,14 +59,13 @@ async fn an_operator_sees_health_tenants_and_who_did_what_within_120_columns() {
     assert_eq!(moved, format!("the primary of demo/shop/0001 is {owner}\n"));
     shell.succeeds(&["tenant", "create", &long]);
     create(shell, &long, &["--tenant", &long, "--replicas", "0"]);
+    shell.succeeds(&["api-key", "create", "other", "--role", "viewer", "--tenant", &long]);
     let viewer: NewApiKey = shell.json(&["api-key", "create", "grafana", "--role", "viewer"]);
     let viewer = shell.with_token(&viewer.token.unwrap());
 
     // Every command checks its width.
     for line in [
         "cluster list",
-        "cluster list --deleted",
-        "plugin list",
         "api-key list",
         "operation list",
         "event list",
@@ -75,12 +74,11 @@ async fn an_operator_sees_health_tenants_and_who_did_what_within_120_columns() {
         let words = Vec::from_iter(line.split(' '));
         assert!(!shell.succeeds(&words).contains(&long), "{line}");
         let of_all = shell.succeeds(&[&words[..], &["-A"]].concat());
-        assert!(
-            of_all.contains(&long) || of_all.lines().count() <= 2,
-            "{line}: {of_all}"
-        );
+        assert!(of_all.contains(&long), "{line}: {of_all}");
     }
     for line in [
+        "cluster list --deleted -A",
+        "plugin list -A",
         "tenant list",
         "node list",
         "node show data-1",
@@ -113,7 +111,12 @@ async fn an_operator_sees_health_tenants_and_who_did_what_within_120_columns() {
             .contains("--at: the cluster \"shop\" can be restored to any time from"),
         "{refused:?}"
     );
-    let restored: ClusterChange = shell.json(&["cluster", "restore", "--from", "shop", "--at", "1s ago", "--dry-run"]);
+    let restored: ClusterChange = shell.json(&["cluster", "restore", "--from", "shop", "--at", "0s ago", "--dry-run"]);
+    assert!(
+        shell
+            .succeeds(&["audit-log", "--limit", "1"])
+            .contains("clusters?dry_run=true")
+    );
     assert!(restored.cluster.name.starts_with("shop-2"), "{restored:?}");
 
     let status = async |shell: &CommandLine, code, text: &str| {
@@ -175,6 +178,15 @@ async fn the_built_in_client_prints_what_redis_cli_prints_and_repeats_no_command
             .find(|(ours, theirs)| ours != theirs);
         assert_eq!((differs, ours.1.len()), (None, theirs.1.len()), "{form}");
     }
+    let typed = run(
+        &["--built-in", "--", "--no-raw"],
+        "XRANGE stream - +\nNOSUCH \"\\xff\"\nHELLO 3\n",
+    );
+    assert!(
+        typed.1.starts_with("1) 1) \\\"1-1\\\"\n   2) 1) ") && typed.1.contains("(error) ERR unknown"),
+        "{typed:?}"
+    );
+    assert_eq!(typed.0, Some(2));
     let mut without_path = shell.command(&["cluster", "connect", "shop", "--", "-n", "2", "-x", "SET", "file"]);
     let stored = finish(
         piped(without_path.env("PATH", "").env("TENURE_PASSWORD", &password)),
@@ -186,6 +198,7 @@ async fn the_built_in_client_prints_what_redis_cli_prints_and_repeats_no_command
         "a\nb\n"
     );
     assert_eq!(run(&["--built-in", "--", "-e"], "NOSUCH\nSET after 1\n").0, Some(1));
+    assert_eq!(run(&["--built-in"], "PING\nquit\nSET after 1\n").1, "PONG\n");
     assert_eq!(run(&["--built-in", "--", "EXISTS", "after"], "").1, "0\n");
     assert_eq!(run(&["--built-in", "--", "--bigkeys"], "").0, Some(2));
     let wrong = finish(connect(shell, "wrong", &["shop", "--built-in", "--", "PING"]), "");

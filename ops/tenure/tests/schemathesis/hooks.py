@@ -20,6 +20,7 @@ RELATIONS = [
     ("/password", "rotate and replace"),
     ("/password", "16 to 128 printable"),  # absent, although the action needs it
     ("/password", "another one than the cluster has"),
+    ("retain_seconds", "only with a final snapshot"),
     ("/mode", "a standalone cluster has one shard"),
     ("/request_bytes_max", "for a shard with"),
     ("/tags", "up to 255 bytes"),

@@ -251,7 +251,7 @@ fn moment(source: &Source, text: &str, now: WallTime) -> Result<WallTime, ApiErr
     let refused = |rule: String| ApiError::invalid_field("/restore/at", rule);
     let at = time_of(text).ok_or_else(|| refused("an RFC 3339 time".to_owned()))?;
     if at > now {
-        return Err(refused(format!("not in the future: it is {}", time(now))));
+        return Err(refused(format!("must not be in the future: now is {}", time(now))));
     }
     if at < source.first {
         let (name, first, now) = (source.name.as_str(), time(source.first), time(now));

@@ -357,7 +357,7 @@ async fn an_impossible_restore_is_refused_with_the_field() {
     assert_eq!(rule, window);
     let later = WallTime::from_unix_millis(platform.clock.wall().as_unix_millis() + 1);
     let (_, rule) = refused(json!({"cluster": "shop", "at": time(later)})).await;
-    assert!(rule.starts_with("not in the future"), "{rule}");
+    assert!(rule.starts_with("must not be in the future"), "{rule}");
 
     let mut body = restore(json!({"cluster": "shop"}));
     body["shards"] = json!(3);

@@ -97,3 +97,15 @@ async fn a_log_that_does_not_answer_and_failing_backups_are_problems() {
         "DOWN NoBackups*1 LogNotObserved*1"
     );
 }
+
+#[tokio::test]
+async fn a_control_plane_that_is_cut_off_from_the_log_does_not_call_serving_clusters_down() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 1, 1, 64).await;
+    after(&mut fleet, 1).await;
+    fleet.observed.send_replace(Arc::default());
+    assert_eq!(
+        digest(&fleet.get("/v1/status").await.body),
+        "DEGRADED LogNotObserved*1 NotObserved*1"
+    );
+}

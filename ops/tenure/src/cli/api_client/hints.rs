@@ -80,9 +80,10 @@ pub(crate) fn flag_of(field: &str) -> String {
 /// Returns the exit code for an HTTP status. Scripts rely on it.
 fn exit(status: u16) -> Exit {
     match status {
+        400 => Exit::Usage,
         404 => Exit::NotFound,
         401 | 403 => Exit::Auth,
-        409 | 412 | 422 => Exit::Conflict,
+        409 | 412 | 422 | 507 => Exit::Conflict,
         _ => Exit::Failed,
     }
 }
@@ -122,6 +123,7 @@ fn hint(problem: &Problem) -> String {
         ("no-room-to-move", _) => {
             "add or undrain a data node, or lower --replicas of that cluster; a drain can also --keep-replicas"
         }
+        (_, 404) if problem.detail.contains("no shard") => "tenure cluster show NAME lists the shards",
         (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
         (_, 400) => "correct it; --help of this command describes each flag",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
@@ -158,7 +160,7 @@ mod tests {
     #[test]
     fn the_exit_code_follows_the_http_status() {
         for (status, code) in [
-            (400, Exit::Failed),
+            (400, Exit::Usage),
             (401, Exit::Auth),
             (403, Exit::Auth),
             (404, Exit::NotFound),
@@ -169,7 +171,7 @@ mod tests {
             (429, Exit::Failed),
             (500, Exit::Failed),
             (503, Exit::Failed),
-            (507, Exit::Failed),
+            (507, Exit::Conflict),
         ] {
             let failure = of_problem(&problem(status, "a-code"), Output::Table);
             assert_eq!(failure.exit(), code, "{status}");

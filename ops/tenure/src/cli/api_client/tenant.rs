@@ -11,7 +11,7 @@ use tenure_admin::{Call, List, Tenant};
 
 use super::ApiClient;
 use crate::cli::output::{Table, say};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::printable::printable;
 
 /// Maximum number of tenants that an error lists.
@@ -76,7 +76,11 @@ impl Tenants {
         };
         let (mut owners, mut items) = (Vec::new(), Vec::new());
         for name in names {
-            items.extend(client.all(usize::MAX, |asked| page(&name, asked))?.items);
+            match client.all(usize::MAX, |asked| page(&name, asked)) {
+                // The tenant was deleted meanwhile.
+                Err(failure) if self.all && failure.exit() == Exit::NotFound => {}
+                list => items.extend(list?.items),
+            }
             owners.resize(items.len(), name);
         }
         Ok((

@@ -5,6 +5,7 @@
 mod connection;
 mod replies;
 mod session;
+mod state;
 
 use std::env;
 use std::ffi::OsString;

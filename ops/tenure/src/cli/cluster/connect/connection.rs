@@ -123,8 +123,20 @@ impl Connection {
     pub(super) fn send(&mut self, request: &[impl AsRef<[u8]>]) -> anyhow::Result<()> {
         let mut bytes = BytesMut::new();
         encode_request(&Vec::from_iter(request.iter().map(AsRef::as_ref)), &mut bytes);
-        self.stream.write_all(&bytes)?;
-        Ok(self.stream.flush()?)
+        Ok(self
+            .stream
+            .write_all(&bytes)
+            .and_then(|()| self.stream.flush())
+            .map_err(named)?)
+    }
+
+    /// Whether the server has closed a connection that awaits no reply. With TLS, the end begins with a message.
+    pub(super) fn is_closed(&self) -> bool {
+        let peeked = self
+            .socket
+            .set_nonblocking(true)
+            .and_then(|()| self.socket.peek(&mut [0]));
+        self.socket.set_nonblocking(false).is_err() || !peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
     /// Waits for the next reply.
@@ -134,9 +146,7 @@ impl Connection {
 
     fn receive_within(&mut self, timeout: Option<Duration>) -> anyhow::Result<Value> {
         loop {
-            // `HELLO 3` changes the protocol.
-            let decoded = decode(&self.received, Version::Resp2).or_else(|_| decode(&self.received, Version::Resp3));
-            if let Some((reply, length)) = decoded? {
+            if let Some((reply, length)) = decode(&self.received, Version::Resp2)? {
                 self.received.advance(length);
                 return Ok(reply);
             }
@@ -157,11 +167,19 @@ impl Connection {
         let mut chunk = [0; 16 << 10];
         let count = match self.stream.read(&mut chunk) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(ErrorKind::TimedOut.into()),
-            other => other?,
+            other => other.map_err(named)?,
         };
         bytes.extend_from_slice(&chunk[..count]);
         Ok(count)
+    }
+}
+
+/// Gives a timeout of a socket its name.
+fn named(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::WouldBlock {
+        ErrorKind::TimedOut.into()
+    } else {
+        error
     }
 }
 

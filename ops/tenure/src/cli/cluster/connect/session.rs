@@ -1,5 +1,5 @@
 //! Built-in client: runs one command, the lines of stdin, or a prompt.
-//! Follows `MOVED`, except in a transaction. Never sends a command again whose reply was lost. After a lost connection a prompt connects
+//! Follows `MOVED`, except in a transaction or after `WATCH`. Never sends a command again whose reply was lost. After a lost connection a prompt connects
 //! again for the next command; a script ends, because its next command may depend on a transaction that is gone.
 
 use std::ffi::OsString;
@@ -14,6 +14,7 @@ use tenure_resp::{Value, split_line};
 
 use super::connection::{Connection, Login};
 use super::replies;
+use super::state::State;
 use crate::cli::output::say;
 use crate::failure::{Exit, Failure, OrHint};
 use crate::printable::{printable, printable_lines};
@@ -22,6 +23,16 @@ use crate::printable::{printable, printable_lines};
 const REDIRECTIONS_MAX: usize = 5;
 /// Commands after which the server sends replies without end.
 const ENDLESS: [&str; 4] = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR"];
+/// Commands that do not have one reply in RESP2.
+const UNSUPPORTED: [&str; 7] = [
+    "HELLO 3",
+    "CLIENT REPLY",
+    "UNSUBSCRIBE",
+    "PUNSUBSCRIBE",
+    "SUNSUBSCRIBE",
+    "SYNC",
+    "PSYNC",
+];
 /// Commands whose reply is a text with lines.
 const REPORTS: [&str; 7] = [
     "INFO",
@@ -43,6 +54,9 @@ struct Options {
     fails_on_error: bool,
     #[arg(short = 'x', requires = "command")]
     appends_stdin: bool,
+    /// Has no effect: redirections are always followed.
+    #[arg(short = 'c')]
+    _cluster: bool,
     #[arg(long)]
     raw: bool,
     #[arg(long)]
@@ -56,7 +70,7 @@ struct Session {
     options: Options,
     /// `None` after a lost connection.
     connection: Option<Connection>,
-    is_in_transaction: bool,
+    state: State,
 }
 
 /// Runs the client with the arguments after `--`.
@@ -77,10 +91,10 @@ pub(super) fn run(login: Login, name: &str, arguments: &[OsString]) -> Result<()
     }
     let connection = Some(login.connect(&login.address, options.database)?);
     let mut session = Session {
+        state: State::new(options.database),
         login,
         options,
         connection,
-        is_in_transaction: false,
     };
     if !command.is_empty() {
         return session.execute(&command);
@@ -90,8 +104,14 @@ pub(super) fn run(login: Login, name: &str, arguments: &[OsString]) -> Result<()
             .prompt(&printable(name))
             .or_hint("pass the command after --, or on stdin");
     }
-    for line in stdin().lock().split(b'\n') {
-        session.execute(&words(&line.or_hint("check stdin")?)?)?;
+    for (line, number) in stdin().lock().split(b'\n').zip(1_u64..) {
+        let line = line.or_hint("check stdin")?;
+        if is_quit(&line) {
+            break;
+        }
+        let outcome = words(&line).and_then(|command| session.execute(&command));
+        outcome
+            .map_err(|failure| failure.with_note(format!("line {number} of the input; later lines were not run")))?;
     }
     Ok(())
 }
@@ -101,21 +121,24 @@ impl Session {
     fn prompt(&mut self, name: &str) -> rustyline::Result<()> {
         let mut editor = DefaultEditor::new()?;
         loop {
-            let database = Some(self.options.database).filter(|number| *number != 0);
+            let database = Some(self.state.database).filter(|number| *number != 0);
             let database = database.map(|number| format!("[{number}]")).unwrap_or_default();
-            let transaction = if self.is_in_transaction { "(TX)" } else { "" };
+            let transaction = if self.state.transaction.is_some() { "(TX)" } else { "" };
             let line = match editor.readline(&format!("{name}{database}{transaction}> ")) {
-                Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(()),
+                Err(ReadlineError::Eof) => return Ok(()),
+                Err(ReadlineError::Interrupted) => continue,
                 line => line?,
             };
             editor.add_history_entry(&line)?;
-            match line.trim().to_lowercase().as_str() {
-                "quit" | "exit" => return Ok(()),
-                "help" | "?" => say("type a Redis command, such as SET greeting \"hello world\"; quit or Ctrl-D ends"),
-                _ => {
-                    if let Err(failure) = words(line.as_bytes()).and_then(|command| self.execute(&command)) {
-                        let _ = write!(stderr(), "{}", failure.wrapped());
-                    }
+            // Pasted text can have several lines.
+            for line in line.split(['\r', '\n']) {
+                if is_quit(line.as_bytes()) {
+                    return Ok(());
+                } else if line.trim().eq_ignore_ascii_case("help") {
+                    say("type a Redis command, such as SET greeting \"hello world\"; quit or Ctrl-D ends");
+                } else if let Err(failure) = words(line.as_bytes()).and_then(|command| self.execute(&command)) {
+                    let _ = write!(stderr(), "{}", failure.wrapped());
+                    break;
                 }
             }
         }
@@ -127,23 +150,24 @@ impl Session {
         let (Some(name), second) = (word(0), word(1).unwrap_or_default()) else {
             return Ok(());
         };
-        let is_report = REPORTS.contains(&name.as_str()) || REPORTS.contains(&format!("{name} {second}").as_str());
-        let was_in_transaction = std::mem::take(&mut self.is_in_transaction);
-        let (mut connection, reply) = self.request(command, was_in_transaction)?;
-        let is_error = matches!(reply, Value::Error(_));
-        self.is_in_transaction = match name.as_str() {
-            "EXEC" | "DISCARD" | "RESET" if command.len() == 1 => false,
-            _ => was_in_transaction || (name == "MULTI" && !is_error),
-        };
-        if name == "SELECT" && !is_error && !was_in_transaction {
-            self.options.database = second.parse().unwrap_or_default();
+        let is_in =
+            |names: &[&str]| names.contains(&name.as_str()) || names.contains(&format!("{name} {second}").as_str());
+        if is_in(&UNSUPPORTED) || (is_in(&ENDLESS) && self.state.transaction.is_some()) {
+            let error = anyhow!("the built-in client cannot run this command: it reads one reply to each, in RESP2");
+            return Err(Failure::usage(error, "install redis-cli or valkey-cli"));
         }
-        let mut is_read = self.print(&reply, is_report)?;
-        while is_read && ENDLESS.contains(&name.as_str()) && !is_error && !was_in_transaction {
+        // This stays if the connection is lost.
+        let before = self.state;
+        self.state = State::new(before.database);
+        let (mut connection, reply) = self.request(command, before)?;
+        self.state = before.after(&name, &second, &reply);
+        let is_error = matches!(reply, Value::Error(_));
+        let mut is_read = self.print(&reply, is_in(&REPORTS))?;
+        while is_read && is_in(&ENDLESS) && !is_error {
             is_read = self.print(&connection.receive().or_hint("connect again")?, false)?;
         }
-        // `RESET` logs out, and `QUIT` closes.
-        self.connection = Some(connection).filter(|_| !["RESET", "QUIT"].contains(&name.as_str()) || is_error);
+        // These leave a connection that is logged out, closed or subscribed.
+        self.connection = Some(connection).filter(|_| is_error || !(is_in(&["RESET", "QUIT"]) || is_in(&ENDLESS)));
         if is_error && self.options.fails_on_error {
             Err(Failure::silent(Exit::Failed))
         } else {
@@ -152,17 +176,19 @@ impl Session {
     }
 
     /// Sends a command. Returns its reply, and the connection that it came from.
-    fn request(&mut self, command: &[Vec<u8>], is_in_transaction: bool) -> Result<(Connection, Value), Failure> {
-        let connect = |address: &str| self.login.connect(address, self.options.database);
-        let mut connection = self
+    fn request(&mut self, command: &[Vec<u8>], state: State) -> Result<(Connection, Value), Failure> {
+        let connect = |address: &str| self.login.connect(address, state.database);
+        // A failover closes idle connections.
+        let usable = self
             .connection
             .take()
-            .map_or_else(|| connect(&self.login.address), Ok)?;
-        let mut redirections = 0..if is_in_transaction { 0 } else { REDIRECTIONS_MAX };
+            .filter(|connection| !(state.can_move() && connection.is_closed()));
+        let mut connection = usable.map_or_else(|| connect(&self.login.address), Ok)?;
+        let mut redirections = 0..if state.can_move() { REDIRECTIONS_MAX } else { 0 };
         loop {
             let reply = connection.send(command).and_then(|()| connection.receive());
             let reply = reply.context("the connection was lost, and with it any transaction and WATCH");
-            let reply = reply.or_hint("it is unknown whether the command was run: check that before you repeat it")?;
+            let reply = reply.or_hint("check whether the command was run before you repeat it; a request above --request-max also ends a connection")?;
             match moved_to(&reply).filter(|_| redirections.next().is_some()) {
                 Some(address) => connection = connect(address)?,
                 None => return Ok((connection, reply)),
@@ -172,7 +198,7 @@ impl Session {
 
     /// Prints a reply. Returns whether stdout still has a reader.
     fn print(&self, reply: &Value, is_report: bool) -> Result<bool, Failure> {
-        let is_report = is_report && matches!(reply, Value::Bulk(_) | Value::Verbatim(_));
+        let is_report = is_report && matches!(reply, Value::Bulk(_));
         let mut bytes = match (self.options.raw, is_report) {
             (true, _) => replies::raw(reply),
             (false, true) => printable_lines(&String::from_utf8_lossy(&replies::raw(reply)).replace('\r', "")).into(),
@@ -188,6 +214,12 @@ impl Session {
                 .or_hint("check where the output goes; the command itself was run"),
         }
     }
+}
+
+fn is_quit(line: &[u8]) -> bool {
+    [b"quit", b"exit"]
+        .iter()
+        .any(|word| line.trim_ascii().eq_ignore_ascii_case(*word))
 }
 
 fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
