@@ -370,13 +370,13 @@ async fn the_exit_code_depends_on_the_error() {
         &reader,
         &["cluster", "delete", "shop", "--yes"],
         4,
-        &["hint: use a key with a higher role"],
+        &["hint: use another API key"],
     );
     fails(
         shell,
         &["cluster", "create", "shop"],
         5,
-        &["shop", "hint: choose another name"],
+        &["shop", "choose another name"],
     );
 
     // The nodes reported a moment ago, so replicas are placed on them, but they cannot start.
@@ -384,19 +384,14 @@ async fn the_exit_code_depends_on_the_error() {
         plane.data.pause(node).unwrap();
     }
     let line = ["cluster", "create", "slow", "--wait", "--timeout", "1s"];
-    let ran = fails(
-        shell,
-        &line,
-        6,
-        &["create-cluster of demo/slow has not ended after 1 s"],
-    );
+    let ran = fails(shell, &line, 6, &["create-cluster of demo/slow has not ended after 1s"]);
     assert!(ran.out.starts_with("url       rediss://default:"), "{ran:?}");
     let hint = ran.err.lines().last().unwrap();
     let operation = hint
         .strip_prefix("hint: it continues; wait again with: tenure operation wait ")
         .unwrap();
     let wait = ["operation", "wait", operation, "--timeout", "100ms"];
-    fails(shell, &wait, 6, &["has not ended after 100 ms"]);
+    fails(shell, &wait, 6, &["has not ended after 100ms"]);
     fails(
         shell,
         &["operation", "cancel", operation],
@@ -710,7 +705,7 @@ async fn a_port_in_use_is_reported_and_the_node_continues_when_it_is_free() {
     .await;
     assert!(problem.contains("in use") && problem.contains(&address), "{problem}");
     until_true("the operation shows the problem", async || {
-        let shown = plane.shell.succeeds(&["operation", "show", &operation]);
+        let shown = plane.shell.succeeds(&["operation", "show", &operation, "-o", "json"]);
         shown.contains(&format!("data-2 could not start shard 0001: {problem}"))
     })
     .await;

@@ -130,7 +130,8 @@ impl Dev {
     pub(crate) async fn ask(&self, line: &str, lines: usize) -> String {
         until("the primary executes a request", async || {
             let answer = self.try_ask(line, lines).unwrap();
-            (!answer.contains("-CLUSTERDOWN")).then_some(answer)
+            // dev.json names a new primary up to a second late.
+            (!answer.contains("-CLUSTERDOWN") && !answer.contains("-MOVED")).then_some(answer)
         })
         .await
     }
