@@ -53,7 +53,7 @@ const PARTS: &[Part] = &[Part {
         Field {
             name: "at",
             optional: true,
-            rule: "an RFC 3339 time, such as 2026-11-22T10:15:00Z",
+            rule: "an RFC 3339 time since 1970, such as 2026-11-22T10:15:00Z",
             is_valid: |value| value.as_str().is_some_and(|text| time_of(text).is_some()),
         },
         Field {
