@@ -101,6 +101,7 @@ fn every_rule_of_verdicts_is_needed() {
 }
 
 #[test]
+#[ignore = "checks the model rather than the product, for up to a minute; `cargo xtask soak` runs it"]
 fn every_rule_of_leases_is_needed() {
     each_is_needed(&Rule::OF_LEASES);
 }
@@ -111,6 +112,7 @@ fn every_rule_of_the_wait_out_is_needed() {
 }
 
 #[test]
+#[ignore = "checks the model rather than the product, for up to a minute; `cargo xtask soak` runs it"]
 fn every_rule_of_the_shortening_is_needed() {
     each_is_needed(&Rule::OF_SHORTENING);
 }

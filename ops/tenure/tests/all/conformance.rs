@@ -16,8 +16,8 @@ use crate::support::redis_server::program;
 use crate::support::shard::Shards;
 use crate::support::wait::until_true;
 
-/// Default number of random sequences. They take about half a minute.
-const SEQUENCES: u64 = 70;
+/// Default number of random sequences. They take about 15 seconds.
+const SEQUENCES: u64 = 30;
 /// Number of sequences after which a long run starts a new shard, because nothing trims its log.
 const SEQUENCES_PER_SHARD: usize = 2000;
 /// Number of different sequences after which the test stops.

@@ -126,6 +126,7 @@ fn shape() -> Shape {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "takes more than a minute; `cargo xtask soak` runs it"]
 async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_and_recovery_brings_all_back() {
     const CAP_BYTES: u64 = 32 << 20;
     let shape = Shape {
