@@ -166,7 +166,7 @@ impl Session {
         while is_read && is_in(&ENDLESS) && !is_error {
             is_read = self.print(&connection.receive().or_hint("connect again")?, false)?;
         }
-        // These leave a connection that is logged out, closed or subscribed.
+        // Drops the connection after `RESET` (logged out), `QUIT` (closed) and a subscription.
         self.connection = Some(connection).filter(|_| is_error || !(is_in(&["RESET", "QUIT"]) || is_in(&ENDLESS)));
         if is_error && self.options.fails_on_error {
             Err(Failure::silent(Exit::Failed))
