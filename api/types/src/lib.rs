@@ -1,7 +1,8 @@
-//! Shared vocabulary types: ids, log positions, epochs, lease lengths, timestamps, and settings of clusters and tenants.
+//! Shared vocabulary types: ids, addresses, log positions, epochs, lease lengths, timestamps, and settings of clusters and tenants.
 //! Guarantees that numbers of different kinds cannot be mixed up; the rules for each number are methods of its type.
 //! Never reads a clock or a random source. Callers pass a [`Clock`].
 
+mod address;
 mod cluster_mode;
 mod cluster_spec;
 mod epoch;
@@ -17,6 +18,7 @@ mod time;
 mod timeline;
 mod user;
 
+pub use address::{Address, Host, ParseAddressError};
 pub use cluster_mode::{ClusterMode, ParseClusterModeError};
 pub use cluster_spec::{ClusterSpec, ClusterSpecError};
 pub use epoch::Epoch;

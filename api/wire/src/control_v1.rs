@@ -50,7 +50,7 @@ pub struct Hello {
     /// Availability zone. Replicas of one shard are placed in different zones. Never empty.
     #[prost(string, tag = "4")]
     pub zone: ::prost::alloc::string::String,
-    /// IP address at which clients reach the node's ports.
+    /// IP address or DNS name at which others reach the node's ports. It may be another one after each start.
     #[prost(string, tag = "5")]
     pub host: ::prost::alloc::string::String,
     /// Ports on which the node may serve shards.
@@ -252,15 +252,24 @@ pub struct Gateway {
     pub shared_port: u32,
     #[prost(message, repeated, tag = "2")]
     pub routes: ::prost::alloc::vec::Vec<Route>,
-    /// IP addresses of all data nodes. They may tell a replica the address of the client whose connection they forward.
-    #[prost(string, repeated, tag = "3")]
-    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Host of all URLs, which replicas name to clients that must connect again. Empty: none is configured.
     #[prost(string, tag = "4")]
     pub host: ::prost::alloc::string::String,
     /// Whether this node opens none of these ports, and sends away the clients that it forwards.
     #[prost(bool, tag = "5")]
     pub is_closed: bool,
+    /// All data nodes, including this one. They may tell a replica the address of the client whose connection they forward.
+    #[prost(message, repeated, tag = "6")]
+    pub peers: ::prost::alloc::vec::Vec<Peer>,
+}
+/// Data node, as another one knows it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Peer {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// 32 bytes that only these two nodes know. Each signs the header of the connections that it forwards to the other.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
 }
 /// Stable address of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -362,7 +371,7 @@ pub struct SlotRange {
 pub struct Replica {
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Address at which the node listens and clients reach the replica.
+    /// Address at which others reach the replica: host:port, with an IP address or a DNS name.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
 }

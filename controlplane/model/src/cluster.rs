@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 // `core::net` has addresses but no sockets (ARCHITECTURE.md, "Pure packages").
-use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use tenure_types::{ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime};
@@ -174,8 +173,8 @@ pub struct Replica {
     pub shard: ShardId,
     /// Node of the replica. Together with `shard`, the key of the row.
     pub node: NodeId,
-    /// Address at which clients reach the replica. Unique ports within a node.
-    pub address: SocketAddr,
+    /// Port on the node.
+    pub port: u16,
     /// Desired state of the replica.
     pub state: ReplicaState,
     /// Move that has added this replica, until the old one is removed.

@@ -1,7 +1,10 @@
 //! Stable addresses of clusters: ports on which every data node accepts clients of any cluster.
 
-use core::net::IpAddr;
 use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use tenure_types::{Host, NodeId};
 
 use crate::{Cluster, PortRange};
 
@@ -13,13 +16,37 @@ pub struct Gateway {
     pub host: Option<String>,
     /// Port that all clusters share; `None` if there is none.
     pub shared_port: Option<u16>,
-    /// IP addresses of all data nodes, in ascending order.
-    pub nodes: Vec<IpAddr>,
+    /// All data nodes, ordered by number.
+    pub nodes: Vec<GatewayNode>,
     /// Port that was given to a cluster last, or 0 before the first. Nodes are not told.
     pub last_port: u16,
 }
 
+/// Data node, as the other ones know it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayNode {
+    /// Number of the node.
+    pub id: NodeId,
+    /// Host of all its replicas.
+    pub host: Host,
+    /// Random bytes that no node learns. The key that two nodes share is derived from theirs.
+    pub secret: [u8; 32],
+}
+
+impl fmt::Debug for GatewayNode {
+    /// Omits the secret.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", self.id, self.host)
+    }
+}
+
 impl Gateway {
+    /// Returns the data node with this number.
+    pub fn node(&self, id: NodeId) -> Option<&GatewayNode> {
+        self.nodes
+            .get(self.nodes.binary_search_by_key(&id, |node| node.id).ok()?)
+    }
+
     /// Returns the shared port with its host, if there is one.
     pub fn shared(&self) -> Option<SharedPort> {
         Some(SharedPort {

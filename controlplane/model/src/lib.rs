@@ -38,7 +38,7 @@ pub use cluster::{
 pub use control_plane::{ControlPlane, Recalled, Recovery};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
-pub use gateway::{Gateway, SharedPort, free_client_port};
+pub use gateway::{Gateway, GatewayNode, SharedPort, free_client_port};
 pub use id::{ApiKeyId, AuditId, ClusterId, EventId, FailoverId, OperationId, PluginId, ShardId, TenantKey};
 pub use name::{Name, NameError};
 pub use node::{

@@ -1,9 +1,9 @@
 //! Data nodes and their reports.
 
-use core::net::{IpAddr, SocketAddr};
+use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
 
 use crate::table::Index::First;
 use crate::{Attachment, Name, Revision, Table};
@@ -15,8 +15,8 @@ pub struct Node {
     pub id: NodeId,
     /// Availability zone.
     pub zone: String,
-    /// IP address at which clients reach the node.
-    pub host: IpAddr,
+    /// IP address or DNS name that the node announced last.
+    pub host: Host,
     /// Ports on which the node can serve shards, in the order of allocation.
     pub ports: Vec<PortRange>,
     /// Memory that can be allocated to shards.

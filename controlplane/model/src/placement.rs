@@ -22,8 +22,6 @@ mod inventory;
 mod no_capacity;
 mod slots;
 
-use core::net::SocketAddr;
-
 use tenure_types::{NodeId, WallTime};
 
 use crate::{Cluster, ClusterId, Expect, Replica, ReplicaState, Revision, ShardId, TenantKey, Write};
@@ -77,8 +75,8 @@ impl PlacementRequest {
 pub struct Placed {
     /// Node of the member.
     pub node: NodeId,
-    /// Address at which clients will reach the member.
-    pub address: SocketAddr,
+    /// Port on the node.
+    pub port: u16,
     /// Reason for choosing the node, as a sentence, such as `zone b has no other replica of the shard; of 2 nodes there, this node has the
     /// lowest share of allocated memory (12 %)`.
     pub why: String,
@@ -95,7 +93,7 @@ impl Placed {
         Replica {
             shard,
             node: self.node,
-            address: self.address,
+            port: self.port,
             state: ReplicaState::Wanted,
             why: self.why,
             since: now,

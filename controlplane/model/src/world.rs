@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tenure_types::{ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
+use tenure_types::{Address, ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner, StreamId, WallTime};
 
 use crate::table::Index::{First, Second, Third};
 use crate::{
@@ -177,6 +177,11 @@ impl World {
     /// Returns the data node with this id.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.select(First, |node| node.id, id).next()
+    }
+
+    /// Returns the address of a replica, with the host that its node announced last.
+    pub fn address_of(&self, replica: &Replica) -> Option<Address> {
+        Some(self.node(replica.node)?.host.at(replica.port))
     }
 
     /// Returns the last report of a node, however old it is.

@@ -1,10 +1,10 @@
 //! Converts messages of data nodes to types of the model.
 //! Guarantees that a message is either valid as a whole or refused with the invalid field. No message can cause a panic here.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use tenure_control_model::{Crash, Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
-use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, WallTime};
+use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 /// Maximum length of a text from a node, in bytes. Longer texts are truncated.
@@ -24,7 +24,7 @@ pub(crate) struct Registration {
     pub(crate) version: String,
     pub(crate) engine_version: u16,
     pub(crate) zone: String,
-    pub(crate) host: IpAddr,
+    pub(crate) host: Host,
     pub(crate) ports: Vec<PortRange>,
     pub(crate) memory_bytes: u64,
     pub(crate) metrics: Option<SocketAddr>,
@@ -59,7 +59,7 @@ pub(crate) fn registration(hello: wire::Hello) -> Result<Registration, InvalidFi
             "two ports from 1 to 65535, the smaller first",
         )),
     };
-    let host = hello.host.parse::<IpAddr>().ok().filter(|host| !host.is_unspecified());
+    let host = hello.host.parse::<Host>().ok();
     let crash = |crash: &wire::Crash| {
         let (node, at) = (NodeId::new(hello.node), WallTime::from_unix_millis(crash.at_millis));
         // A newer node may know more kinds.
@@ -84,7 +84,7 @@ pub(crate) fn registration(hello: wire::Hello) -> Result<Registration, InvalidFi
             invalid(
                 "host",
                 format!("{:?}", truncated(hello.host)),
-                "an IP address that clients can reach",
+                "an IP address or a DNS name that others can reach",
             )
         })?,
         ports: if hello.ports.len() > PORT_RANGES_MAX {

@@ -3,8 +3,9 @@
 //! begins with are there, and no longer when it is being deleted. Every node learns the stable addresses of all these clusters.
 
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 use tenure_control_model::{
-    Attachment, Beginning, Certificate, Cluster, ClusterState, NodePolicy, Replica, Shard, Tenant, World,
+    Attachment, Beginning, Certificate, Cluster, ClusterState, GatewayNode, NodePolicy, Replica, Shard, Tenant, World,
 };
 use tenure_types::NodeId;
 use tenure_wire::control_v1 as wire;
@@ -20,10 +21,24 @@ pub(crate) fn desired(world: &World, node: NodeId) -> wire::Desired {
             host: world.gateway.host.clone().unwrap_or_default(),
             shared_port: world.gateway.shared_port.map_or(0, u32::from),
             routes: hosted.iter().filter_map(Hosted::route).collect(),
-            nodes: world.gateway.nodes.iter().map(ToString::to_string).collect(),
+            peers: peers(world, node),
             is_closed: world.node(node).is_some_and(|node| node.policy == NodePolicy::Drained),
         }),
     }
+}
+
+/// Returns the key that `node` shares with each data node. So a node that is removed knows no key that is still in use.
+fn peers(world: &World, node: NodeId) -> Vec<wire::Peer> {
+    let Some(own) = world.gateway.node(node) else {
+        return Vec::new();
+    };
+    let peer = |other: &GatewayNode| wire::Peer {
+        node: other.id.get(),
+        key: Sha256::digest([own.secret.min(other.secret), own.secret.max(other.secret)].concat())
+            .to_vec()
+            .into(),
+    };
+    world.gateway.nodes.iter().map(peer).collect()
 }
 
 /// Cluster that data nodes have to host.
@@ -94,7 +109,10 @@ impl<'a> Hosted<'a> {
             port: self.row.port.map_or(0, u32::from),
             server_name: server_name.unwrap_or_default(),
             stream: first.stream.to_bits(),
-            replicas: replicas.into_iter().map(replica).collect(),
+            replicas: replicas
+                .into_iter()
+                .filter_map(|row| replica(self.world, row))
+                .collect(),
         })
     }
 }
@@ -123,17 +141,22 @@ fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
             })
             .collect(),
         preferred: shard.preferred.get(),
-        replicas: world.members_of(shard.id).map(replica).collect(),
+        replicas: world
+            .members_of(shard.id)
+            .filter_map(|row| replica(world, row))
+            .collect(),
         give_up_epoch: shard.give_up.map(|epoch| epoch.get()),
         begins_with_snapshot: shard.beginning != Beginning::Empty,
     }
 }
 
-fn replica(replica: &Replica) -> wire::Replica {
-    wire::Replica {
+fn replica(world: &World, replica: &Replica) -> Option<wire::Replica> {
+    // Unlike the host in the row of the node, this one changes only with the generation.
+    let stored = world.gateway.node(replica.node).map(|node| node.host.at(replica.port));
+    Some(wire::Replica {
         node: replica.node.get(),
-        address: replica.address.to_string(),
-    }
+        address: stored.or_else(|| world.address_of(replica))?.to_string(),
+    })
 }
 
 /// Serializes numbers and text, which cannot fail. If it did, the node would refuse the cluster.
@@ -198,7 +221,7 @@ mod tests {
             host: String::new(),
             shared_port: 0,
             routes: vec![route.clone()],
-            nodes: vec!["127.0.0.1".to_owned()],
+            peers: peers(&world, NodeId::new(3)),
             is_closed: false,
         };
         assert_eq!(routes(&world), gateway);
@@ -273,5 +296,29 @@ mod tests {
         assert_eq!(shards[0].replicas.len(), 1);
         world.clusters[SHOP].state = ClusterState::Deleting;
         assert!(desired(&world, NodeId::new(1)).clusters.is_empty());
+    }
+
+    #[test]
+    fn replicas_follow_the_host_of_their_node_with_the_next_generation() {
+        let mut world = world();
+        let address = |world: &World| {
+            desired(world, NodeId::new(2)).clusters[0].shards[0].replicas[0]
+                .address
+                .clone()
+        };
+        let before = address(&world);
+        world.nodes[0].host = "data-1.test".parse().unwrap();
+        assert_eq!(address(&world), before);
+        world.gateway.nodes[0].host = world.nodes[0].host.clone();
+        assert_eq!(address(&world), before.replace("127.0.0.1", "data-1.test"));
+    }
+
+    #[test]
+    fn only_two_nodes_know_the_key_between_them() {
+        let world = world();
+        let keys =
+            [1, 2, 3].map(|node| Vec::from_iter(peers(&world, NodeId::new(node)).into_iter().map(|peer| peer.key)));
+        assert_eq!(keys[0][1], keys[1][0]);
+        assert!(!keys[2].contains(&keys[0][1]));
     }
 }

@@ -8,7 +8,6 @@ mod crashes;
 mod module;
 mod peer;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Recalled, Revision, World, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{NodeId, Timeline, WallTime};
+use tenure_types::{Host, NodeId, Timeline, WallTime};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,6 +29,7 @@ pub(crate) use self::peer::Peer;
 use crate::convert::{self, Registration};
 use crate::desired::desired;
 use crate::generated::nodes_server::Nodes;
+use crate::observed::is_recent;
 use crate::shared::Shared;
 
 /// Timeout for the first message of a node.
@@ -113,13 +113,13 @@ enum NotRegistered {
     /// The database does not answer.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Another node on the same host offers the same ports: two replicas could get the same port.
+    /// Another live node on the same host offers the same ports: two replicas could get the same port.
     #[error("{by} offers some of the same ports on {host}: give each data node on a host its own ports")]
     PortsTaken {
         /// Node that registered first.
         by: NodeId,
         /// Address of both nodes.
-        host: IpAddr,
+        host: Host,
     },
     /// The node offers a port for its replicas on which it has to accept clients of any cluster.
     #[error(
@@ -160,7 +160,7 @@ impl Sessions {
         let node = Node {
             id: registration.node,
             zone: registration.zone.clone(),
-            host: registration.host,
+            host: registration.host.clone(),
             ports: registration.ports.clone(),
             memory_bytes: registration.memory_bytes,
             policy: known.map_or(NodePolicy::Active, |known| known.policy),
@@ -177,11 +177,13 @@ impl Sessions {
         if let Some(port) = self.shared.options.clients.first_of(&node.ports, &world) {
             return Err(NotRegistered::PortForClients { port });
         }
-        // During a recovery, the other one may be a node that this one has replaced since the backup.
+        // One that is silent may have left its address to this one. So may one that this one has replaced since a backup.
+        let is_alive =
+            |other: &Node| is_recent(other.seen_at, now, self.shared.options.node_lease) && world.recovery.is_none();
         let mut others = world
             .nodes
             .iter()
-            .filter(|other| other.id != node.id && world.recovery.is_none());
+            .filter(|other| other.id != node.id && is_alive(other));
         if let Some(other) = others.find(|other| share_a_port(other, &node)) {
             return Err(NotRegistered::PortsTaken {
                 by: other.id,
@@ -362,7 +364,7 @@ mod tests {
         world.clusters[SHOP].spec.memory_bytes += 1;
         world.generation = 10;
         assert_eq!(sent.update(&world, node).unwrap().generation, 10);
-        world.gateway.nodes.push([10, 0, 0, 4].into());
+        world.gateway.nodes.push(crate::testing::gateway_node(4));
         world.generation = 11;
         assert_eq!(sent.update(&world, node).unwrap().generation, 11, "another node");
         let mut nothing = SentState::default();
@@ -389,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_cannot_offer_a_port_for_clients() {
+    async fn a_node_cannot_offer_a_port_for_clients_or_one_of_a_live_node() {
         let database = TestDatabase::new(&world()).await;
         let sessions = Sessions {
             shared: database.shared.clone(),
@@ -405,7 +407,7 @@ mod tests {
                 version: "0.1.0".to_owned(),
                 engine_version: 1,
                 zone: "a".to_owned(),
-                host: [127, 0, 0, 1].into(),
+                host: "127.0.0.1".parse().unwrap(),
                 ports: vec![PortRange { first, last }],
                 memory_bytes: 1,
                 metrics: None,
@@ -420,6 +422,11 @@ mod tests {
             "{refused}"
         );
         register(19_990, 19_999).await.unwrap();
+        let refused = register(7100, 7115).await.unwrap_err().to_string();
+        assert!(refused.starts_with("node-1 offers some of the same ports"), "{refused}");
+        // Nodes may have swapped their addresses.
+        database.clock.advance(2 * database.shared.options.node_lease);
+        register(7100, 7115).await.unwrap();
     }
 
     #[test]
@@ -439,7 +446,7 @@ mod tests {
             assert_eq!(share_a_port(&nodes[0], &with(first, last)), shared, "{first}-{last}");
         }
         let elsewhere = Node {
-            host: [127, 0, 0, 2].into(),
+            host: "127.0.0.2".parse().unwrap(),
             ..nodes[0].clone()
         };
         assert!(!share_a_port(&nodes[0], &elsewhere));

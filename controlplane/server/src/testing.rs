@@ -5,17 +5,16 @@ pub(crate) mod store;
 mod stream;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use rustls_pki_types::CertificateDer;
 use tenure_control_model::{
-    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, Moments, Node, NodePolicy, NodeReport,
-    Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen, ReplicaState, Revision, SavedPoint,
-    SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing, StreamSeen, Tenant, TenantKey,
-    World,
+    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, GatewayNode, Moments, Node, NodePolicy,
+    NodeReport, Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen, ReplicaState, Revision,
+    SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing, StreamSeen, Tenant,
+    TenantKey, World,
 };
 use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
 use tenure_plugin_abi::Manifest;
@@ -56,6 +55,14 @@ impl View {
     }
 }
 
+pub(crate) fn gateway_node(number: u8) -> GatewayNode {
+    GatewayNode {
+        id: NodeId::new(number.into()),
+        host: "127.0.0.1".parse().unwrap(),
+        secret: [number; 32],
+    }
+}
+
 pub(crate) fn before(millis: u64) -> WallTime {
     WallTime::from_unix_millis(NOW.as_unix_millis() - millis)
 }
@@ -79,7 +86,7 @@ pub(crate) fn world() -> World {
         gateway: Gateway {
             host: None,
             shared_port: None,
-            nodes: vec![[127, 0, 0, 1].into()],
+            nodes: (1..=3).map(gateway_node).collect(),
             last_port: 20_000,
         },
         tenants: vec![Tenant {
@@ -257,7 +264,7 @@ pub(crate) fn replica_of(shard: u32, node: u64) -> Replica {
     Replica {
         shard: ShardId::new(shard.into()),
         node: NodeId::new(node),
-        address: SocketAddr::from(([127, 0, 0, 1], port)),
+        port,
         state: ReplicaState::Wanted,
         why: "it was placed".to_owned(),
         since: before(900_000),
@@ -286,7 +293,7 @@ fn node(id: u64) -> Node {
     Node {
         id: NodeId::new(id),
         zone: format!("zone-{id}"),
-        host: [127, 0, 0, 1].into(),
+        host: "127.0.0.1".parse().unwrap(),
         ports: vec![PortRange {
             first,
             last: first + 15,

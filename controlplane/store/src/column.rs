@@ -15,7 +15,7 @@ use tenure_control_model::{
     ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Lowered, Name, OperationId, PluginId,
     PluginVersion, Revision, ShardId, TenantKey,
 };
-use tenure_types::{ClusterSpec, Epoch, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
+use tenure_types::{ClusterSpec, Epoch, Host, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
 
 use crate::sql::{Kind, Value};
 
@@ -175,7 +175,7 @@ macro_rules! text_columns {
 }
 
 text_columns! {
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, IpAddr, Name, OperationId, PluginId, PluginVersion, ShardId,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Host, IpAddr, Name, OperationId, PluginId, PluginVersion, ShardId,
     SocketAddr, TenantKey,
 }
 

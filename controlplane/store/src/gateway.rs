@@ -1,7 +1,5 @@
 //! Settings of the ports for clients that all data nodes were told, and the port that was given to a cluster last.
 
-use std::net::IpAddr;
-
 use tenure_control_model::Gateway;
 
 use crate::StoreError;
@@ -50,7 +48,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, gateway: &Gateway) -> Result<
 }
 
 fn gateway(row: &Row) -> Result<Gateway, SqlError> {
-    let List::<IpAddr>(nodes) = row.get("nodes")?;
+    let List(nodes) = row.get("nodes")?;
     Ok(Gateway {
         host: row.get("host")?,
         shared_port: row.get("shared_port")?,

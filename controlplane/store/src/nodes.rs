@@ -142,7 +142,7 @@ fn columns(node: &Node) -> Vec<Value> {
     values![
         node.id,
         node.zone.as_str(),
-        node.host,
+        node.host.clone(),
         List(node.ports.iter().map(ports).collect()),
         node.memory_bytes,
         node.policy,

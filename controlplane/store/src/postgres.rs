@@ -30,7 +30,10 @@ const READERS_MAX: usize = 8;
 /// Timeout for beginning a transaction, and for each of its statements.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-const MIGRATIONS: Migrations = &[(18, "init", include_str!("../migrations/postgres/0018_init.sql"))];
+const MIGRATIONS: Migrations = &[
+    (18, "init", include_str!("../migrations/postgres/0018_init.sql")),
+    (19, "ports", include_str!("../migrations/postgres/0019_ports.sql")),
+];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports shards replicas plugins plugin_modules attachments snapshotters \

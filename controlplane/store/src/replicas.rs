@@ -11,7 +11,7 @@ const ALL: &str = "
 SELECT
     shard,
     node,
-    address,
+    port,
     state,
     why,
     since,
@@ -24,7 +24,7 @@ const INSERT: &str = "
 INSERT INTO replicas (
     shard,
     node,
-    address,
+    port,
     state,
     why,
     since,
@@ -37,7 +37,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1)";
 const UPDATE: &str = "
 UPDATE replicas
 SET
-    address = $3,
+    port = $3,
     state = $4,
     why = $5,
     since = $6,
@@ -74,10 +74,8 @@ pub(crate) async fn put(sql: &mut dyn Transaction, replica: &Replica, expect: Ex
             sql.change(UPDATE, values).await
         }
     };
-    let Replica {
-        shard, node, address, ..
-    } = replica;
-    put_one(written, || format!("replica of {shard} on {node} at {address}"))
+    let Replica { shard, node, port, .. } = replica;
+    put_one(written, || format!("replica of {shard} on {node} at port {port}"))
 }
 
 pub(crate) async fn delete(
@@ -106,7 +104,7 @@ fn columns(replica: &Replica) -> Vec<Value> {
     values![
         replica.shard,
         replica.node,
-        replica.address,
+        replica.port,
         replica.state,
         replica.why.as_str(),
         replica.since,
@@ -120,7 +118,7 @@ fn replica(row: &Row) -> Result<Replica, SqlError> {
     Ok(Replica {
         shard: row.get("shard")?,
         node: row.get("node")?,
-        address: row.get("address")?,
+        port: row.get("port")?,
         state: row.get("state")?,
         replaces: replaces.map(|(node, generation)| Replaces { node, generation }),
         why: row.get("why")?,

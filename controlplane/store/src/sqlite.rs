@@ -67,6 +67,7 @@ const MIGRATIONS: Migrations = &[
         "control planes",
         include_str!("../migrations/sqlite/0018_control_planes.sql"),
     ),
+    (19, "ports", include_str!("../migrations/sqlite/0019_ports.sql")),
 ];
 
 impl SqliteStore {

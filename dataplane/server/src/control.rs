@@ -22,7 +22,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,7 +32,7 @@ use std::{fmt, io};
 use futures::FutureExt;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
-use tenure_types::NodeId;
+use tenure_types::{Host, NodeId};
 use tenure_wire::control_v1::{self as wire, Desired};
 use tokio::sync::watch;
 use tonic::transport::Channel;
@@ -65,8 +65,8 @@ pub struct Introduction {
     pub version: String,
     /// Availability zone. Replicas of a shard are placed in different zones.
     pub zone: String,
-    /// Address at which clients reach the ports of the node.
-    pub host: IpAddr,
+    /// IP address or DNS name at which others reach the ports of the node.
+    pub host: Host,
     /// Ports that the control plane can use for shards.
     pub ports: Vec<RangeInclusive<u16>>,
     /// Memory that the control plane can assign to shards on this node.

@@ -8,13 +8,14 @@
 //!   heartbeats            Header ──▶  ALIVE or STOPPING, twice a second ──▶  ◀── MOVING, before a planned change
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-pub(crate) use tenure_preface::{Forwarded, ForwarderId, Header};
+pub(crate) use tenure_preface::{Forwarded, ForwarderId, Header, PeerKey};
+use tenure_types::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -47,25 +48,34 @@ pub(crate) async fn read_header(stream: &mut TcpStream) -> io::Result<Option<Hea
     Ok(parsed)
 }
 
-/// Data nodes, which may forward clients. Clones share their state.
+/// Data nodes, which may forward clients, with the key that this node shares with each. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Forwarders(Arc<RwLock<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    nodes: BTreeSet<IpAddr>,
+    peers: BTreeMap<NodeId, PeerKey>,
     host: Option<String>,
 }
 
 impl Forwarders {
     pub(crate) fn set(&self, layout: &GatewayLayout) {
-        let (nodes, host) = (layout.nodes.clone(), layout.host.clone());
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Known { nodes, host };
+        let (peers, host) = (layout.peers.clone(), layout.host.clone());
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Known { peers, host };
     }
 
-    pub(crate) fn has(&self, node: IpAddr) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).peers.is_empty()
+    }
+
+    pub(crate) fn key_of(&self, node: NodeId) -> Option<PeerKey> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        known.nodes.contains(&node)
+        known.peers.get(&node).copied()
+    }
+
+    /// Returns the sender of a header, if it has proven to be a data node.
+    pub(crate) fn sender_of(&self, header: &Header) -> Option<NodeId> {
+        header.is_signed_by(self.key_of(header.node)?).then_some(header.node)
     }
 
     /// Returns `host:port` as a client has it in its URL, from the address to which it connected and the name in its TLS handshake. `None`

@@ -16,13 +16,14 @@ mod heartbeat;
 mod hello;
 mod origin;
 mod pipes;
+mod resolver;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -38,14 +39,14 @@ pub(crate) use self::counters::{Counters, Refusal};
 
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
-use self::origin::Origin;
+pub(crate) use self::origin::Origin;
 use crate::budget::Pools;
 use crate::client::MOVE_TIMEOUT;
-use crate::forwarded::{Forwarded, ForwarderId};
+use crate::forwarded::Forwarded;
 use crate::layout::GatewayLayout;
 use crate::leases::Watchers;
 use crate::linger::LINGER_TIMEOUT;
-use crate::listener::{BACKLOG, pause_after, set_options};
+use crate::listener::{BACKLOG, canonical, pause_after, set_options};
 
 /// Timeout of the first bytes of a client.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -88,9 +89,9 @@ pub(crate) struct ClosedPorts {
 
 impl Gateway {
     /// Starts without any port. Connections run on this runtime.
-    pub(crate) fn new(runtime: Handle, host: IpAddr, id: ForwarderId, watchers: &Arc<Watchers>, pools: &Pools) -> Self {
+    pub(crate) fn new(runtime: Handle, origin: Origin, watchers: &Arc<Watchers>, pools: &Pools) -> Self {
         let forwarding = Forwarding {
-            origin: Arc::new(Origin::new(host, id)),
+            origin: Arc::new(origin),
             arriving: Arc::default(),
             destinations: Destinations::new(watchers, pools),
             lobby: pools.lobby.clone(),
@@ -128,7 +129,7 @@ impl Gateway {
             if known == Some(true) {
                 continue;
             }
-            let address = SocketAddr::new(self.forwarding.origin.host, port);
+            let address = SocketAddr::new(self.forwarding.origin.listen, port);
             let opened = self.open(address).map_err(|error| closed.push((address, error)));
             is_news |= opened.is_err() && known.is_none();
             ports.insert(port, opened.ok());
@@ -155,7 +156,7 @@ impl Gateway {
         socket.set_reuseport(true)?;
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG.into())?;
-        let accepting = Arc::clone(&self.forwarding).accept_all(listener, address);
+        let accepting = Arc::clone(&self.forwarding).accept_all(listener);
         Ok(OpenPort(self.runtime.spawn(accepting)))
     }
 
@@ -198,11 +199,11 @@ impl Drop for OpenPort {
 }
 
 impl Forwarding {
-    async fn accept_all(self: Arc<Self>, listener: TcpListener, to: SocketAddr) {
+    async fn accept_all(self: Arc<Self>, listener: TcpListener) {
         loop {
             // Takes less memory than `accept`.
             match poll_fn(|cx| listener.poll_accept(cx)).await {
-                Ok((socket, client)) => self.accepted(socket, Forwarded { client, to }),
+                Ok((socket, client)) => self.accepted(socket, canonical(client)),
                 // Boxed, so that the task of each port stays small.
                 Err(error) => Box::pin(pause_after(&error)).await,
             }
@@ -210,7 +211,11 @@ impl Forwarding {
         }
     }
 
-    fn accepted(self: &Arc<Self>, socket: TcpStream, addresses: Forwarded) {
+    fn accepted(self: &Arc<Self>, socket: TcpStream, client: SocketAddr) {
+        let Ok(to) = socket.local_addr().map(canonical) else {
+            return;
+        };
+        let addresses = Forwarded { client, to };
         let seat = self.lobby.enter(addresses.client.ip());
         tokio::spawn(Arc::clone(self).serve(socket, seat, addresses));
     }

@@ -1,13 +1,15 @@
 //! Layout of clusters: their shards, nodes, users and settings, as the control plane has assigned them.
 //! Plain data. A node calls [`ClusterLayout::check`] before it hosts a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tenure_plugin_abi::Module;
-use tenure_types::{ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
+use tenure_preface::PeerKey;
+use tenure_types::{
+    Address, ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User,
+};
 
 /// Clusters of a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,8 +29,8 @@ pub struct GatewayLayout {
     pub shared_port: Option<u16>,
     /// Stable addresses. Their ports, server names and streams are unique.
     pub routes: Vec<RouteLayout>,
-    /// IP addresses of the data nodes, which are believed when they name the client of a forwarded connection.
-    pub nodes: BTreeSet<IpAddr>,
+    /// Key that this node shares with each data node. Whoever has one is believed when it names the client of a forwarded connection.
+    pub peers: BTreeMap<NodeId, PeerKey>,
     /// Whether the node is drained: it opens no port, and sends away the clients that it forwards.
     pub is_closed: bool,
 }
@@ -146,12 +148,12 @@ pub struct SlotRange {
 }
 
 /// Replica of a shard on a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaLayout {
     /// Node id.
     pub node: NodeId,
-    /// Address on which the replica listens, and at which clients reach it.
-    pub address: SocketAddr,
+    /// Address at which others reach the replica.
+    pub address: Address,
 }
 
 /// Error in a layout.
@@ -328,9 +330,9 @@ impl ShardLayout {
     }
 
     /// Returns the address of the replica on a node.
-    pub fn address_on(&self, node: NodeId) -> Option<SocketAddr> {
+    pub fn address_on(&self, node: NodeId) -> Option<Address> {
         let replica = self.replicas.iter().find(|replica| replica.node == node)?;
-        Some(replica.address)
+        Some(replica.address.clone())
     }
 
     /// Returns the number of replicas that go before this node when the shard needs a new owner. The first choice goes first,
@@ -356,7 +358,7 @@ impl ShardLayout {
     }
 
     /// Returns the address of the primary.
-    pub fn primary_address(&self) -> Option<SocketAddr> {
+    pub fn primary_address(&self) -> Option<Address> {
         self.address_on(self.primary)
     }
 }
@@ -385,7 +387,7 @@ mod tests {
     fn the_first_choice_goes_first_then_the_others_in_order_and_the_last_owner_last() {
         let replica = |node| ReplicaLayout {
             node: NodeId::new(node),
-            address: SocketAddr::from(([127, 0, 0, 1], 1)),
+            address: "127.0.0.1:1".parse().unwrap(),
         };
         let shard = ShardLayout {
             primary: NodeId::new(2),

@@ -108,7 +108,7 @@ struct Arrival {
 #[derive(Default)]
 struct Running {
     connections: JoinSet<()>,
-    /// Connections from data nodes without TLS, which may begin with the address of a client.
+    /// Connections without TLS, which may begin with the address of a client.
     headers: JoinSet<Option<(TcpStream, Arrival)>>,
     handshakes: JoinSet<Option<(TlsStream<TcpStream>, Arrival)>>,
     heartbeats: Rc<Heartbeats>,
@@ -141,7 +141,7 @@ impl Listener {
                 Some(done) = running.handshakes.join_next() => self.arrived(done, &mut running),
                 Some(accepted) = async { Some(port.as_ref()?.accept().await) } => match accepted {
                     Ok((stream, address)) => {
-                        self.accepted(stream, address, &mut running);
+                        self.accepted(stream, canonical(address), &mut running);
                         self.lobby.pace().await;
                     }
                     // The node has closed the port. Its order to stop follows.
@@ -162,7 +162,7 @@ impl Listener {
         // Has no peer if it was reset while it waited in the kernel's queue.
         let connected = stream.peer_addr().and_then(|_| set_options(&stream));
         let local_address = match connected.and_then(|()| stream.local_addr()) {
-            Ok(local_address) => local_address,
+            Ok(local_address) => canonical(local_address),
             Err(error) => return debug!(%address, %error, "client disconnected before it was served"),
         };
         let seat = self.lobby.enter(address.ip());
@@ -183,7 +183,7 @@ impl Listener {
                     Some((stream, arrival))
                 });
             }
-            None if self.forwarders.has(address.ip()) => {
+            None if !self.forwarders.is_empty() => {
                 running.headers.spawn_local(async move {
                     let identified = async {
                         match timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await {
@@ -195,8 +195,7 @@ impl Listener {
                     Some((stream, arrival))
                 });
             }
-            // Waits for nothing, because clients may be idle. If this is a node all the same, the header ends the connection: it contains
-            // the request QUIT.
+            // Nobody forwards clients here. A header would end the connection: it contains the request QUIT.
             None => self.arrived(Ok(Some((stream, arrival))), running),
         }
     }
@@ -254,7 +253,7 @@ impl Listener {
         let Ok(Some(header)) = read_header(&mut stream).await else {
             return Some(stream);
         };
-        let node = Some(arrival.address.ip()).filter(|ip| self.forwarders.has(*ip));
+        let node = self.forwarders.sender_of(&header);
         let Some(forwarded) = header.forwarded else {
             if node.is_some() {
                 heartbeats.connect(header.forwarder, stream);
@@ -317,6 +316,11 @@ pub(crate) fn open(address: SocketAddr) -> io::Result<net::TcpListener> {
 pub(crate) fn close(listener: &net::TcpListener) {
     // Fails only if it is closed already.
     let _ = SockRef::from(listener).shutdown(net::Shutdown::Both);
+}
+
+/// Returns an address as its peer knows it. A socket that listens on `::` has IPv4 addresses in the form of IPv6.
+pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// Sets the options of a client's socket.

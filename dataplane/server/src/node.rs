@@ -38,7 +38,7 @@ use crate::clocks::Clocks;
 use crate::cluster_name::ClusterName;
 use crate::engines::Engines;
 use crate::forwarded::{ForwarderId, Forwarders};
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, Origin};
 use crate::leases::{observe_all, renew_all};
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, PluginReport};
@@ -75,8 +75,8 @@ pub struct DataNodeOptions {
     pub lease: LeaseLength,
     /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAIT. Default 2. Since 0.1.
     pub durable_copies: usize,
-    /// IP address at which clients reach the node. Ports of stable addresses are opened there. Default 127.0.0.1. Since 0.1.
-    pub host: IpAddr,
+    /// IP address on which all ports listen. May be a wildcard. Default 127.0.0.1.
+    pub listen: IpAddr,
     /// Availability zone of the node. Reported by INFO, for clients that read in their own zone. Default none. Since 0.1.
     pub zone: Arc<str>,
     /// Maximum number of connections of all tenants. Each needs a file descriptor. Default 10,000. Since 0.1.
@@ -107,7 +107,7 @@ impl DataNodeOptions {
             workers: NonZeroUsize::MIN,
             lease: LEASE,
             durable_copies: 2,
-            host: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            listen: IpAddr::V4(Ipv4Addr::LOCALHOST),
             zone: Arc::default(),
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
@@ -205,7 +205,8 @@ impl DataNode {
         for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));
         for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
         let (runtime, id) = (for_clients.runtime().clone(), ForwarderId(options.seed));
-        let gateway = Arc::new(Gateway::new(runtime, options.host, id, &shared.watchers, &shared.pools));
+        let origin = Origin::new(options.node, options.listen, id, shared.forwarders.clone());
+        let gateway = Arc::new(Gateway::new(runtime, origin, &shared.watchers, &shared.pools));
         let observing = Arc::clone(&gateway);
         for_clients.run(move || observing.observe());
         Ok(Self {
@@ -214,7 +215,7 @@ impl DataNode {
             workers,
             streams: watch::Sender::default(),
             plugins: watch::Sender::default(),
-            hosted: Mutex::new(Inventory::new(options.workers)),
+            hosted: Mutex::new(Inventory::new(options.workers, options.listen)),
             supervisor: for_leases.runtime().clone(),
             workers_alive: mpsc::channel(1),
             removal_timeout: REMOVAL_TIMEOUT,

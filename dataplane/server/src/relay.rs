@@ -16,7 +16,6 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,11 +23,12 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, BytesMut};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
+use rustls_pki_types::ServerName;
 use sha2::{Digest, Sha256};
 use socket2::{SockRef, TcpKeepalive};
 use tenure_engine::{Args, Message, MessageKind};
 use tenure_resp::{Parsed, ReplyWriter, RequestError, RequestParser, Version};
-use tenure_types::{ClusterSpec, StreamId};
+use tenure_types::{Address, ClusterSpec, StreamId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -122,7 +122,7 @@ async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
         let mut removed = std::mem::take(&mut links);
         for peer in peers(replica) {
             let handle = removed.remove(&peer).unwrap_or_else(|| {
-                let (link, handle) = abortable(peer.keep_link(replica, budget, &warned_at, untried.clone()));
+                let (link, handle) = abortable(peer.clone().keep_link(replica, budget, &warned_at, untried.clone()));
                 running.push(link);
                 handle
             });
@@ -144,21 +144,23 @@ fn peers(replica: &Replica) -> BTreeSet<Peer> {
     let mut peers = BTreeSet::new();
     for shard in &replica.cluster().shards {
         let (stream, all) = (shard.stream, shard.replicas.iter());
-        let others = all.filter(|other| (stream, other.node) != (replica.stream(), replica.config.node));
-        peers.extend(
-            others
-                .map(|other| other.address)
-                .map(|address| Peer { stream, address }),
-        );
+        // By address: another node may have had that of this one, and not have come back yet.
+        let own = shard
+            .address_on(replica.config.node)
+            .filter(|_| stream == replica.stream());
+        let others = all
+            .map(|other| other.address.clone())
+            .filter(|address| own.as_ref() != Some(address));
+        peers.extend(others.map(|address| Peer { stream, address }));
     }
     peers
 }
 
 /// Other replica of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Peer {
     stream: StreamId,
-    address: SocketAddr,
+    address: Address,
 }
 
 /// Reason why a link could not be opened, or has ended.
@@ -194,7 +196,7 @@ impl Peer {
         mut untried: Option<impl Sized>,
     ) -> Infallible {
         let (mut pause, mut broken) = (RETRY_AFTER_MIN, None);
-        let address = self.address;
+        let address = &self.address;
         loop {
             let opened = timeout(CONNECT_TIMEOUT, self.open(replica, budget)).await;
             drop(untried.take());
@@ -221,16 +223,20 @@ impl Peer {
         }
     }
 
-    async fn open(self, replica: &Replica, budget: &Rc<Budget>) -> Result<Link, LinkError> {
+    async fn open(&self, replica: &Replica, budget: &Rc<Budget>) -> Result<Link, LinkError> {
         let cluster = replica.cluster();
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
-        let socket = TcpStream::connect(self.address).await?;
+        let socket = TcpStream::connect(self.address.to_string()).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
         let mut socket: Box<dyn Socket> = match &cluster.tls {
             Some(shown) => {
                 let connector = TlsConnector::from(tls::peer_config(shown)?);
-                Box::new(connector.connect(self.address.ip().into(), socket).await?)
+                Box::new(
+                    connector
+                        .connect(ServerName::from(socket.peer_addr()?.ip()), socket)
+                        .await?,
+                )
             }
             None => Box::new(socket),
         };

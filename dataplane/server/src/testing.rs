@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use crate::budget::Pools;
 use crate::client::{Client, ClientIds};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Header};
+use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Header, PeerKey};
 use crate::layout::{ClusterLayout, GatewayLayout, ReplicaLayout, ShardLayout, SlotRange};
 use crate::leases::{Watcher, Watchers, observe_all};
 use crate::listener::{Listener, TlsSettings};
@@ -236,10 +236,15 @@ impl Served {
         self.log.create(create).await.unwrap();
     }
 
-    /// Believes what a data node at this address says about its clients.
-    pub(crate) fn trust(&self, node: std::net::IpAddr) {
+    /// Believes the sender of [`header`] what it says about its clients.
+    pub(crate) fn trust(&self) {
+        self.share(PEER_KEY);
+    }
+
+    /// Sets the key of that sender.
+    pub(crate) fn share(&self, key: PeerKey) {
         self.forwarders.set(&GatewayLayout {
-            nodes: [node].into(),
+            peers: [(NodeId::new(1), key)].into(),
             ..GatewayLayout::default()
         });
     }
@@ -455,6 +460,9 @@ pub(crate) fn eval(script: &str) -> Vec<u8> {
     format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len()).into_bytes()
 }
 
+/// Key of all data nodes in tests.
+pub(crate) const PEER_KEY: PeerKey = PeerKey([7; 32]);
+
 /// Returns the first bytes of a forwarding node: for a client, or for its heartbeats.
 pub(crate) fn header(stream: StreamId, forwarded: Option<Forwarded>) -> Vec<u8> {
     let forwarder = ForwarderId(1);
@@ -462,6 +470,9 @@ pub(crate) fn header(stream: StreamId, forwarded: Option<Forwarded>) -> Vec<u8> 
         forwarded,
         stream,
         forwarder,
+        node: NodeId::new(1),
+        proof: [0; 32],
     }
+    .signed(PEER_KEY)
     .encode()
 }

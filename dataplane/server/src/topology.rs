@@ -198,8 +198,8 @@ mod tests {
         let stream = layout().shards[0].stream;
         assert!(topology.learn(stream, Epoch::new(3), NodeId::new(2)));
         let mut next = layout();
-        let moved = "127.0.0.9:7009".parse().unwrap();
-        next.shards[0].replicas[1].address = moved;
+        let moved: tenure_types::Address = "127.0.0.9:7009".parse().unwrap();
+        next.shards[0].replicas[1].address = moved.clone();
         topology.set_layout(Arc::new(next.clone()));
         assert_eq!(primaries(&topology), [2, 3]);
         assert_eq!(topology.layout().shards[0].primary_address(), Some(moved));

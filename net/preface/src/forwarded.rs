@@ -1,26 +1,31 @@
 //! First bytes on a connection from a forwarding data node to a replica, in version 2 of the PROXY protocol
 //! (<https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>). They name the client, the sender and the shard: the sender may have old
-//! news, and the port may belong to another cluster by now. Leaves to the replica's listener the deadline, and whom to believe.
+//! news, and the port may belong to another cluster by now. The sender signs them with a key that only it and the receiver know. Leaves to
+//! the replica's listener the deadline, and the keys.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use tenure_types::StreamId;
+use ring::hmac;
+use tenure_types::{NodeId, StreamId};
 
 /// Start of every header.
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
 /// Version 2 with the command PROXY, TCP over IPv6, and the length of the rest. IPv4 addresses are mapped to IPv6, so that there is only one
 /// form.
-const PROXY: [u8; 4] = [0x21, 0x21, 0, 55];
+const PROXY: [u8; 4] = [0x21, 0x21, 0, 95];
 
 /// The same with the command LOCAL, for a connection without a client. Its addresses are zeros.
-const LOCAL: [u8; 4] = [0x20, 0x21, 0, 55];
+const LOCAL: [u8; 4] = [0x20, 0x21, 0, 95];
 
 /// Size of two addresses and two ports.
 const ADDRESSES_BYTES: usize = 36;
 
-/// Start of the last field: the first type for own purposes, and the length of the ids of stream and sender.
-const IDS: [u8; 3] = [0xe0, 0, 16];
+/// Start of the last field: the first type for own purposes, and the length of three ids and the proof.
+const IDS: [u8; 3] = [0xe0, 0, 56];
+
+/// Size of the proof.
+const PROOF_BYTES: usize = 32;
 
 /// Header of a connection from a forwarding node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +34,22 @@ pub struct Header {
     pub forwarded: Option<Forwarded>,
     /// Stream of the shard that the sender wants to reach.
     pub stream: StreamId,
-    /// Sender.
+    /// Process of the sender.
     pub forwarder: ForwarderId,
+    /// Node of the sender.
+    pub node: NodeId,
+    /// HMAC-SHA256 of all bytes before it. Zeros if the sender has no key for the receiver.
+    pub proof: [u8; PROOF_BYTES],
+}
+
+/// Key that two data nodes share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct PeerKey(pub [u8; 32]);
+
+impl std::fmt::Debug for PeerKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PeerKey")
+    }
 }
 
 /// Addresses of a forwarded client.
@@ -48,10 +67,28 @@ pub struct ForwarderId(pub u64);
 
 impl Header {
     /// Length of every header.
-    pub const BYTES: usize = SIGNATURE.len() + PROXY.len() + ADDRESSES_BYTES + IDS.len() + 16;
+    pub const BYTES: usize = SIGNATURE.len() + PROXY.len() + ADDRESSES_BYTES + IDS.len() + 24 + PROOF_BYTES;
+
+    /// Returns the header with the proof of this key.
+    #[must_use]
+    pub fn signed(mut self, key: PeerKey) -> Self {
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), &self.content());
+        self.proof.copy_from_slice(tag.as_ref());
+        self
+    }
+
+    /// Whether the sender has this key.
+    pub fn is_signed_by(&self, key: PeerKey) -> bool {
+        hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), &self.content(), &self.proof).is_ok()
+    }
 
     /// Returns the bytes of the header.
     pub fn encode(self) -> Vec<u8> {
+        [&self.content()[..], &self.proof].concat()
+    }
+
+    /// Returns the bytes before the proof.
+    fn content(&self) -> Vec<u8> {
         let (command, addresses) = match self.forwarded {
             Some(Forwarded { client, to }) => {
                 let ports = [client.port().to_be_bytes(), to.port().to_be_bytes()].concat();
@@ -59,8 +96,8 @@ impl Header {
             }
             None => (LOCAL, vec![0; ADDRESSES_BYTES]),
         };
-        let (stream, forwarder) = (self.stream.to_bits().to_be_bytes(), self.forwarder.0.to_be_bytes());
-        [SIGNATURE, &command, &addresses, &IDS, &stream, &forwarder].concat()
+        let ids = [self.stream.to_bits(), self.forwarder.0, self.node.get()].map(u64::to_be_bytes);
+        [SIGNATURE, &command, &addresses, &IDS, ids.as_flattened()].concat()
     }
 
     /// Returns the header in these bytes, or `None` if they are no header of ours.
@@ -85,6 +122,8 @@ impl Header {
             forwarded,
             stream: StreamId::from_bits(u64::from_be_bytes(*ids.first()?)),
             forwarder: ForwarderId(u64::from_be_bytes(*ids.get(1)?)),
+            node: NodeId::new(u64::from_be_bytes(*ids.get(2)?)),
+            proof: *bytes.last_chunk()?,
         })
     }
 }
@@ -103,23 +142,44 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_header_has_the_format_of_the_proxy_protocol() {
-        let mut header = Header {
+    fn header() -> Header {
+        Header {
             forwarded: Some(Forwarded {
                 client: "192.0.2.7:50000".parse().unwrap(),
                 to: "[2001:db8::1]:6379".parse().unwrap(),
             }),
             stream: StreamId::new(GroupId::new(2), 3),
             forwarder: ForwarderId(4),
-        };
-        let expected = b"\x0d\x0a\x0d\x0a\x00\x0d\x0a\x51\x55\x49\x54\x0a\x21\x21\x00\x37\
+            node: NodeId::new(5),
+            proof: [b'p'; 32],
+        }
+    }
+
+    #[test]
+    fn a_header_has_the_format_of_the_proxy_protocol() {
+        let mut header = header();
+        let expected = b"\x0d\x0a\x0d\x0a\x00\x0d\x0a\x51\x55\x49\x54\x0a\x21\x21\x00\x5f\
             \0\0\0\0\0\0\0\0\0\0\xff\xff\xc0\x00\x02\x07\x20\x01\x0d\xb8\0\0\0\0\0\0\0\0\0\0\0\x01\xc3\x50\x18\xeb\
-            \xe0\x00\x10\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04";
+            \xe0\x00\x38\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05pppppppppppppppppppppppppppppppp";
         assert_eq!(header.encode(), expected);
         assert_eq!(Header::parse(expected), Some(header));
         header.forwarded = None;
         assert_eq!(header.encode()[12], 0x20, "the command LOCAL");
         assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));
+    }
+
+    #[test]
+    fn the_proof_covers_every_byte_of_a_header() {
+        let key = PeerKey([1; 32]);
+        let signed = header().signed(key);
+        assert!(signed.is_signed_by(key) && !signed.is_signed_by(PeerKey([2; 32])));
+        for at in 0..Header::BYTES {
+            let mut bytes: [u8; Header::BYTES] = signed.encode().try_into().unwrap();
+            bytes[at] ^= 1;
+            assert!(
+                Header::parse(&bytes).is_none_or(|changed| !changed.is_signed_by(key)),
+                "byte {at}"
+            );
+        }
     }
 }

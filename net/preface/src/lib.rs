@@ -4,5 +4,5 @@
 mod forwarded;
 mod hello;
 
-pub use forwarded::{Forwarded, ForwarderId, Header};
+pub use forwarded::{Forwarded, ForwarderId, Header, PeerKey};
 pub use hello::{Hello, HelloParser, InvalidHello};

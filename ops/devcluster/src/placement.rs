@@ -68,7 +68,10 @@ impl Placement {
                 .context("the number of streams is too large")?;
             let replica = |node| {
                 let address = next_port(node).with_context(|| format!("{node} has no port left"))?;
-                Ok(ReplicaLayout { node, address })
+                Ok(ReplicaLayout {
+                    node,
+                    address: address.into(),
+                })
             };
             let replicas = self.nodes_of(shard).map(replica).collect::<Result<Vec<_>>>()?;
             Ok(ShardLayout {
@@ -128,7 +131,7 @@ mod tests {
             .iter()
             .map(|shard| {
                 let replicas = shard.replicas.iter();
-                let replicas: Vec<_> = replicas.map(|one| (one.node.get(), one.address.port())).collect();
+                let replicas: Vec<_> = replicas.map(|one| (one.node.get(), one.address.port)).collect();
                 (
                     shard.name.as_str(),
                     shard.stream.to_string(),

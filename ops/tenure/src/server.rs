@@ -9,6 +9,7 @@ mod data;
 pub(crate) mod log;
 mod log_client;
 mod logging;
+mod memory;
 mod metrics_port;
 mod open_files;
 mod ports;

@@ -1,7 +1,6 @@
 //! Choice of a node for one member: requirements exclude nodes, then preferences are compared one by one.
 //! Guarantees that the reason names the criteria that decided, with the number of nodes that each of them left.
 
-use core::net::{IpAddr, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tenure_types::NodeId;
@@ -59,7 +58,6 @@ struct Shard<'a> {
 /// Remaining capacity of a node.
 struct Candidate<'a> {
     id: NodeId,
-    host: IpAddr,
     zone: &'a str,
     /// Free ports, at most one for each shard of the request.
     ports_free: VecDeque<u16>,
@@ -154,7 +152,7 @@ impl<'a> Plan<'a> {
         self.shard.assigned.insert(candidate.id);
         let placed = Placed {
             node: candidate.id,
-            address: SocketAddr::new(candidate.host, port),
+            port,
             why: chosen.why,
         };
         Some((chosen.candidate, placed))
@@ -321,7 +319,6 @@ impl<'a> Candidate<'a> {
         let tenant_members = node.members.iter().filter(|member| member.tenant == request.tenant);
         Self {
             id: node.id,
-            host: node.host,
             zone: &node.zone,
             // A node has at most one member of each shard.
             ports_free: node.ports_free(request.shards).into(),

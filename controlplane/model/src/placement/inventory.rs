@@ -1,7 +1,6 @@
 //! Resources of nodes, and their allocation.
 //! Guarantees that the resources of a replica count as allocated until its row is deleted, even while it is being removed.
 
-use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::NodeId;
@@ -32,7 +31,6 @@ pub struct NodeMemory {
 pub(super) struct NodeResources {
     pub(super) id: NodeId,
     pub(super) zone: String,
-    pub(super) host: IpAddr,
     pub(super) ports: Vec<PortRange>,
     pub(super) memory_bytes: u64,
     pub(super) engine_version: u16,
@@ -75,7 +73,7 @@ impl Inventory {
             let Some(node) = nodes.get_mut(&replica.node) else {
                 continue;
             };
-            node.ports_taken.insert(replica.address.port());
+            node.ports_taken.insert(replica.port);
             let shard = world.shard(replica.shard);
             let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, world.cluster(shard.cluster)?))) else {
                 continue;
@@ -99,7 +97,7 @@ impl Inventory {
     pub fn reserve(&mut self, request: &PlacementRequest, placed: &Placed) {
         for node in self.nodes.iter_mut().filter(|node| node.id == placed.node) {
             node.promised_bytes += u128::from(request.memory_bytes);
-            node.ports_taken.insert(placed.address.port());
+            node.ports_taken.insert(placed.port);
             node.members.push(Member {
                 cluster: request.cluster,
                 tenant: request.tenant,
@@ -140,7 +138,6 @@ impl NodeResources {
         Self {
             id: node.id,
             zone: node.zone.clone(),
-            host: node.host,
             ports: node.ports.clone(),
             memory_bytes: node.memory_bytes,
             engine_version: node.engine_version,

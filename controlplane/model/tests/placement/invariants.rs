@@ -54,7 +54,7 @@ impl Setting {
 
     fn ports_taken(&self, node: NodeId) -> BTreeSet<u16> {
         let here = self.world.replicas.iter().filter(|replica| replica.node == node);
-        here.map(|replica| replica.address.port()).collect()
+        here.map(|replica| replica.port).collect()
     }
 
     /// Returns the number of members with this much memory that fit on a node.
@@ -94,7 +94,7 @@ fn settings() -> impl Strategy<Value = Setting> {
                 let is_taken = world
                     .replicas
                     .iter()
-                    .any(|replica| replica.node.get() == node && replica.address.port() == port);
+                    .any(|replica| replica.node.get() == node && replica.port == port);
                 if !is_taken && free.iter().all(|(other, ..)| *other != node) {
                     let state = if leaving {
                         ReplicaState::Leaving
@@ -141,9 +141,8 @@ fn assert_sound(setting: &Setting, request: &PlacementRequest, plan: &[Vec<Place
         for placed in shard {
             let node = setting.node(placed.node);
             assert!(setting.is_open(node), "{} is cordoned or dead", node.id);
-            assert_eq!(placed.address.ip(), node.host);
             assert!(!placed.why.is_empty());
-            on_node.entry(node.id).or_default().push(placed.address.port());
+            on_node.entry(node.id).or_default().push(placed.port);
         }
     }
     for (node, ports) in on_node {
@@ -255,7 +254,7 @@ proptest! {
         match replacement(&setting.inventory(), &request, stay, barred) {
             Ok(placed) => {
                 prop_assert!(able.contains(&placed.node));
-                prop_assert!(!setting.ports_taken(placed.node).contains(&placed.address.port()));
+                prop_assert!(!setting.ports_taken(placed.node).contains(&placed.port));
             }
             Err(no_capacity) => {
                 prop_assert_eq!(able, Vec::new());

@@ -168,12 +168,7 @@ fn ports_are_given_in_the_nodes_order_and_only_when_they_are_free() {
     put(&mut world, 1, 1, 1, &[(1, 8001, Wanted)]);
     let ports = |shards| {
         let plan = place(&inventory(&world), &request(shards, 0, 1));
-        plan.map(|plan| {
-            plan.concat()
-                .iter()
-                .map(|placed| placed.address.port())
-                .collect::<Vec<_>>()
-        })
+        plan.map(|plan| plan.concat().iter().map(|placed| placed.port).collect::<Vec<_>>())
     };
     assert_eq!(ports(4).unwrap(), [9001, 8000, 8002, 8003]);
     assert_eq!(
@@ -181,8 +176,6 @@ fn ports_are_given_in_the_nodes_order_and_only_when_they_are_free() {
         "shard 5 of 5 needs 1 node with 1 MiB of free memory and a free port; no node qualifies; of 1 node, 1 has no \
          free port"
     );
-    let plan = place(&inventory(&world), &request(1, 0, 1)).unwrap();
-    assert_eq!(plan[0][0].address.ip(), host(1));
 }
 
 #[test]
@@ -287,7 +280,7 @@ fn a_lost_member_is_replaced_in_a_zone_without_other_members() {
     let stay = [NodeId::new(1)];
     let barred = [NodeId::new(2)];
     let placed = replacement(&inventory(&world), &request, &stay, &barred).unwrap();
-    assert_eq!((placed.node.get(), placed.address.port()), (4, 7000));
+    assert_eq!((placed.node.get(), placed.port), (4, 7000));
     assert_eq!(
         placed.why,
         "zone c has no other replica of the shard; of 3 nodes in such zones, 2 have the fewest replicas of the \

@@ -1,7 +1,5 @@
 //! Helpers that build a world row by row.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-
 use tenure_control_model::{
     Beginning, Cluster, ClusterId, ClusterState, Inventory, Name, Node, NodePolicy, PlacementRequest, PortRange,
     Replica, ReplicaState, Revision, Shard, ShardId, TenantKey, World,
@@ -20,7 +18,7 @@ pub(crate) fn node(number: u64, zone: &str, memory_mib: u64, ports: u16) -> Node
     Node {
         id: NodeId::new(number),
         zone: zone.to_owned(),
-        host: host(number),
+        host: format!("data-{number}").parse().unwrap(),
         ports: if ports == 0 { Vec::new() } else { vec![range] },
         memory_bytes: memory_mib * MIB,
         policy: NodePolicy::Active,
@@ -33,10 +31,6 @@ pub(crate) fn node(number: u64, zone: &str, memory_mib: u64, ports: u16) -> Node
         seen_at: AT,
         revision: Revision::FIRST,
     }
-}
-
-pub(crate) fn host(number: u64) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(10, 0, 0, u8::try_from(number).unwrap()))
 }
 
 /// Creates a world with one node for each zone, each with 1000 MiB and 100 ports.
@@ -80,7 +74,7 @@ pub(crate) fn put(
         world.replicas.push(Replica {
             shard,
             node: NodeId::new(*node),
-            address: SocketAddr::new(host(*node), *port),
+            port: *port,
             state: *state,
             why: String::new(),
             since: AT,

@@ -1,11 +1,10 @@
 //! Issues the certificates of clusters: before the first start, when a name or an address is missing, and before they expire.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Revision, Tenant, Write};
-use tenure_types::BootTime;
+use tenure_types::{BootTime, Host};
 use tracing::error;
 
 use crate::authority::{Authority, is_current, names_all};
@@ -95,13 +94,15 @@ fn issue(
 /// Returns the hosts at which clients reach the cluster: those of its URLs, and the addresses of its replicas.
 fn hosts(view: &View, tenant: &Tenant, cluster: &Cluster) -> BTreeSet<String> {
     let replicas = view.members_of_cluster(cluster.id);
-    let addresses: BTreeSet<IpAddr> = replicas.map(|replica| replica.address.ip()).collect();
+    let addresses: BTreeSet<Host> = replicas
+        .filter_map(|replica| Some(view.address_of(replica)?.host))
+        .collect();
     let clients = &view.options.clients;
     let shared = clients.shared();
     let mut hosts: BTreeSet<_> = addresses.iter().map(ToString::to_string).collect();
     hosts.extend(clients.host(view));
     hosts.extend(shared.and_then(|shared| shared.server_name(tenant.name.as_str(), cluster)));
-    if addresses.iter().any(IpAddr::is_loopback) {
+    if addresses.iter().any(Host::is_loopback) {
         hosts.insert("localhost".to_owned());
     }
     hosts
@@ -175,7 +176,7 @@ mod tests {
             plan(&mut certificates, View::of(&world, &observed, &options)).is_empty(),
             "it has one"
         );
-        world.replicas[0].address.set_ip([10, 0, 0, 1].into());
+        world.nodes[0].host = "10.0.0.1".parse().unwrap();
         assert_eq!(plan(&mut certificates, View::of(&world, &observed, &options)).len(), 1);
     }
 }

@@ -1,18 +1,23 @@
 //! Stores the configured ports for clients and the addresses of the data nodes when they have changed. That begins a new generation, with
 //! which every node learns of it.
 
-use std::collections::BTreeSet;
-
-use tenure_control_model::{Change, Gateway, Write};
+use tenure_control_model::{Change, Gateway, GatewayNode, Node, Write};
 
 use crate::view::View;
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
-    let nodes: BTreeSet<_> = view.nodes.iter().map(|node| node.host).collect();
+    let node = |node: &Node| GatewayNode {
+        id: node.id,
+        host: node.host.clone(),
+        secret: view
+            .gateway
+            .node(node.id)
+            .map_or_else(rand::random, |known| known.secret),
+    };
     let gateway = Gateway {
         host: view.options.clients.host.clone(),
         shared_port: view.options.clients.shared_port,
-        nodes: nodes.into_iter().collect(),
+        nodes: view.nodes.iter().map(node).collect(),
         last_port: view.gateway.last_port,
     };
     if gateway == view.gateway {
@@ -43,7 +48,7 @@ mod tests {
             true
         };
         assert!(!learn(&mut world, &options));
-        world.nodes[1].host = [10, 0, 0, 2].into();
+        world.nodes[1].host = "data-2.test".parse().unwrap();
         assert!(learn(&mut world, &options));
         options.clients = Clients {
             host: Some("redis.example.com".to_owned()),

@@ -245,7 +245,7 @@ mod tests {
         world.nodes.push(Node {
             id: NodeId::new(4),
             zone: "zone-4".to_owned(),
-            host: [127, 0, 0, 2].into(),
+            host: "127.0.0.2".parse().unwrap(),
             ..third
         });
         world.replicas = vec![replica_of(1, 1), replica_of(1, 3), replica_of(2, 2)].into();

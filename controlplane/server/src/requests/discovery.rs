@@ -63,7 +63,7 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
         )
     });
     let data = world.nodes.iter().filter(is_needed).filter_map(|node| {
-        let host = as_host(node.host);
+        let host = host_of(&node.host.at(1).to_string()).to_owned();
         target("data", show::data_node(node.id), &node.zone, node.metrics, &host)
     });
     let snapshotters = world.snapshotters.iter();

@@ -5,6 +5,7 @@ use tenure_control_model::{Cluster, ClusterState, DeletedCluster};
 
 use super::conditions::conditions;
 use super::plugin::plugins_of;
+use super::shard::address;
 use super::snapshot::restorable;
 use super::{etag, time};
 use crate::view::View;
@@ -70,5 +71,5 @@ pub(crate) fn deleted_cluster(
 
 fn endpoints(view: &View, cluster: &Cluster) -> Vec<String> {
     let members = view.members_of_cluster(cluster.id);
-    members.map(|replica| replica.address.to_string()).collect()
+    members.map(|replica| address(view, replica)).collect()
 }

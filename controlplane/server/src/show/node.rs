@@ -3,7 +3,7 @@
 use tenure_admin as api;
 use tenure_control_model::{Lock, Node, NodePolicy, Replica};
 
-use super::shard::role;
+use super::shard::{address, role};
 use super::{data_node, time};
 use crate::view::View;
 
@@ -53,7 +53,7 @@ fn show_replica(view: &View, replica: &Replica) -> Option<api::NodeReplica> {
         tenant: view.tenant_name(cluster.tenant),
         cluster: cluster.name.to_string(),
         shard: shard.name.clone(),
-        address: replica.address.to_string(),
+        address: address(view, replica),
         role: role(view, shard, replica),
         why: replica.why.clone(),
     })

@@ -13,6 +13,11 @@ pub(crate) fn shards(view: &View, cluster: &Cluster) -> Vec<api::Shard> {
     shards.map(|shard| show(view, cluster, shard)).collect()
 }
 
+/// Returns the address of a replica. The schema guarantees that its node exists.
+pub(super) fn address(view: &View, replica: &Replica) -> String {
+    view.address_of(replica).map(String::from).unwrap_or_default()
+}
+
 /// Returns the current role of a replica.
 pub(super) fn role(view: &View, shard: &Shard, replica: &Replica) -> api::ReplicaRole {
     if !view.is_alive(replica.node) {
@@ -67,7 +72,7 @@ fn show_replica(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica
     api::Replica {
         node: data_node(replica.node),
         zone: view.zone_of(replica.node).unwrap_or_default().to_owned(),
-        address: replica.address.to_string(),
+        address: address(view, replica),
         role: role(view, shard, replica),
         lsn,
         lag_records: tail.saturating_sub(lsn),

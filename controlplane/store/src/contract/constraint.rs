@@ -144,7 +144,7 @@ pub async fn names_numbers_streams_and_ports_are_unique(under_test: &mut impl Un
     };
     let fresh = shard(&elsewhere, 9);
     let same_port = Replica {
-        address: replica(&shard_1, 1).address,
+        port: replica(&shard_1, 1).port,
         ..replica(&fresh, 1)
     };
     let refused = [

@@ -73,7 +73,7 @@ pub async fn every_row_is_read_back_as_it_was_written(under_test: &mut impl Unde
     shard_2.beginning = Beginning::Restoring(Origin::RdbFile("imports/ü.rdb".to_owned()));
     shard_2.preferred = far.id;
     replica_1.state = ReplicaState::Leaving;
-    replica_1.address = "[::1]:65535".parse().unwrap();
+    replica_1.port = u16::MAX;
     (far.host, far.policy) = ("2001:db8::1".parse().unwrap(), NodePolicy::Cordoned);
     far.ports = Vec::new();
     let first = Expect::Revision(tenure_control_model::Revision::FIRST);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, AuditId, AuditRow, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState,
     Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, FinalSnapshot, Gateway,
-    Loading, Lock, Lowered, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError, OperationId,
-    OperationState, Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered, Removal,
-    Replica, ReplicaSeen, ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange, Snapshot,
-    SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
+    GatewayNode, Loading, Lock, Lowered, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError,
+    OperationId, OperationState, Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered,
+    Removal, Replica, ReplicaSeen, ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange,
+    Snapshot, SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
 };
 use tenure_types::{
     ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User, WallTime,
@@ -103,7 +103,11 @@ pub(super) fn gateway() -> Gateway {
     Gateway {
         host: Some("redis.example.com".to_owned()),
         shared_port: Some(u16::MAX),
-        nodes: vec![IpAddr::V4(Ipv4Addr::LOCALHOST), "2001:db8::1".parse().unwrap()],
+        nodes: Vec::from([(1, "data-1.test"), (2, "2001:db8::1")].map(|(id, host)| GatewayNode {
+            id: NodeId::new(id),
+            host: host.parse().unwrap(),
+            secret: [7; 32],
+        })),
         last_port: 29_999,
     }
 }
@@ -112,7 +116,7 @@ pub(super) fn node(number: u64) -> Node {
     Node {
         id: NodeId::new(number),
         zone: "zone-a".to_owned(),
-        host: IpAddr::V4(Ipv4Addr::LOCALHOST),
+        host: "data.test".parse().unwrap(),
         ports: vec![
             PortRange {
                 first: 7000,
@@ -166,7 +170,7 @@ pub(super) fn replica(shard: &Shard, node: u64) -> Replica {
     Replica {
         shard: shard.id,
         node: NodeId::new(node),
-        address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port),
+        port,
         state: ReplicaState::Wanted,
         why: "zone a has no other replica of the shard".to_owned(),
         since: at(9),

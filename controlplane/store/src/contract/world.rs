@@ -103,7 +103,7 @@ pub async fn the_world_is_sorted(under_test: &mut impl UnderTest) {
             for node in [u64::MAX, 2, 1] {
                 let mut replica = replica(&shard, node);
                 let port = 7000 + u16::try_from(number * 10).unwrap() + u16::try_from(index).unwrap();
-                replica.address.set_port(port);
+                replica.port = port;
                 change = change.with(Write::PutReplica(replica, Expect::Absent));
             }
         }

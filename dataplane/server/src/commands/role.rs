@@ -23,13 +23,13 @@ fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         call.reply.array(others.len());
         for other in others {
             call.reply.array(3);
-            call.reply.bulk(other.ip().to_string().as_bytes());
-            call.reply.bulk(other.port().to_string().as_bytes());
+            call.reply.bulk(other.host.to_string().as_bytes());
+            call.reply.bulk(other.port.to_string().as_bytes());
             call.reply.bulk(b"0");
         }
     } else {
         let (ip, port) = match view.own_primary() {
-            Some(address) => (address.ip().to_string(), i64::from(address.port())),
+            Some(address) => (address.host.to_string(), i64::from(address.port)),
             None => (String::new(), 0),
         };
         call.reply.array(5);

@@ -3,9 +3,9 @@
 //! a reason that never contains a secret. Leaves to the node the checks of slots, certificates and ports.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
+use tenure_preface::PeerKey;
 use tenure_types::{Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1::{self as wire, Desired};
 
@@ -44,7 +44,7 @@ enum Invalid {
     Users { at: usize },
     #[error("the module of plugin {plugin} has no valid SHA-256 hash: it has {bytes} bytes")]
     Sha256 { plugin: String, bytes: usize },
-    #[error("shard {shard}: {address:?} is not an address of the form ip:port")]
+    #[error("shard {shard}: {address:?} is not an address of the form host:port")]
     Address { shard: String, address: String },
     #[error("the server name {name:?} is not in lower case")]
     ServerName { name: String },
@@ -105,11 +105,12 @@ fn gateway(wire: &wire::Gateway, refused: &mut Vec<Refused>) -> GatewayLayout {
             }
         }
     }
+    let peer = |peer: &wire::Peer| Some((NodeId::new(peer.node), PeerKey(peer.key[..].try_into().ok()?)));
     GatewayLayout {
         host: Some(wire.host.clone()).filter(|host| !host.is_empty()),
         shared_port,
         routes,
-        nodes: wire.nodes.iter().filter_map(|node| node.parse().ok()).collect(),
+        peers: wire.peers.iter().filter_map(peer).collect(),
         is_closed: wire.is_closed,
     }
 }
@@ -260,18 +261,13 @@ fn replicas(shard: &str, wire: &[wire::Replica]) -> Result<Vec<ReplicaLayout>, I
             shard: shard.to_owned(),
             address: replica.address.clone(),
         };
-        let address: Option<SocketAddr> = replica.address.parse().ok();
         Ok(ReplicaLayout {
             node: node("a replica's node", replica.node)?,
-            address: address.filter(|address| address.port() > 0).ok_or_else(invalid)?,
+            address: replica.address.parse().map_err(|_| invalid())?,
         })
     });
     let replicas: Vec<ReplicaLayout> = replicas.collect::<Result<_, Invalid>>()?;
     check_unique("replicas of one shard on", replicas.iter().map(|replica| replica.node))?;
-    check_unique(
-        "replicas of one shard at",
-        replicas.iter().map(|replica| replica.address),
-    )?;
     Ok(replicas)
 }
 
@@ -381,7 +377,7 @@ mod tests {
         assert_eq!(refused, []);
         let replica = |node, port| ReplicaLayout {
             node: NodeId::new(node),
-            address: SocketAddr::from(([127, 0, 0, 1], port)),
+            address: format!("127.0.0.1:{port}").parse().unwrap(),
         };
         let expected = ClusterLayout {
             name: "c".to_owned(),
@@ -424,7 +420,7 @@ mod tests {
     #[test]
     fn an_invalid_cluster_is_refused_with_a_reason_and_without_effect_on_others() {
         type Change = fn(&mut wire::Cluster);
-        let cases: [(Change, &str); 18] = [
+        let cases: [(Change, &str); 17] = [
             (|c| c.name.clear(), "the name of the cluster is empty"),
             (
                 |c| c.name = "a\nb".to_owned(),
@@ -476,10 +472,6 @@ mod tests {
             (
                 |c| c.shards[0].replicas[0].node = 2,
                 "there are two replicas of one shard on node-2",
-            ),
-            (
-                |c| c.shards[0].replicas[0].address = "127.0.0.1:7502".to_owned(),
-                "there are two replicas of one shard at 127.0.0.1:7502",
             ),
             (
                 |c| c.shards[0].replicas[0].address = "localhost:0".to_owned(),
@@ -549,13 +541,16 @@ mod tests {
                     host: String::new(),
                     shared_port: 7600,
                     routes: vec![route(1), bad, route(3)],
-                    nodes: vec!["10.0.0.1".to_owned(), "fd00::1".to_owned()],
+                    peers: Vec::from([(1, 32), (2, 32), (3, 31)].map(|(node, bytes)| wire::Peer {
+                        node,
+                        key: vec![7; bytes].into(),
+                    })),
                     is_closed: false,
                 }),
             });
             let gateway = &converted.layout.gateway;
             assert_eq!(gateway.ports().collect::<Vec<_>>(), [7600, 7601, 7603], "{reason}");
-            assert_eq!((converted.layout.clusters.len(), gateway.nodes.len()), (1, 2));
+            assert_eq!((converted.layout.clusters.len(), gateway.peers.len()), (1, 2));
             let [refused] = &converted.refused[..] else {
                 panic!("{reason}: {:?}", converted.refused);
             };

@@ -3,7 +3,7 @@
 
 mod plugins;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use futures::stream;
@@ -65,7 +65,7 @@ fn control(folder: &Path) -> Control {
         process: NonZeroU64::new(77).unwrap(),
         version: "0.1.0".to_owned(),
         zone: "a".to_owned(),
-        host: IpAddr::V4(Ipv4Addr::LOCALHOST),
+        host: Host::Ip(Ipv4Addr::LOCALHOST.into()),
         ports: vec![7501..=7516, 7520..=7520],
         memory_bytes: 1 << 30,
         metrics: Some("0.0.0.0:7431".parse().unwrap()),

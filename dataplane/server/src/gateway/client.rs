@@ -4,7 +4,6 @@
 //! primary: it is forwarded to another one before it gets an answer.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,7 +71,7 @@ impl Arrived {
         Ok(Connected {
             pipes: Pipes::new(self.socket, primary),
             node: replica.node,
-            heartbeat: heartbeats.join(origin, *stream, replica.address),
+            heartbeat: heartbeats.join(origin, *stream, replica),
             destination: self.destination,
             _files: files,
         })
@@ -97,7 +96,7 @@ impl Arrived {
             }
             let attempt = async {
                 for replica in known.candidates(may_guess) {
-                    if let Ok(primary) = self.open(replica.address, origin).await {
+                    if let Ok(primary) = self.open(&replica, origin).await {
                         if turn.is_some() {
                             self.destination.reached.notify_waiters();
                         }
@@ -108,14 +107,14 @@ impl Arrived {
                 turn = None;
                 self.destination.doubt();
                 tokio::select! {
-                                    biased;
-                                    () = self.destination.reached.notified() => {}
-                                    mine = self.destination.retrying.lock() => {
-                                        turn = Some(mine);
-                                        let is_early = known.is_observed() && began.elapsed() < EARLY_FOR;
-                sleep(if is_early { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
-                                    }
-                                }
+                    biased;
+                    () = self.destination.reached.notified() => {}
+                    mine = self.destination.retrying.lock() => {
+                        turn = Some(mine);
+                        let is_early = known.is_observed() && began.elapsed() < EARLY_FOR;
+                        sleep(if is_early { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
+                    }
+                }
                 None
             };
             tokio::select! {
@@ -130,11 +129,11 @@ impl Arrived {
     }
 
     /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica isn't the primary.
-    async fn open(&self, address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
+    async fn open(&self, replica: &ReplicaLayout, origin: &Origin) -> io::Result<TcpStream> {
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
         let Hello { bytes, is_tls, .. } = &self.hello;
         let (early, late) = bytes.split_at(if *is_tls { bytes.len() } else { 0 });
-        let connecting = origin.connect(address, self.destination.stream, Some(self.addresses), early);
+        let connecting = origin.connect(replica, self.destination.stream, Some(self.addresses), early);
         let mut replica = connecting.await?;
         // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
         SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tenure_types::StreamId;
@@ -15,11 +14,12 @@ use tokio::time::{Instant, sleep};
 use super::origin::Origin;
 use crate::client::MOVE_TIMEOUT;
 use crate::forwarded::{ALIVE, HEARTBEAT_INTERVAL, STOPPING};
+use crate::layout::ReplicaLayout;
 use crate::linger::LINGER_TIMEOUT;
 
 /// Heartbeats to the replicas of one shard.
 #[derive(Debug, Default)]
-pub(super) struct Heartbeats(Arc<Mutex<BTreeMap<SocketAddr, Arc<Heartbeat>>>>);
+pub(super) struct Heartbeats(Arc<Mutex<BTreeMap<ReplicaLayout, Arc<Heartbeat>>>>);
 
 /// Heartbeats to one replica. They are sent as long as a client holds this.
 #[derive(Debug, Default)]
@@ -30,9 +30,10 @@ pub(super) struct Heartbeat {
 
 impl Heartbeats {
     /// Notes a new client at a replica.
-    pub(super) fn join(&self, origin: &Arc<Origin>, stream: StreamId, replica: SocketAddr) -> Arc<Heartbeat> {
+    pub(super) fn join(&self, origin: &Arc<Origin>, stream: StreamId, replica: ReplicaLayout) -> Arc<Heartbeat> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let start = || {
+        let start = |replica: &ReplicaLayout| {
+            let replica = replica.clone();
             let heartbeat = Arc::<Heartbeat>::default();
             let (all, origin, sender) = (Arc::clone(&self.0), Arc::clone(origin), Arc::clone(&heartbeat));
             tokio::spawn(async move {
@@ -48,12 +49,12 @@ impl Heartbeats {
                 };
                 tokio::select! {
                     () = unused => {}
-                    never = sender.keep_sending(&origin, stream, replica) => match never {},
+                    never = sender.keep_sending(&origin, stream, &replica) => match never {},
                 }
             });
             heartbeat
         };
-        Arc::clone(all.entry(replica).or_insert_with(start))
+        Arc::clone(all.entry(replica).or_insert_with_key(start))
     }
 }
 
@@ -64,7 +65,7 @@ impl Heartbeat {
         until.filter(|until| Instant::now() < *until)
     }
 
-    async fn keep_sending(&self, origin: &Origin, stream: StreamId, replica: SocketAddr) -> Infallible {
+    async fn keep_sending(&self, origin: &Origin, stream: StreamId, replica: &ReplicaLayout) -> Infallible {
         loop {
             // The replica closes the connection whenever it has no client of this node for a moment.
             let Err(_) = self.send(origin, stream, replica).await;
@@ -72,7 +73,7 @@ impl Heartbeat {
         }
     }
 
-    async fn send(&self, origin: &Origin, stream: StreamId, replica: SocketAddr) -> io::Result<Infallible> {
+    async fn send(&self, origin: &Origin, stream: StreamId, replica: &ReplicaLayout) -> io::Result<Infallible> {
         let mut socket = origin.connect(replica, stream, None, &[]).await?;
         loop {
             let is_stopping = origin.is_stopping();

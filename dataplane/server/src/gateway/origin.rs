@@ -1,16 +1,18 @@
 //! This node as the origin of connections to replicas.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use tenure_types::StreamId;
+use tenure_types::{Host, NodeId, StreamId};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::forwarded::{Forwarded, ForwarderId, Header};
+use super::resolver::Resolver;
+use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Header};
+use crate::layout::ReplicaLayout;
 use crate::listener::set_options;
 
 /// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
@@ -19,33 +21,49 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Identity and state of this node, as replicas see them.
 #[derive(Debug)]
-pub(super) struct Origin {
-    pub(super) host: IpAddr,
+pub(crate) struct Origin {
+    node: NodeId,
+    /// Address on which all ports of the node listen.
+    pub(super) listen: IpAddr,
     id: ForwarderId,
+    peers: Forwarders,
+    resolver: Resolver,
     is_stopping: watch::Sender<bool>,
 }
 
 impl Origin {
-    pub(super) fn new(host: IpAddr, id: ForwarderId) -> Self {
-        let is_stopping = watch::Sender::new(false);
-        Self { host, id, is_stopping }
+    pub(crate) fn new(node: NodeId, listen: IpAddr, id: ForwarderId, peers: Forwarders) -> Self {
+        Self {
+            node,
+            listen,
+            id,
+            peers,
+            resolver: Resolver::default(),
+            is_stopping: watch::Sender::new(false),
+        }
     }
 
     /// Connects with the replica of a stream, and sends it a header and these bytes.
     pub(super) async fn connect(
         &self,
-        replica: SocketAddr,
+        replica: &ReplicaLayout,
         stream: StreamId,
         forwarded: Option<Forwarded>,
         first: &[u8],
     ) -> io::Result<TcpStream> {
-        let mut socket = timeout(CONNECT_TIMEOUT, connect(replica, self.host)).await??;
+        // The announced address of this node may be out of date, or work only from outside.
+        let own = (replica.node == self.node).then(|| Host::Ip(local(self.listen)).at(replica.address.port));
+        let connecting = self.resolver.connect(own.as_ref().unwrap_or(&replica.address));
+        let mut socket = timeout(CONNECT_TIMEOUT, connecting).await??;
         set_options(&socket)?;
         let header = Header {
             forwarded,
             stream,
             forwarder: self.id,
+            node: self.node,
+            proof: [0; 32],
         };
+        let header = self.peers.key_of(replica.node).map_or(header, |key| header.signed(key));
         // In one piece, see `read_header`.
         socket.write_all(&[&header.encode(), first].concat()).await?;
         Ok(socket)
@@ -67,32 +85,11 @@ impl Origin {
     }
 }
 
-/// Connects from the address by which other nodes know this one.
-async fn connect(address: SocketAddr, host: IpAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    // An IPv4 address can't be reached from an IPv6 address, or the reverse.
-    if stream.local_addr()?.ip() == host || address.is_ipv4() != host.is_ipv4() {
-        return Ok(stream);
-    }
-    // The machine has several addresses. Binding always would limit the node to one connection for each of its ports.
-    let socket = match host {
-        IpAddr::V4(_) => TcpSocket::new_v4()?,
-        IpAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.bind(SocketAddr::new(host, 0))?;
-    socket.connect(address).await
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_node_with_an_ipv6_address_reaches_one_with_an_ipv4_address() {
-        let replica = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let connected = connect(replica.local_addr().unwrap(), "2001:db8::1".parse().unwrap()).await;
-        assert!(connected.is_ok(), "{connected:?}");
+/// Returns the address at which this machine reaches a port that listens on `listen`.
+fn local(listen: IpAddr) -> IpAddr {
+    match listen {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        IpAddr::V4(_) | IpAddr::V6(_) => listen,
     }
 }

@@ -1,7 +1,7 @@
 //! Clients that never get to a primary, and primaries that vanish. The clock of the runtime is paused: it advances when everything waits.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use rustls::crypto::ring;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 
 use super::pipes::STALLED_MAX;
 use super::*;
-use crate::forwarded::{ACCEPTED, ALIVE, MOVING, STOPPING, read_header};
+use crate::forwarded::{ACCEPTED, ALIVE, ForwarderId, Forwarders, MOVING, STOPPING, read_header};
 use crate::layout::{ReplicaLayout, RouteLayout};
 use crate::leases::observe_all;
 use crate::testing::{Peer, until};
@@ -32,7 +32,12 @@ impl World {
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let gateway = Gateway::new(Handle::current(), host, ForwarderId(1), &watchers, &Pools::for_tests());
+        let gateway = Gateway::new(
+            Handle::current(),
+            Origin::new(NodeId::new(9), host, ForwarderId(1), Forwarders::default()),
+            &watchers,
+            &Pools::for_tests(),
+        );
         tokio::spawn(gateway.observe());
         tokio::spawn(observe_all(Arc::new(log.clone()), watchers, Duration::from_millis(100)));
         let mut replicas = Vec::new();
@@ -42,7 +47,7 @@ impl World {
         let port = std::net::TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
         let replica = |(socket, node): (&TcpListener, u64)| ReplicaLayout {
             node: NodeId::new(node),
-            address: socket.local_addr().unwrap(),
+            address: socket.local_addr().unwrap().into(),
         };
         let route = RouteLayout {
             tenant: TenantId::new(1),
@@ -240,7 +245,7 @@ async fn an_idle_stable_address_is_not_watched_and_an_idle_connection_is_small()
     let _primary = world.accept(1, b"PING").await;
     assert_eq!(world.gateway.forwarding.destinations.watched(), [STREAM]);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let port = Arc::clone(&world.gateway.forwarding).accept_all(listener, world.address);
+    let port = Arc::clone(&world.gateway.forwarding).accept_all(listener);
     let bytes = [future_bytes(client::Connected::forward), size_of_val(&port)];
     assert!(bytes[0] < 1024 && bytes[1] < 384, "{bytes:?}");
 }

@@ -5,9 +5,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 
+use tenure_types::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ pub(super) struct Heartbeats(RefCell<BTreeMap<ForwarderId, Weak<Forwarder>>>);
 #[derive(Debug)]
 pub(super) struct Forwarder {
     id: ForwarderId,
-    address: IpAddr,
+    node: NodeId,
     /// Number of intervals since its last heartbeat or new client.
     missed: Cell<u32>,
     is_stopping: Cell<bool>,
@@ -39,7 +39,7 @@ pub(super) struct Forwarder {
 
 impl Heartbeats {
     /// Notes a new client of a node, and watches the node unless that is done already.
-    pub(super) fn watch(&self, replica: &Rc<Replica>, id: ForwarderId, address: IpAddr) -> Rc<Forwarder> {
+    pub(super) fn watch(&self, replica: &Rc<Replica>, id: ForwarderId, node: NodeId) -> Rc<Forwarder> {
         if let Some(known) = self.find(id) {
             known.missed.set(0);
             return known;
@@ -47,7 +47,7 @@ impl Heartbeats {
         let (connections, received) = mpsc::channel(1);
         let forwarder = Rc::new(Forwarder {
             id,
-            address,
+            node,
             missed: Cell::new(0),
             is_stopping: Cell::new(false),
             connections,
@@ -95,7 +95,7 @@ impl Forwarder {
             .filter(|client| client.must_end() < Some(End::ForwarderSilent));
         let clients = open.map(|client| client.end(End::ForwarderSilent)).count() as u64;
         if clients > 0 {
-            warn!(?replica, node = %self.address, clients, "closing the clients behind a silent data node");
+            warn!(?replica, node = %self.node, clients, "closing the clients behind a silent data node");
             replica
                 .tallies
                 .clients_behind_silent_nodes

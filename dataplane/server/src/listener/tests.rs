@@ -15,7 +15,7 @@ use tokio_rustls::client::TlsStream;
 use super::{HANDSHAKE_TIMEOUT, open};
 use crate::budget::Pools;
 use crate::client::{End, LOGIN_BYTES_MAX, LOGIN_TIMEOUT};
-use crate::forwarded::{ACCEPTED, Forwarded};
+use crate::forwarded::{ACCEPTED, Forwarded, PeerKey};
 use crate::layout::{ClusterLayout, ServerCertificate, limit};
 use crate::testing::{Peer, Served, cluster, header, request, serve, serve_peer, serve_with, until};
 use crate::tls::server_config;
@@ -175,7 +175,7 @@ async fn unfinished_handshakes_yield_to_a_client_at_the_same_address() {
 #[tokio::test(flavor = "local")]
 async fn a_flood_never_displaces_another_address_that_comes_through_the_same_node() {
     let served = serve(with_password(1)).await;
-    served.trust(served.address.ip());
+    served.trust();
     let arrive = async |client: &str| {
         let (client, to) = (client.parse().unwrap(), served.address);
         let header = header(served.replica.stream(), Some(Forwarded { client, to }));
@@ -303,7 +303,7 @@ fn forwarded_to(shard: u32, first: &[u8]) -> (Forwarded, Vec<u8>) {
 #[tokio::test(flavor = "local")]
 async fn a_data_node_names_the_client_whose_connection_it_forwards() {
     let served = serve(cluster()).await;
-    served.trust(served.address.ip());
+    served.trust();
     let (forwarded, first) = forwarded_to(1, &request("PING"));
     let mut peer = served.connect().await;
     peer.send(first).await;
@@ -321,7 +321,7 @@ async fn a_data_node_names_the_client_whose_connection_it_forwards() {
 #[tokio::test(flavor = "local")]
 async fn a_client_that_is_forwarded_for_another_shard_is_not_served() {
     let served = serve(cluster()).await;
-    served.trust(served.address.ip());
+    served.trust();
     let mut peer = served.connect().await;
     peer.send(forwarded_to(2, &request("PING")).1).await;
     peer.expect_end().await;
@@ -330,11 +330,12 @@ async fn a_client_that_is_forwarded_for_another_shard_is_not_served() {
 #[tokio::test(flavor = "local")]
 async fn nobody_else_can_pretend_to_be_another_client() {
     let served = serve(cluster()).await;
-    served.trust("192.0.2.1".parse().unwrap());
+    served.share(PeerKey([8; 32]));
     let mut peer = served.connect().await;
     peer.send(forwarded_to(1, &request("PING")).1).await;
-    let answer = peer.rest().await;
-    assert!(!answer.ends_with(b"+PONG\r\n"), "{}", answer.escape_ascii());
+    peer.expect([ACCEPTED]).await;
+    peer.expect("+PONG\r\n").await;
+    assert_eq!(served.newest_client().address, peer.0.local_addr().unwrap());
 }
 
 /// A new node may forward clients before all others have heard of it.
@@ -350,7 +351,7 @@ async fn a_client_with_tls_is_served_even_if_the_node_that_forwards_it_is_unknow
         handshake(peer, &connector).await.ask("PING", "+PONG\r\n").await;
         let (client, expected) = (served.newest_client(), if is_known { forwarded.client } else { node });
         assert_eq!((client.address, client.is_forwarded()), (expected, true));
-        served.trust(served.address.ip());
+        served.trust();
     }
 }
 

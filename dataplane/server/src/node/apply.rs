@@ -225,7 +225,7 @@ impl DataNode {
             },
         );
         self.publish(inventory);
-        info!(cluster = %identity.cluster.name, %stream, address = %identity.address, ?worker, "hosting a shard");
+        info!(cluster = %identity.cluster.name, %stream, port = identity.port, ?worker, "hosting a shard");
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Weak};
 
@@ -23,6 +23,8 @@ use crate::{listener, tls};
 pub(super) struct Inventory {
     /// Maximum number of workers for each tenant.
     workers_max: usize,
+    /// Address on which all ports listen.
+    listen: IpAddr,
     /// Order channel of each worker with replicas. A worker ends when it is removed here, and its removals are complete.
     pub(super) workers: BTreeMap<WorkerId, mpsc::Sender<Order>>,
     /// All workers that may still run.
@@ -55,14 +57,15 @@ pub(super) struct HostedReplica {
 pub(super) struct Identity {
     pub(super) cluster: ClusterName,
     pub(super) shard: String,
-    pub(super) address: SocketAddr,
+    pub(super) port: u16,
     /// Hash seed of its image.
     seed: u64,
 }
 
 impl Inventory {
-    pub(super) fn new(workers_max: NonZeroUsize) -> Self {
+    pub(super) fn new(workers_max: NonZeroUsize, listen: IpAddr) -> Self {
         Self {
+            listen,
             workers_max: workers_max.get(),
             workers: BTreeMap::new(),
             handles: BTreeMap::new(),
@@ -86,10 +89,11 @@ impl Inventory {
                 stream: shard.stream,
             });
         }
-        let listener = listener::open(identity.address).map_err(|source| HostError::Port {
+        let address = SocketAddr::new(self.listen, identity.port);
+        let listener = listener::open(address).map_err(|source| HostError::Port {
             cluster: cluster.layout.name.clone(),
             shard: shard.name.clone(),
-            address: identity.address,
+            address,
             source,
         })?;
         Ok(NewReplica {
@@ -188,7 +192,7 @@ impl Identity {
         Some(Self {
             cluster: ClusterName::of(cluster),
             shard: shard.name.clone(),
-            address: shard.address_on(node)?,
+            port: shard.address_on(node)?.port,
             seed: cluster.seed,
         })
     }

@@ -143,7 +143,7 @@ fn named(name: &str, stream: u32) -> ClusterLayout {
         ..cluster()
     };
     cluster.shards[0].stream = StreamId::new(GroupId::new(1), stream);
-    cluster.shards[0].replicas[0].address = free_address();
+    cluster.shards[0].replicas[0].address = free_address().into();
     cluster
 }
 
@@ -156,7 +156,7 @@ fn free_address() -> SocketAddr {
 }
 
 fn address(cluster: &ClusterLayout) -> SocketAddr {
-    cluster.shards[0].replicas[0].address
+    cluster.shards[0].replicas[0].address.socket().unwrap()
 }
 
 async fn connect(address: SocketAddr) -> Peer<TcpStream> {
@@ -398,7 +398,7 @@ async fn a_replica_with_another_address_replaces_the_old_one() {
     let mut peer = connect(address(&before)).await;
     peer.ask("SET k v", "+OK\r\n").await;
     let mut after = before.clone();
-    after.shards[0].replicas[0].address = free_address();
+    after.shards[0].replicas[0].address = free_address().into();
     assert_eq!(apply(&node, vec![after.clone()]).await, []);
     peer.expect_end().await;
     ready(&node).await;
@@ -406,7 +406,7 @@ async fn a_replica_with_another_address_replaces_the_old_one() {
     assert_eq!(world.ownership(&after).await.epoch, Epoch::new(2));
     // The port can be used by another replica at once.
     let mut next = named("next", 2);
-    next.shards[0].replicas[0].address = address(&after);
+    next.shards[0].replicas[0].address = address(&after).into();
     assert_eq!(apply(&node, vec![next.clone()]).await, []);
     ready(&node).await;
     connect(address(&next)).await.ask("GET k", "$-1\r\n").await;
@@ -417,7 +417,7 @@ async fn a_replica_with_another_address_replaces_the_old_one() {
 async fn a_new_layout_takes_effect_for_existing_connections() {
     let world = World::new();
     let mut layout = two_shards();
-    layout.shards[0].replicas[0].address = free_address();
+    layout.shards[0].replicas[0].address = free_address().into();
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
@@ -444,7 +444,7 @@ async fn a_new_layout_takes_effect_for_existing_connections() {
 async fn a_layout_that_moves_slots_between_shards_is_refused() {
     let world = World::new();
     let mut layout = two_shards();
-    layout.shards[0].replicas[0].address = free_address();
+    layout.shards[0].replicas[0].address = free_address().into();
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
@@ -526,7 +526,7 @@ fn shared() -> ClusterLayout {
     let mut layout = named("shared", 1);
     layout.shards[0].replicas.push(ReplicaLayout {
         node: OTHER,
-        address: free_address(),
+        address: free_address().into(),
     });
     layout
 }
@@ -538,7 +538,7 @@ async fn a_layout_can_hand_a_shard_over_to_another_node() {
     let nodes = world.start_all([NODE, OTHER], std::slice::from_ref(&layout)).await;
     ready(&nodes[0]).await;
     ready(&nodes[1]).await;
-    let mut peer = connect(layout.shards[0].replicas[0].address).await;
+    let mut peer = connect(layout.shards[0].replicas[0].address.socket().unwrap()).await;
     peer.ask("SET k v", "+OK\r\n").await;
     reported(&nodes[1], |report| report[0].lsn.is_some()).await;
     layout.shards[0].primary = OTHER;
@@ -549,7 +549,7 @@ async fn a_layout_can_hand_a_shard_over_to_another_node() {
     }
     let report = reported(&nodes[1], |report| report[0].standing == Standing::Primary).await;
     assert_eq!(report[0].epoch, Epoch::new(2));
-    connect(layout.shards[0].replicas[1].address)
+    connect(layout.shards[0].replicas[1].address.socket().unwrap())
         .await
         .ask("GET k", "$1\r\nw\r\n")
         .await;
@@ -562,7 +562,7 @@ async fn a_layout_can_hand_a_shard_over_to_another_node() {
         (1, 1),
         "its client is still connected"
     );
-    let to = layout.shards[0].replicas[1].address;
+    let to = layout.shards[0].replicas[1].address.clone();
     let moved = format!("-MOVED 7629 {to}\r\n");
     peer.ask("SET k x", &moved).await;
     for node in nodes {
@@ -640,7 +640,7 @@ async fn a_replica_that_waits_for_a_slow_removal_is_refused_and_hosted_later() {
     connect(address(&before)).await.ask("SET k v", "+OK\r\n").await;
     let mut peer = connect(address(&other)).await;
     let mut after = before.clone();
-    after.shards[0].replicas[0].address = free_address();
+    after.shards[0].replicas[0].address = free_address().into();
     let clusters = vec![after.clone(), other];
     log.close();
     for _ in 0..2 {
@@ -690,7 +690,7 @@ async fn two_replicas_can_exchange_their_ports_even_if_one_removal_is_slow() {
     node.removal_timeout = Duration::from_millis(200);
     let is_primary = |replica: &ReplicaReport| replica.standing == Standing::Primary;
     reported(&node, |report| report.iter().any(is_primary)).await;
-    let ports = (address(&first), address(&second));
+    let ports = (address(&first).into(), address(&second).into());
     (
         second.shards[0].replicas[0].address,
         first.shards[0].replicas[0].address,
@@ -714,7 +714,7 @@ async fn a_new_replica_waits_for_the_removal_of_another_one_of_the_same_stream()
     let (mut node, log) = with_a_gate(&world, vec![before.clone()]).await;
     node.removal_timeout = SOON;
     let mut after = before.clone();
-    after.shards[0].replicas[0].address = free_address();
+    after.shards[0].replicas[0].address = free_address().into();
     log.close();
     {
         let clusters = vec![after.clone()];

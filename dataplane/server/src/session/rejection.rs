@@ -2,10 +2,10 @@
 //! Where Redis or Valkey has such an error, the text is the same. An error is always one line, whatever the client sent.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
 
 use tenure_engine::{Args, CommandError, Slot};
 use tenure_scripts::ScriptError;
+use tenure_types::Address;
 
 use super::SessionError;
 use crate::command_name::CommandName;
@@ -46,11 +46,11 @@ pub(crate) enum Rejection {
     TransactionTooLarge { bytes_max: usize },
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
-    #[error("MOVED {} {}:{}", slot.get(), address.ip(), address.port())]
-    Moved { slot: Slot, address: SocketAddr },
+    #[error("MOVED {} {}:{}", slot.get(), address.host, address.port)]
+    Moved { slot: Slot, address: Address },
     /// MOVED as Valkey sends it without cluster mode.
-    #[error("REDIRECT {}:{}", address.ip(), address.port())]
-    Redirect { address: SocketAddr },
+    #[error("REDIRECT {}:{}", address.host, address.port)]
+    Redirect { address: Address },
     #[error("CLUSTERDOWN Hash slot not served")]
     SlotNotServed,
     /// EXEC itself was rejected.

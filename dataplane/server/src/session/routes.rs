@@ -136,10 +136,12 @@ impl Dispatch<'_, '_> {
             self.turn.can_run(Flags::WRITE)?;
             return Err(Rejection::SlotNotServed);
         }
-        if let Err(Rejection::Moved { address, .. }) = checked
+        if let Err(Rejection::Moved { address, .. }) = &checked
             && self.client.info.borrow().follows_redirects
         {
-            return Err(Rejection::Redirect { address });
+            return Err(Rejection::Redirect {
+                address: address.clone(),
+            });
         }
         checked
     }

@@ -7,7 +7,7 @@ use bytes::BufMut;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tenure_preface::{Forwarded, ForwarderId, Header, Hello, HelloParser};
-use tenure_types::StreamId;
+use tenure_types::{NodeId, StreamId};
 
 use crate::{Target, pieces};
 
@@ -58,6 +58,8 @@ fn seeds() -> Vec<Vec<u8>> {
         to: "[2001:db8::1]:6379".parse().unwrap(),
     };
     let header = |forwarded| Header {
+        node: NodeId::new(1),
+        proof: [0; 32],
         forwarded,
         stream: StreamId::from_bits(1),
         forwarder: ForwarderId(1),

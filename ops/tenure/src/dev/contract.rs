@@ -3,12 +3,12 @@
 //! never change their meaning. `primaries` knows the primary of each shard.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::Serialize;
 use tenure_devcluster::{Authority, Fleet, PRIVATE, replace};
 use tenure_server::{ClusterLayout, ReplicaLayout, ShardLayout};
+use tenure_types::Address;
 use tenure_types::{ClusterMode, NodeId};
 
 use super::folder::Folder;
@@ -99,7 +99,7 @@ struct ClusterJson {
     tenant: &'static str,
     mode: ClusterMode,
     url: String,
-    endpoints: Vec<SocketAddr>,
+    endpoints: Vec<Address>,
     user: &'static str,
     password: String,
     tls: bool,
@@ -118,7 +118,7 @@ struct ShardJson {
 #[derive(Serialize)]
 struct ReplicaJson {
     node: String,
-    addr: SocketAddr,
+    addr: Address,
 }
 
 fn processes(platform: &Platform) -> anyhow::Result<Vec<ProcessJson>> {
@@ -168,7 +168,7 @@ fn client_ports(clusters: &[ClusterLayout], node: NodeId) -> BTreeMap<String, u1
     for cluster in clusters {
         for shard in &cluster.shards {
             if let Some(address) = shard.address_on(node) {
-                ports.insert(format!("{}/{}", cluster.name, shard.name), address.port());
+                ports.insert(format!("{}/{}", cluster.name, shard.name), address.port);
             }
         }
     }
@@ -184,7 +184,7 @@ impl ClusterJson {
             tenant: DEMO,
             mode: cluster.spec.mode(),
             url: with_password(&platform.url, &saved.password),
-            endpoints: replicas.map(|replica| replica.address).collect(),
+            endpoints: replicas.map(|replica| replica.address.clone()).collect(),
             user: "default",
             password: saved.password.clone(),
             tls,
@@ -213,7 +213,7 @@ impl ReplicaJson {
     fn new(replica: &ReplicaLayout) -> Self {
         Self {
             node: format!("data-{}", replica.node.get()),
-            addr: replica.address,
+            addr: replica.address.clone(),
         }
     }
 }

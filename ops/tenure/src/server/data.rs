@@ -35,7 +35,7 @@ use crate::parent::DieWithParent;
 use crate::ready_line;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
-use crate::server::{logging, open_files};
+use crate::server::{logging, memory, open_files};
 use crate::stop_signals::StopSignals;
 
 /// Lease of the fast profile. A dead primary is detected in less than two seconds, and machines must never stall for as
@@ -87,6 +87,7 @@ async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure>
     let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
     let zone: Arc<str> = Arc::from(plane.zone.as_str());
     let offered_bytes = usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX);
+    let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
     let log = log_factory(config, Arc::clone(&zone))?;
     let defaults = DataNodeOptions::new(node, rand::random());
     let options = DataNodeOptions {
@@ -95,10 +96,10 @@ async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure>
         durable_copies: config.log.len() / 2 + 1,
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
-        clients_memory_bytes_max: memory_bytes() / 8,
+        clients_memory_bytes_max: usable_bytes / 8,
         // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
-        tenants_memory_bytes_max: offered_bytes.min(memory_bytes() / 16 * 13) + memory_bytes() / 8,
-        host: plane.host,
+        tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
+        listen: plane.listen,
         zone,
         reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
         engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
@@ -170,13 +171,6 @@ fn log_factory(config: &Config, zone: Arc<str>) -> Result<LogFactory, Failure> {
         let log: Arc<dyn Log> = Arc::new(client(runtime, leases)?);
         Ok(log)
     }))
-}
-
-/// Returns the size of this machine's memory.
-fn memory_bytes() -> usize {
-    let machine = rustix::system::sysinfo();
-    let bytes = machine.totalram.saturating_mul(u64::from(machine.mem_unit));
-    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 fn lease(profile: Profile) -> LeaseLength {

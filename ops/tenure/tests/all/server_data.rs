@@ -70,8 +70,11 @@ async fn a_node_is_not_ready_before_the_log_is_available() {
     nodes.launch(NODE).unwrap();
     until_started(&nodes).await;
     // Its port is open already.
-    let address = nodes.cluster("demo").unwrap().shards[0].primary_address().unwrap();
-    while TcpStream::connect(address).await.is_err() {
+    let address = nodes.cluster("demo").unwrap().shards[0]
+        .primary_address()
+        .unwrap()
+        .to_string();
+    while TcpStream::connect(&address).await.is_err() {
         sleep(POLL_INTERVAL).await;
     }
     assert_eq!(nodes.process(NODE).unwrap().state(), State::Starting);

@@ -3,7 +3,6 @@
 //! if the nodes have given it up, and the log has none of its streams.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -12,7 +11,7 @@ use tenure_control_model::{
     Operation, Recovery, Removal, Replica, ReplicaState, Revision, Shard, ShardId, SlotRange, Tenant, TenantKey, Write,
 };
 use tenure_control_store::{Store, StoreError};
-use tenure_types::{Epoch, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{Address, Epoch, NodeId, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::States;
@@ -171,11 +170,11 @@ impl<'a> Adoption<'a> {
     }
 
     /// Returns the row of a node that has not connected. It completes the row when it does.
-    fn lost_node(&self, id: NodeId, address: SocketAddr) -> Node {
+    fn lost_node(&self, id: NodeId, address: Address) -> Node {
         Node {
             id,
             zone: "unknown".to_owned(),
-            host: address.ip(),
+            host: address.host,
             ports: Vec::new(),
             memory_bytes: 0,
             policy: NodePolicy::Active,
@@ -196,11 +195,11 @@ impl<'a> Adoption<'a> {
         }
     }
 
-    /// Plans one change for each cluster that differs, after one that frees all addresses: two shards may have swapped theirs.
+    /// Plans one change for each cluster that differs, after one that frees all ports: two shards may have swapped theirs.
     pub(super) async fn clusters(&mut self, store: &dyn Store) -> Result<Vec<Change>, StoreError> {
         let (view, mut changes) = (self.view, Vec::new());
         let mut freed = BTreeMap::new();
-        let mut holders = BTreeMap::from_iter(view.replicas.iter().map(|row| ((row.node, row.address), Some(row))));
+        let mut holders = BTreeMap::from_iter(view.replicas.iter().map(|row| ((row.node, row.port), Some(row))));
         for (stored, port) in self.clusters.clone() {
             let first = stored
                 .shards
@@ -320,12 +319,12 @@ impl<'a> Adoption<'a> {
         })
     }
 
-    /// Plans a shard with its replicas. `holders` has the row that holds each address, or `None` once a newer state has claimed it.
+    /// Plans a shard with its replicas. `holders` has the row that holds each port, or `None` once a newer state has claimed it.
     fn shard(
         &self,
         cluster: ClusterId,
         stored: &wire::Shard,
-        holders: &mut BTreeMap<(NodeId, SocketAddr), Option<&'a Replica>>,
+        holders: &mut BTreeMap<(NodeId, u16), Option<&'a Replica>>,
     ) -> Vec<Write> {
         let (view, stream) = (self.view, StreamId::from_bits(stored.stream));
         let known = view.shard_of(stream);
@@ -357,22 +356,22 @@ impl<'a> Adoption<'a> {
         writes.extend(view.removal_of(stream).map(|_| Write::DeleteRemoval(stream)));
         let delete = |row: &Replica| Write::DeleteReplica(row.shard, row.node, row.revision);
         let mut wanted = BTreeMap::new();
-        for (node, address) in replicas_of(stored) {
-            match holders.insert((node, address), None) {
+        for (node, Address { port, .. }) in replicas_of(stored) {
+            match holders.insert((node, port), None) {
                 Some(None) => continue,
                 Some(Some(other)) if other.shard != shard => writes.push(delete(other)),
                 Some(Some(_)) | None => {}
             }
-            wanted.insert(node, address);
+            wanted.insert(node, port);
         }
         let mut rows = BTreeMap::from_iter(view.replicas_of(shard).map(|row| (row.node, row)));
-        for (node, address) in wanted.clone() {
+        for (node, port) in wanted.clone() {
             let mut known = rows.remove(&node);
-            writes.extend(known.take_if(|known| known.address != address).map(delete));
+            writes.extend(known.take_if(|known| known.port != port).map(delete));
             let row = Replica {
                 shard,
                 node,
-                address,
+                port,
                 state: ReplicaState::Wanted,
                 replaces: known
                     .and_then(|known| known.replaces)
@@ -476,7 +475,7 @@ fn superseded(view: &View, operation: &Operation, why: &str) -> Write {
     Write::operation(Progress::failed("superseded", why).of(operation, view.now))
 }
 
-fn replicas_of(shard: &wire::Shard) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+fn replicas_of(shard: &wire::Shard) -> impl Iterator<Item = (NodeId, Address)> {
     let replica = |replica: &wire::Replica| Some((NodeId::new(replica.node), replica.address.parse().ok()?));
     shard.replicas.iter().filter_map(replica)
 }

@@ -347,7 +347,7 @@ async fn concurrent_changes_are_planned_around_and_no_port_is_used_twice() {
     let created = platform.post(CLUSTERS, &body).await;
     assert_eq!(created.status, 202, "{}", created.text);
     let replicas = platform.world().await.replicas;
-    let addresses: BTreeSet<_> = replicas.iter().map(|replica| (replica.node, replica.address)).collect();
+    let addresses: BTreeSet<_> = replicas.iter().map(|replica| (replica.node, replica.port)).collect();
     assert_eq!(addresses.len(), 6);
 }
 
@@ -363,7 +363,7 @@ async fn many_concurrent_requests_all_succeed() {
         assert_eq!(reply.status, 202, "{}", reply.text);
     }
     let replicas = platform.world().await.replicas;
-    let addresses: BTreeSet<_> = replicas.iter().map(|replica| (replica.node, replica.address)).collect();
+    let addresses: BTreeSet<_> = replicas.iter().map(|replica| (replica.node, replica.port)).collect();
     assert_eq!((addresses.len(), replicas.len()), (40, 40));
 }
 

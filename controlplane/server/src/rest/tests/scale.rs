@@ -41,7 +41,7 @@ impl Settled {
             ]);
             for mut replica in world.replicas.clone() {
                 replica.shard = shard.id;
-                replica.address.set_port(10_000 + number);
+                replica.port = 10_000 + number;
                 writes.push(Write::PutReplica(replica, Expect::Absent));
             }
         }

@@ -68,7 +68,7 @@ fn find<'v>(view: &'v View, id: &[u8]) -> Result<Member<'v>, SessionError> {
 
 fn line(view: &View, member: &Member<'_>) -> String {
     let id = view.id(member.shard, member.node);
-    let (ip, port) = (member.address.ip(), member.address.port());
+    let (ip, port) = (&member.address.host, member.address.port);
     let bus = port.checked_add(10_000).unwrap_or(0);
     let own = if member.is_own { "myself," } else { "" };
     let (role, primary) = if member.is_primary {
@@ -111,7 +111,7 @@ mod tests {
             last: 16383,
         });
         cluster.shards[1].slots.remove(0);
-        cluster.shards[1].replicas[1].address.set_port(60_000);
+        cluster.shards[1].replicas[1].address.port = 60_000;
         let mut server = Server::of(cluster);
         let view = View::of(&server.replica);
         let id: Vec<_> = view

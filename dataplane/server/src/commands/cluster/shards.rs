@@ -32,7 +32,7 @@ fn shards(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
-    let ip = member.address.ip().to_string();
+    let ip = member.address.host.to_string();
     // A Redis server that only accepts TLS doesn't report `port` either.
     let port = match view.cluster().tls {
         Some(_) => "tls-port",
@@ -54,7 +54,7 @@ fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
     reply.bulk(b"id");
     reply.bulk(view.id(member.shard, member.node).as_bytes());
     reply.bulk(port.as_bytes());
-    reply.integer(i64::from(member.address.port()));
+    reply.integer(i64::from(member.address.port));
     reply.bulk(b"ip");
     reply.bulk(ip.as_bytes());
     reply.bulk(b"endpoint");
@@ -79,7 +79,7 @@ mod tests {
             .all_members()
             .iter()
             .map(|member| {
-                let (ip, number) = (member.address.ip(), member.address.port());
+                let (ip, number) = (&member.address.host, member.address.port);
                 let id = view.id(member.shard, member.node);
                 let role = if member.is_primary { "master" } else { "replica" };
                 format!(

@@ -26,8 +26,8 @@ fn slots(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         call.reply.integer(i64::from(range.last));
         for member in members {
             call.reply.array(4);
-            call.reply.bulk(member.address.ip().to_string().as_bytes());
-            call.reply.integer(i64::from(member.address.port()));
+            call.reply.bulk(member.address.host.to_string().as_bytes());
+            call.reply.integer(i64::from(member.address.port));
             call.reply.bulk(view.id(shard, member.node).as_bytes());
             // Metadata of the node, such as host names: none.
             call.reply.map(0);
@@ -47,9 +47,9 @@ mod tests {
         let mut server = Server::new();
         let view = View::of(&server.replica);
         let node = |at: usize| {
-            let member = view.all_members()[at];
+            let member = view.all_members().swap_remove(at);
             let id = view.id(member.shard, member.node);
-            let (ip, port) = (member.address.ip(), member.address.port());
+            let (ip, port) = (&member.address.host, member.address.port);
             format!("[\"{ip}\" (integer) {port} \"{id}\" []]")
         };
         let expected = format!(

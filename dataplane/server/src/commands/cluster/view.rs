@@ -3,13 +3,12 @@
 //! A node's ID is a hash of names that never change, so all nodes agree on it and it survives restarts. It has 40
 //! hexadecimal digits, as clients expect. A machine that hosts two shards appears as two nodes with different ports.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 use tenure_ownership::Standing;
-use tenure_types::{Epoch, NodeId};
+use tenure_types::{Address, Epoch, NodeId};
 
 use crate::engines::Engines;
 use crate::layout::{ClusterLayout, ShardLayout, SlotRange};
@@ -27,11 +26,11 @@ pub(crate) struct View {
 }
 
 /// Node of a cluster. Hosts one shard.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Member<'v> {
     pub(crate) shard: &'v ShardLayout,
     pub(crate) node: NodeId,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: Address,
     pub(crate) is_primary: bool,
     /// Whether this is the node that answers the request.
     pub(crate) is_own: bool,
@@ -62,7 +61,7 @@ impl View {
             Member {
                 shard,
                 node: replica.node,
-                address: replica.address,
+                address: replica.address.clone(),
                 is_primary,
                 is_own: replica.node == self.node && shard.name == self.shard,
                 is_silent: !is_primary && replica.node != self.node && self.engines.is_silent(replica.node),
@@ -129,22 +128,22 @@ impl View {
     }
 
     /// Returns the address at which clients reach this node.
-    pub(crate) fn own_address(&self) -> Option<SocketAddr> {
+    pub(crate) fn own_address(&self) -> Option<Address> {
         self.own_shard()?.address_on(self.node)
     }
 
     /// Returns the address of the primary of this node's shard.
-    pub(crate) fn own_primary(&self) -> Option<SocketAddr> {
+    pub(crate) fn own_primary(&self) -> Option<Address> {
         self.own_shard()?.primary_address()
     }
 
     /// Returns the addresses of the other replicas of this node's shard, without silent ones.
-    pub(crate) fn own_replicas(&self) -> Vec<SocketAddr> {
+    pub(crate) fn own_replicas(&self) -> Vec<Address> {
         let members = self.own_shard().map(|shard| self.members(shard)).unwrap_or_default();
         let others = members
             .iter()
             .filter(|member| !member.is_primary && !member.is_own && !member.is_silent);
-        others.map(|member| member.address).collect()
+        others.map(|member| member.address.clone()).collect()
     }
 
     /// Whether this node is the primary of its shard. If it is neither primary nor replica now, the layout decides.

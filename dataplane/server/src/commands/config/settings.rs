@@ -155,7 +155,7 @@ const MILLIS_MAX: i64 = 86_400_000;
 pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&'static str, String)> {
     let view = View::of(replica);
     let spec = &view.cluster().spec;
-    let port = view.own_address().map_or(0, |address| address.port());
+    let port = view.own_address().map_or(0, |address| address.port);
     let (plain, tls) = match view.cluster().tls {
         Some(_) => (0, port),
         None => (port, 0),

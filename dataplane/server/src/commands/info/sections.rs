@@ -163,7 +163,7 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "os", "Linux");
     line(text, "arch_bits", usize::BITS);
     line(text, "run_id", view.own_id());
-    line(text, "tcp_port", view.own_address().map_or(0, |address| address.port()));
+    line(text, "tcp_port", view.own_address().map_or(0, |address| address.port));
     line(
         text,
         "server_time_usec",
@@ -326,8 +326,8 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let followers = if is_primary { view.own_replicas() } else { Vec::new() };
     line(text, "role", if is_primary { "master" } else { "slave" });
     if let Some(primary) = view.own_primary().filter(|_| !is_primary) {
-        line(text, "master_host", primary.ip());
-        line(text, "master_port", primary.port());
+        line(text, "master_host", &primary.host);
+        line(text, "master_port", primary.port);
         let follows = standing == Standing::Replica;
         line(text, "master_link_status", if follows { "up" } else { "down" });
         line(text, "master_last_io_seconds_ago", if follows { 0 } else { -1 });
@@ -339,7 +339,7 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
     }
     line(text, "connected_slaves", followers.len());
     for (at, address) in followers.iter().enumerate() {
-        let (ip, port) = (address.ip(), address.port());
+        let (ip, port) = (&address.host, address.port);
         let follower = format!("ip={ip},port={port},state=online,offset=0,lag=0");
         line(text, &format!("slave{at}"), follower);
     }

@@ -18,7 +18,7 @@ const TO_URL: &str = ":5\r\n$14\r\n192.0.2.1:7600\r\n";
 
 /// Connects like a forwarding node: for a client, or for heartbeats.
 async fn open(served: &Served, has_client: bool) -> Peer<TcpStream> {
-    served.trust(served.address.ip());
+    served.trust();
     let forwarded = Forwarded {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "192.0.2.1:7600".parse().unwrap(),

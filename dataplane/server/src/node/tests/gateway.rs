@@ -1,7 +1,5 @@
 //! Clients at stable addresses, with several nodes on the same host.
 
-use std::net::IpAddr;
-
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::*;
@@ -23,7 +21,9 @@ fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
         host: None,
         shared_port: Some(free_address().port()),
         routes: clusters.iter().map(route).collect(),
-        nodes: [IpAddr::V4(Ipv4Addr::LOCALHOST)].into(),
+        peers: (1..=3)
+            .map(|node| (NodeId::new(node), crate::testing::PEER_KEY))
+            .collect(),
         is_closed: false,
     };
     let port = gateway.routes[0].port.unwrap();
@@ -33,7 +33,7 @@ fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
 /// Returns the configuration of a node that only receives forwarded clients.
 fn without_routes(gateway: &GatewayLayout) -> GatewayLayout {
     GatewayLayout {
-        nodes: gateway.nodes.clone(),
+        peers: gateway.peers.clone(),
         ..GatewayLayout::default()
     }
 }

@@ -17,7 +17,7 @@ fn sharded() -> ClusterLayout {
 
 fn addresses(layout: &ClusterLayout) -> Vec<SocketAddr> {
     let replicas = layout.shards.iter().flat_map(|shard| &shard.replicas);
-    replicas.map(|replica| replica.address).collect()
+    replicas.map(|replica| replica.address.socket().unwrap()).collect()
 }
 
 async fn start_both(world: &World, layout: &ClusterLayout) -> [DataNode; 2] {
@@ -158,7 +158,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
     subscriber.subscribe("subscribe", "news").await;
     for moves in [false, false, true] {
         if moves {
-            layout.shards[0].replicas[1].address = free_address();
+            layout.shards[0].replicas[1].address = free_address().into();
             apply(&node, vec![layout.clone()]).await;
         }
         let other = world.start(OTHER, vec![layout.clone()]).await;

@@ -85,7 +85,7 @@ async fn a_cluster_on_a_stuck_thread_can_be_deleted_and_its_port_be_given_to_ano
     assert_eq!(apply(&node, Vec::new()).await, []);
     assert_eq!(node.report(), []);
     let mut blue = named("blue", 2);
-    (blue.tenant, blue.shards[0].replicas[0].address) = (TenantId::new(2), address(&red));
+    (blue.tenant, blue.shards[0].replicas[0].address) = (TenantId::new(2), address(&red).into());
     let clusters = vec![named("red-again", 3), blue.clone()];
     let refused = apply(&node, clusters.clone()).await;
     assert!(

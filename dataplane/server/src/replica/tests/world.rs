@@ -585,7 +585,7 @@ impl World {
 pub(super) fn cluster() -> ClusterLayout {
     let replica = |node: NodeId, port| ReplicaLayout {
         node,
-        address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+        address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
     };
     ClusterLayout {
         name: "test".to_owned(),

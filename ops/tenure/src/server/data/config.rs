@@ -32,9 +32,10 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   [control]
   addresses = ["127.0.0.1:7401"]      # all control planes
   zone = "default"                    # replicas of one shard are placed in different zones
-  host = "127.0.0.1"                  # IP address at which clients reach this node
+  host = "127.0.0.1"                  # IP address or DNS name at which others reach this node
+  # listen = "0.0.0.0"                # default: host if that is an IP address, otherwise 0.0.0.0
   ports = ["7501-7516", "7520"]       # ports for shards
-  # memory_bytes = 1073741824         # for all shards together; default: three quarters of the machine's memory
+  # memory_bytes = 1073741824         # for all shards together; default: three quarters of the machine or cgroup
 
   [log]                               # number and address of each log node
   1 = "127.0.0.1:7411"

@@ -2,7 +2,7 @@
 //! An invalid value is refused with the reason. `control_channels` opens the connections, and `tenure_server::Control`
 //! exchanges the messages.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -15,12 +15,13 @@ use tenure_log_node::ZONE_BYTES_MAX;
 use tenure_log_node::transport::Credentials;
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
-use tenure_types::NodeId;
+use tenure_types::{Host, NodeId};
 use tonic::transport::Channel;
 
 use crate::failure::{Failure, OrHint};
 use crate::server::control_channels;
 use crate::server::data::fault_handler;
+use crate::server::memory;
 use crate::server::ports::PortsText;
 use crate::server::private_folder::close_to_others;
 
@@ -39,11 +40,16 @@ struct ControlText {
     /// is led in the zone where most of its primaries are. Default `default`. Since 0.1.
     #[serde(default = "default_zone")]
     zone: String,
-    /// IP address on which the node listens, and at which clients reach it. No default, because clients are redirected to it. Since 0.1.
-    host: Option<IpAddr>,
+    /// IP address or DNS name at which other nodes and clients in cluster mode reach this node. It may be another one at each start. No
+    /// default. Since 0.1.
+    host: Option<Host>,
+    /// IP address on which all ports for shards and clients listen. `0.0.0.0` includes addresses that the machine gets later, such as a
+    /// floating one; `::` includes IPv6. Default: `host` if that is an IP address, otherwise `0.0.0.0`. Since 0.1.
+    listen: Option<IpAddr>,
     /// Ports for shards, one for each shard: ranges such as `7501-7516`, or single ports. No default. Since 0.1.
     ports: Vec<PortsText>,
-    /// Memory that can be reserved for all shards on this node together. Default three quarters of the machine's memory. Since 0.1.
+    /// Memory that can be reserved for all shards on this node together. Default three quarters of the machine's memory, or of
+    /// the limit of the node's cgroup. It may not exceed that limit. Since 0.1.
     memory_bytes: Option<NonZeroU64>,
 }
 
@@ -57,7 +63,8 @@ fn default_zone() -> String {
 pub(super) struct ControlPlane {
     addresses: Vec<String>,
     pub(super) zone: String,
-    pub(super) host: IpAddr,
+    pub(super) host: Host,
+    pub(super) listen: IpAddr,
     ports: Vec<RangeInclusive<u16>>,
     pub(super) memory_bytes: u64,
 }
@@ -78,10 +85,17 @@ impl TryFrom<ControlText> for ControlPlane {
             return Err(format!("the name of the zone has more than {ZONE_BYTES_MAX} bytes"));
         }
         let Some(host) = text.host else {
-            return wrong("host is missing: set it to the IP address at which clients reach this node");
+            return wrong("host is missing: set it to the IP address or DNS name at which others reach this node");
         };
-        if host.is_unspecified() {
-            return wrong("host must be the address at which clients reach this node, not a wildcard");
+        let listen = text.listen.unwrap_or(match host {
+            Host::Ip(ip) => ip,
+            Host::Name(_) => Ipv4Addr::UNSPECIFIED.into(),
+        });
+        let memory_bytes = text.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get);
+        if let Some(limit) = memory::limit_bytes().filter(|limit| *limit < memory_bytes) {
+            return Err(format!(
+                "memory_bytes is above the limit of this process' cgroup, {limit} bytes: lower it, or leave it out"
+            ));
         }
         if text.ports.is_empty() {
             return wrong("the list of ports is empty");
@@ -96,14 +110,15 @@ impl TryFrom<ControlText> for ControlPlane {
             zone: text.zone,
             host,
             ports,
-            memory_bytes: text.memory_bytes.map_or_else(default_memory_bytes, NonZeroU64::get),
+            listen,
+            memory_bytes,
         })
     }
 }
 
 /// Default memory for shards. The rest is for connections, which can use an eighth, and for the process itself.
 fn default_memory_bytes() -> u64 {
-    super::memory_bytes() as u64 / 4 * 3
+    memory::usable_bytes() / 4 * 3
 }
 
 impl ControlPlane {
@@ -144,7 +159,7 @@ impl ControlPlane {
             process: rand::random(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             zone: self.zone.clone(),
-            host: self.host,
+            host: self.host.clone(),
             ports: self.ports.clone(),
             memory_bytes: self.memory_bytes,
             metrics,
@@ -174,6 +189,18 @@ mod tests {
     }
 
     #[test]
+    fn a_node_listens_on_its_host_unless_that_is_a_name_or_it_is_told_otherwise() {
+        for (host, listen) in [
+            ("'10.0.0.1'", "10.0.0.1"),
+            ("'data-1.test'", "0.0.0.0"),
+            ("'10.0.0.1'\nlisten = '::'", "::"),
+        ] {
+            let plane = check(&SHORTEST.replace("\"127.0.0.1\"", host)).unwrap();
+            assert_eq!(plane.listen.to_string(), listen);
+        }
+    }
+
+    #[test]
     fn an_invalid_value_is_refused_with_the_reason() {
         let long_zone = format!("zone = \"{}\"\nports", "z".repeat(ZONE_BYTES_MAX + 1));
         let cases = [
@@ -190,11 +217,7 @@ mod tests {
                 "the name of the zone has more than 63 bytes",
             ),
             ("host = \"127.0.0.1\"", "", "host is missing: set it to the IP address"),
-            (
-                "host = \"127.0.0.1\"",
-                "host = \"0.0.0.0\"",
-                "host must be the address at which clients reach",
-            ),
+            ("host = \"127.0.0.1\"", "host = \"0.0.0.0\"", "0.0.0.0 is a wildcard"),
             ("ports", "memory_bytes = 0\nports", "invalid value: integer `0`"),
             ("ports", "prots", "unknown field `prots`"),
         ];

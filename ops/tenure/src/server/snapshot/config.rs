@@ -14,6 +14,7 @@ use tenure_types::NodeId;
 use crate::failure::Failure;
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
+use crate::server::memory;
 use crate::server::metrics_port::MetricsPortText;
 use crate::server::snapshot_store::{self, SnapshotStoreText};
 use crate::server::tls_files::TlsFiles;
@@ -61,7 +62,8 @@ pub(super) struct Config {
     /// as it holds. Default 64 MiB. Since 0.1.
     after_bytes: Option<NonZeroU64>,
     /// Maximum memory for the data of shards. Up to four are loaded at a time, if they fit. A larger shard gets no
-    /// snapshot, and a condition of its cluster says so. Default 4 GiB. Since 0.1.
+    /// snapshot, and a condition of its cluster says so. Default 4 GiB. At most three quarters of the machine's memory, or
+    /// of the limit of the snapshotter's cgroup. Since 0.1.
     memory_bytes: Option<NonZeroU64>,
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
@@ -115,9 +117,8 @@ impl Config {
         if let Some(bytes) = self.after_bytes {
             options.replay_bytes_min = bytes.get();
         }
-        if let Some(bytes) = self.memory_bytes {
-            options.memory_bytes_max = bytes.get();
-        }
+        let memory_bytes = self.memory_bytes.map_or(options.memory_bytes_max, NonZeroU64::get);
+        options.memory_bytes_max = memory_bytes.min(memory::usable_bytes() / 4 * 3);
         options
     }
 }

@@ -126,7 +126,8 @@ impl Shards {
     /// Does the same as [`connection_to`](Self::connection_to), but may fail.
     pub(crate) async fn try_connection_to(&self, replica: usize) -> redis::RedisResult<MultiplexedConnection> {
         let cluster = self.data.cluster("demo").unwrap();
-        self.connection_at(cluster.shards[0].replicas[replica].address).await
+        self.connection_at(cluster.shards[0].replicas[replica].address.socket().unwrap())
+            .await
     }
 
     /// Connects to one address.
@@ -149,7 +150,7 @@ impl Shards {
         shard
             .replicas
             .iter()
-            .map(|replica| (replica.node, replica.address))
+            .map(|replica| (replica.node, replica.address.socket().unwrap()))
             .collect()
     }
 
