@@ -51,8 +51,8 @@ pub struct Cluster {
     /// Range of time from which the cluster can be restored. Absent if it cannot be restored yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restorable: Option<Restorable>,
-    /// Certificate of the authority that signs the cluster's certificates, in PEM format. Clients need it to verify the servers. Absent
-    /// without TLS.
+    /// Authorities that clients have to trust, in PEM format: two while one is being replaced. Absent without TLS, and if the cluster has the
+    /// certificate of a public authority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_pem: Option<String>,
     /// Time when the application last used keys of different slots together, in one command or transaction; up to an hour late. It would need

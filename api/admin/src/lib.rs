@@ -14,6 +14,7 @@
 mod client;
 mod cluster;
 mod discovery;
+mod identity;
 mod key;
 mod log;
 mod node;
@@ -32,6 +33,10 @@ pub use cluster::{
     DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Shard, UpdateCluster,
 };
 pub use discovery::ScrapeTarget;
+pub use identity::{
+    Authorities, Authority, AuthorityState, CreateJoinToken, JoinToken, NewJoinToken, NodeCertificate, NodeRole,
+    Purpose, RotateAuthority,
+};
 pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, WhoAmI};
 pub use log::{Lease, LogGroup, LogGroups};
 pub use node::{DrainNode, Move, MoveKind, Moves, Node, NodePolicy, NodeReplica, Rebalance};

@@ -11,6 +11,7 @@ mod eviction_round;
 mod ids;
 mod lease;
 mod lsn;
+mod node_name;
 mod owner;
 mod stream_id;
 mod tenant_spec;
@@ -27,6 +28,7 @@ pub use eviction_round::{EVICTION_QUEUES, EvictionRound, JudgedKey, PolicyKind, 
 pub use ids::{GroupId, NodeId, ParseIdError, TenantId};
 pub use lease::{CLOCK_RATE_ERROR_PER_MILLE, LeaseLength};
 pub use lsn::Lsn;
+pub use node_name::{NodeName, NodeRole, ParseNodeNameError};
 pub use owner::{Incarnation, Owner};
 pub use stream_id::{ParseStreamIdError, StreamId};
 pub use tenant_spec::{TenantCode, TenantSpec};

@@ -87,6 +87,11 @@ impl World {
             }
             Write::PutRecalled(_) if self.recovery.is_none() => {}
             Write::PutRecalled(row) => self.recalled.put(row.clone(), |row| row.node),
+            Write::PutAuthority(row, expect) => self
+                .authorities
+                .put(revised!(row, expect), |row| (row.purpose, row.sha256)),
+            Write::PutIdentity(row, expect) => self.identities.put(revised!(row, expect), |row| row.key_sha256),
+            Write::PutJoinToken(row, expect) => self.join_tokens.put(revised!(row, expect), |row| row.id),
             // Rows that are not part of the world.
             Write::ExpectGeneration(_)
             | Write::ExpectLeader(_)

@@ -4,9 +4,10 @@
 use tenure_types::{Timeline, WallTime};
 
 use crate::{
-    ApiKey, ApiKeyId, Attachment, AuditRow, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt, Gateway, Node,
-    NodePolicy, NodeReport, Operation, Plugin, PluginId, Recalled, Recovery, Remembered, Removal, Replica, Revision,
-    SavedStream, Shard, ShardId, Snapshot, SnapshotFailure, Snapshotter, Tenant, TenantKey,
+    ApiKey, ApiKeyId, Attachment, AuditRow, Authority, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt,
+    Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, Recalled, Recovery,
+    Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure, Snapshotter,
+    Tenant, TenantKey,
 };
 
 /// Rows to write in one transaction.
@@ -92,6 +93,11 @@ pub enum Write {
     AddRemoval(Removal),
     /// Deletes a removal that is complete.
     DeleteRemoval(tenure_types::StreamId),
+    /// Refused if another authority has the same purpose and state, unless both are retired.
+    PutAuthority(Authority, Expect),
+    /// Refused if another key that is not revoked has the same name.
+    PutIdentity(Identity, Expect),
+    PutJoinToken(JoinToken, Expect),
     PutApiKey(ApiKey, Expect),
     /// Revokes an API key. It stays in the list but is not accepted any more.
     RevokeApiKey(ApiKeyId, WallTime),
@@ -205,6 +211,9 @@ impl Write {
             | Self::PutSavedFailure(..)
             | Self::AddRemoval(_)
             | Self::DeleteRemoval(_)
+            | Self::PutAuthority(..)
+            | Self::PutIdentity(..)
+            | Self::PutJoinToken(..)
             | Self::PutApiKey(..)
             | Self::RevokeApiKey(..)
             | Self::PutFailover(..)

@@ -93,6 +93,8 @@ pub struct Certificate {
     pub key_pem: String,
     /// Time when the certificate expires.
     pub not_after: WallTime,
+    /// SHA-256 of its authority, or of the chain if the operator has supplied it. `None` if unknown.
+    pub source: Option<[u8; 32]>,
 }
 
 impl fmt::Debug for Certificate {

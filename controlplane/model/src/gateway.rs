@@ -29,6 +29,8 @@ pub struct GatewayNode {
     pub id: NodeId,
     /// Host of all its replicas.
     pub host: Host,
+    /// SHA-256 of the key that the node had when it got the secret.
+    pub identity: Option<[u8; 32]>,
     /// Random bytes that no node learns. The key that two nodes share is derived from theirs.
     pub secret: [u8; 32],
 }

@@ -98,6 +98,10 @@ id! {
     ApiKeyId, "key"
 }
 id! {
+    /// Id of a join token.
+    JoinTokenId, "jtk"
+}
+id! {
     /// Id of a failover attempt.
     FailoverId, "fov"
 }

@@ -17,6 +17,7 @@ mod deleted;
 mod failover;
 mod gateway;
 mod id;
+mod identity;
 mod name;
 mod node;
 mod operation;
@@ -39,7 +40,10 @@ pub use control_plane::{ControlPlane, Recalled, Recovery};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
 pub use gateway::{Gateway, GatewayNode, SharedPort, free_client_port};
-pub use id::{ApiKeyId, AuditId, ClusterId, EventId, FailoverId, OperationId, PluginId, ShardId, TenantKey};
+pub use id::{
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, JoinTokenId, OperationId, PluginId, ShardId, TenantKey,
+};
+pub use identity::{Authority, AuthorityState, Identity, JoinToken, Purpose};
 pub use name::{Name, NameError};
 pub use node::{
     Loading, Node, NodePolicy, NodeReport, PluginSeen, PluginStanding, PortRange, Refusal, ReplicaSeen, Standing,

@@ -29,8 +29,6 @@ pub struct Node {
     pub version: String,
     /// Newest record version that the node reads, which is also the version that it writes.
     pub engine_version: u16,
-    /// Expiry of the certificate with which the node began its latest session; `None` if unknown.
-    pub certificate_expires_at: Option<WallTime>,
     /// Address of the metrics endpoint for Prometheus. An unspecified IP stands for the address at which others reach the node. `None` if
     /// there is no endpoint.
     pub metrics: Option<SocketAddr>,

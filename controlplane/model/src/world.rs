@@ -7,9 +7,9 @@ use tenure_types::{Address, ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner,
 
 use crate::table::Index::{First, Second, Third};
 use crate::{
-    Attachment, Cluster, ClusterId, ControlPlane, Gateway, Lock, Node, NodeReport, Operation, OperationId, PluginId,
-    Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard, ShardId, Snapshotter, Table, Tenant,
-    TenantKey,
+    Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
+    Operation, OperationId, PluginId, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard, ShardId,
+    Snapshotter, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -51,6 +51,12 @@ pub struct World {
     pub recovery: Option<Recovery>,
     /// Desired states that nodes have returned for the recovery, ordered by node.
     pub recalled: Table<Recalled>,
+    /// All certificate authorities, ordered by purpose and hash.
+    pub authorities: Table<Authority>,
+    /// Keys of all nodes, including revoked ones, ordered by hash.
+    pub identities: Table<Identity>,
+    /// Join tokens that are valid or have ended within the retention time of the history, ordered by id.
+    pub join_tokens: Table<JoinToken>,
 }
 
 impl World {

@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn every_node_learns_the_addresses_of_all_clusters() {
         let mut world = world();
-        let routes = |world: &World| desired(world, NodeId::new(9)).gateway.unwrap();
+        let routes = |world: &World| desired(world, NodeId::new(3)).gateway.unwrap();
         let at = |node, port: u16| wire::Replica {
             node,
             address: format!("127.0.0.1:{port}"),
@@ -239,6 +239,7 @@ mod tests {
             certificate_pem: String::new(),
             key_pem: String::new(),
             not_after: crate::testing::NOW,
+            source: Some([9; 32]),
         });
         world.clusters[SHOP].port = None;
         (route.port, route.server_name) = (0, "shop.demo.redis.example.com".to_owned());

@@ -10,12 +10,12 @@
 //!                                     sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
 //! ```
 
-mod authority;
 mod clients;
 mod convert;
 mod desired;
 #[allow(missing_docs, clippy::all, unreachable_pub)]
 mod generated;
+mod identity;
 mod metrics;
 mod moves;
 mod observe;
@@ -39,8 +39,8 @@ mod timeline;
 mod view;
 mod workflow;
 
-pub use authority::{Authority, AuthorityError, CONTROL_NAME, data_node_name, expires_at, snapshotter_name};
 pub use clients::Clients;
+pub use identity::{OwnIdentity, ca_pem, first_authorities};
 pub use metrics::Metrics;
 pub use observed::{Observed, Unsaved};
 pub use options::Options;
@@ -48,7 +48,7 @@ pub use plugin_check::{PluginCheck, PluginCheckError};
 pub use rest::{Bounds, RestError, router, serve_rest};
 pub use run::{Parts, RunError, run};
 pub use service::{ParseTokenError, Token};
-pub use shared::Shared;
+pub use shared::{BackupState, Shared};
 pub use timeline::{TimelineError, begin_recovery, is_superseded};
 
 /// Returns an error and its causes in one line.

@@ -8,6 +8,7 @@ pub(crate) mod drain_node;
 pub(crate) mod failover;
 pub(crate) mod plugins;
 pub(crate) mod rebalance;
+pub(crate) mod rotate_authority;
 pub(crate) mod update_cluster;
 pub(crate) mod verify_log;
 pub(crate) mod waits;
@@ -26,6 +27,7 @@ pub(crate) const WORKFLOWS: &[Kind] = &[
     Kind::of::<plugins::AttachPlugin>(),
     Kind::of::<plugins::DetachPlugin>(),
     Kind::of::<rebalance::Rebalance>(),
+    Kind::of::<rotate_authority::RotateAuthority>(),
     Kind::of::<update_cluster::UpdateCluster>(),
     Kind::of::<verify_log::VerifyLog>(),
 ];

@@ -3,6 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tenure_identity::Validity;
+use tenure_types::WallTime;
+
 use crate::clients::Clients;
 
 /// Configuration of a control plane.
@@ -26,6 +29,9 @@ pub struct Options {
     /// Requests per second, and size of a burst, for all API keys of a tenant together or for one key of the platform.
     /// Default 50. Since 0.1.
     pub requests_per_second: u32,
+    /// Validity of all certificates. They are renewed after a third of it, so the platform outlasts an outage of the control plane for the
+    /// rest. Default 90 days. Since 0.1.
+    pub certificate_lifetime: Duration,
     /// Addresses at which applications connect to clusters.
     pub clients: Clients,
     /// Address on which this process serves metrics to Prometheus. Default none. Since 0.1.
@@ -42,8 +48,17 @@ impl Default for Options {
             rescue_after: Duration::from_secs(10),
             brake_percent: 50,
             requests_per_second: 50,
+            certificate_lifetime: Duration::from_secs(90 * 24 * 3600),
             clients: Clients::default(),
             metrics: None,
         }
+    }
+}
+
+impl Options {
+    /// Returns the validity of certificates that are issued at this time.
+    pub const fn validity(&self, now: WallTime) -> Validity {
+        let lifetime = self.certificate_lifetime;
+        Validity { now, lifetime }
     }
 }

@@ -41,7 +41,6 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
-use crate::authority::Authority;
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
@@ -92,13 +91,12 @@ struct Leading {
 impl Reconcilers {
     pub(crate) fn new(
         shared: Shared,
-        authority: Authority,
         world: watch::Sender<Option<Arc<World>>>,
         engines: watch::Sender<Option<Engines>>,
     ) -> Self {
         Self {
             shared,
-            certificates: certificates::Certificates::new(authority),
+            certificates: certificates::Certificates::default(),
             world,
             engines,
             presence: presence::Presence::default(),

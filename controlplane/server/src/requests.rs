@@ -4,6 +4,7 @@
 pub(crate) mod api_keys;
 pub(crate) mod clusters;
 pub(crate) mod discovery;
+pub(crate) mod identities;
 pub(crate) mod nodes;
 pub(crate) mod operations;
 pub(crate) mod plugins;

@@ -8,24 +8,21 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryStreamExt;
 use prometheus::Registry;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use tenure_control_model::Certificate;
+use tenure_control_model::World;
 use tenure_control_store::Store;
-use tenure_lobby::{Lobby, Seated};
+use tenure_identity::{Credentials, IdentityError, PublicFace, Supplied, server_config};
 use tenure_log::Log;
 use tenure_types::{Clock, Timeline};
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
-use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Identity, Server, ServerTlsConfig};
+use tonic::transport::Server;
+use tracing::error;
 
-use crate::authority::Authority;
 use crate::generated::nodes_server::NodesServer;
 use crate::generated::snapshotters_server::SnapshottersServer;
+use crate::identity::{OwnIdentity, ca_pem, connections};
 use crate::metrics::Metrics;
 use crate::observe::observe;
 use crate::observed::Observed;
@@ -34,21 +31,19 @@ use crate::plugin_check::PluginCheck;
 use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
-use crate::shared::Shared;
+use crate::shared::{BackupState, Shared};
 use crate::snapshots::Exchanges;
 
 /// Maximum size of a message from a node or snapshotter: a complete report.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Interval and timeout of HTTP/2 keepalives. The loss of a node's machine is noticed within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
-/// Timeout of the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum interval between checks of this process' own certificates.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for releasing the lease to reconcile at a stop.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Maximum number of connections of nodes that have not shown a certificate yet.
-const HANDSHAKES_MAX: usize = 1024;
 
 /// Dependencies and configuration of a control plane.
 pub struct Parts {
@@ -58,14 +53,16 @@ pub struct Parts {
     pub log: Arc<dyn Log>,
     /// Clocks of the machine.
     pub clock: Arc<dyn Clock>,
-    /// Certificate authority of the platform.
-    pub authority: Authority,
+    /// Credentials of this process, for both ports and for the log.
+    pub identity: OwnIdentity,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
-    /// Reason why the database is not backed up, if it should be.
-    pub backup_problem: watch::Receiver<Option<String>>,
-    /// Certificate that both ports present.
-    pub certificate: Certificate,
+    /// State of the backups of the database.
+    pub backups: watch::Receiver<BackupState>,
+    /// Certificate that the operator has supplied for clients.
+    pub supplied: watch::Receiver<Option<Arc<Supplied>>>,
+    /// Receives all that users of the API have to trust, in PEM format, whenever it changes.
+    pub ca_pem: watch::Sender<String>,
     /// Configuration.
     pub options: Options,
     /// Listener of the REST API.
@@ -84,7 +81,7 @@ pub enum RunError {
     Port(#[source] std::io::Error),
     /// Certificate of the control plane that cannot be used.
     #[error("the certificate of the control plane cannot be used")]
-    Certificate(#[source] Box<dyn std::error::Error + Send + Sync>),
+    Certificate(#[from] IdentityError),
     /// Failure of the server for data nodes and snapshotters.
     #[error("the server for data nodes and snapshotters failed")]
     Sessions(#[source] tonic::transport::Error),
@@ -111,7 +108,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let (engines_sender, engines) = watch::channel(None);
     let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
     let shared = Shared {
-        backup_problem: parts.backup_problem,
+        backups: parts.backups,
         process: rand::random(),
         store: parts.store,
         log: parts.log,
@@ -119,19 +116,15 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         observed,
         plugin_check: parts.plugin_check,
         wake: Arc::new(Notify::new()),
-        authority_pem: Arc::clone(parts.authority.certificate_pem()),
+        supplied: parts.supplied,
         options: Arc::new(parts.options),
         metrics: Metrics::register(&parts.registry)?,
     };
     let buffer = Arc::new(ReportBuffer::default());
     let (stopping, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
-    let rest = serve_api(
-        shared.clone(),
-        parts.api,
-        &parts.certificate,
-        wait_for_stop(stopped.clone()),
-    )?;
+    let own = parts.identity.credentials().clone();
+    let rest = serve_api(shared.clone(), parts.api, own.clone(), wait_for_stop(stopped.clone()))?;
     let sessions = Sessions {
         shared: shared.clone(),
         buffer: Arc::clone(&buffer),
@@ -139,13 +132,19 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         engines,
         transfers: Transfers::default(),
     };
-    let sessions = serve_sessions(sessions, parts.sessions, &parts.certificate, &parts.authority)?;
+    let sessions = serve_sessions(sessions, parts.sessions, own)?;
+    tasks.spawn(forever(renew(
+        parts.identity,
+        shared.clone(),
+        world.clone(),
+        parts.ca_pem,
+    )));
     tasks.spawn(async move { sessions.await.map_err(RunError::Sessions) });
     let observing = observe(shared.clone(), world.clone(), observed_sender, Arc::clone(&buffer));
     tasks.spawn(async move { Err(RunError::Superseded(observing.await)) });
     tasks.spawn(forever(store_reports(shared.clone(), world, buffer)));
     tasks.spawn(forever(
-        Reconcilers::new(shared.clone(), parts.authority, world_sender, engines_sender).run(),
+        Reconcilers::new(shared.clone(), world_sender, engines_sender).run(),
     ));
     let mut rest = std::pin::pin!(rest);
     tokio::select! {
@@ -172,21 +171,41 @@ async fn forever(task: impl Future<Output = ()>) -> Result<(), RunError> {
     Ok(())
 }
 
+/// Keeps the credentials of this process and `exported` current, forever.
+async fn renew(
+    mut own: OwnIdentity,
+    shared: Shared,
+    mut worlds: watch::Receiver<Option<Arc<World>>>,
+    exported: watch::Sender<String>,
+) {
+    // Certificates expire while the database does not answer, too.
+    while !matches!(
+        tokio::time::timeout(RENEWAL_INTERVAL, worlds.changed()).await,
+        Ok(Err(_))
+    ) {
+        let Some(world) = worlds.borrow_and_update().clone() else {
+            continue;
+        };
+        if let Err(failed) = own.follow(&world, shared.options.validity(shared.now())) {
+            error!(
+                error = crate::error_chain(&failed),
+                "cannot renew the certificates of the control plane"
+            );
+        }
+        let pem = ca_pem(&world, shared.supplied.borrow().as_deref());
+        exported.send_if_modified(|known| std::mem::replace(known, pem.clone()) != pem);
+    }
+}
+
 fn serve_sessions(
     sessions: Sessions,
     listener: TcpListener,
-    certificate: &Certificate,
-    authority: &Authority,
+    own: Credentials,
 ) -> Result<impl Future<Output = Result<(), tonic::transport::Error>> + use<>, RunError> {
     listener.set_nonblocking(true).map_err(RunError::Port)?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(RunError::Port)?;
-    let tls = ServerTlsConfig::new()
-        .identity(Identity::from_pem(&certificate.certificate_pem, &certificate.key_pem))
-        .client_ca_root(tonic::transport::Certificate::from_pem(&**authority.certificate_pem()))
-        .timeout(HANDSHAKE_TIMEOUT);
+    let incoming = connections(listener, sessions.shared.clone(), own);
     let mut server = Server::builder()
-        .tls_config(tls)
-        .map_err(|error| RunError::Certificate(Box::new(error)))?
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE));
     let exchanges = Exchanges {
@@ -195,16 +214,6 @@ fn serve_sessions(
     };
     let exchanges = SnapshottersServer::new(exchanges).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let sessions = NodesServer::new(sessions).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let lobby: Lobby = Lobby::new(HANDSHAKES_MAX);
-    let seat = move |stream: tokio::net::TcpStream| {
-        // A peer without an address has disconnected.
-        let seat = stream
-            .peer_addr()
-            .map(|peer| lobby.enter(peer.ip()))
-            .unwrap_or_default();
-        Seated { stream, seat }
-    };
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).map_ok(seat);
     let services = server.add_service(sessions).add_service(exchanges);
     Ok(services.serve_with_incoming(incoming))
 }
@@ -212,10 +221,11 @@ fn serve_sessions(
 fn serve_api(
     shared: Shared,
     listener: TcpListener,
-    certificate: &Certificate,
+    own: Credentials,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<impl Future<Output = Result<(), RunError>>, RunError> {
-    let tls = api_tls(certificate).map_err(RunError::Certificate)?;
+    let supplied = shared.supplied.clone();
+    let tls = server_config(PublicFace { supplied, own })?;
     let serving = spawn_blocking(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
         let served = serve_rest(listener, tls, router(shared), Bounds::default(), stop);
@@ -223,15 +233,4 @@ fn serve_api(
         served.map_err(RunError::Rest)
     });
     Ok(async { serving.await.map_err(RunError::Defect)? })
-}
-
-fn api_tls(certificate: &Certificate) -> Result<Arc<rustls::ServerConfig>, Box<dyn std::error::Error + Send + Sync>> {
-    let chain = CertificateDer::pem_slice_iter(certificate.certificate_pem.as_bytes());
-    let chain = chain.collect::<Result<Vec<_>, _>>()?;
-    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes())?;
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)?;
-    Ok(Arc::new(config))
 }

@@ -6,7 +6,6 @@
 mod buffer;
 mod crashes;
 mod module;
-mod peer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Recalled, Revision, World, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{Host, NodeId, Timeline, WallTime};
+use tenure_types::{Host, NodeId, NodeRole, Timeline};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,10 +24,10 @@ use tracing::{info, warn};
 use self::buffer::SessionEntry;
 pub(crate) use self::buffer::{ReportBuffer, store_reports};
 pub(crate) use self::module::Transfers;
-pub(crate) use self::peer::Peer;
 use crate::convert::{self, Registration};
 use crate::desired::desired;
 use crate::generated::nodes_server::Nodes;
+use crate::identity::Peer;
 use crate::observed::is_recent;
 use crate::shared::Shared;
 
@@ -56,7 +55,7 @@ impl Nodes for Sessions {
     type SessionStream = ReceiverStream<Result<wire::Down, Status>>;
 
     async fn session(&self, request: Request<Streaming<wire::Up>>) -> Result<Response<Self::SessionStream>, Status> {
-        let peer = peer::Peer::of(&request);
+        let peer = Peer::of(&request);
         let mut ups = request.into_inner();
         let hello = tokio::time::timeout(HELLO_TIMEOUT, ups.message()).await;
         let hello = match hello.map_err(|_| Status::deadline_exceeded("no Hello arrived in time"))?? {
@@ -71,14 +70,14 @@ impl Nodes for Sessions {
         };
         let registration =
             convert::registration(hello).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-        if !peer.is_data_node(registration.node) {
+        let expected = NodeRole::Data.node(registration.node);
+        if !peer.is(expected) {
             warn!(node = %registration.node, "a caller claims to be a data node that its certificate does not name");
-            let expected = crate::authority::data_node_name(registration.node);
             return Err(Status::permission_denied(format!(
                 "the certificate does not name {expected}"
             )));
         }
-        self.register(&registration, peer.expires_at()).await.map_err(|error| {
+        self.register(&registration).await.map_err(|error| {
             warn!(node = %registration.node, error = crate::error_chain(&error), "a node could not be registered");
             match error {
                 NotRegistered::Store(_) => Status::unavailable("the database of the control plane does not answer"),
@@ -97,7 +96,7 @@ impl Nodes for Sessions {
     type ModuleStream = ReceiverStream<Result<wire::ModulePart, Status>>;
 
     async fn module(&self, request: Request<wire::ModuleRequest>) -> Result<Response<Self::ModuleStream>, Status> {
-        let peer = peer::Peer::of(&request);
+        let peer = Peer::of(&request);
         let world = self.world.borrow().clone();
         let plugin = world.and_then(|world| module::authorized_plugin(&world, &peer, &request.get_ref().sha256));
         let plugin =
@@ -139,21 +138,17 @@ fn share_a_port(one: &Node, other: &Node) -> bool {
 
 impl Sessions {
     /// Stores the properties of a node, and its crashes.
-    async fn register(&self, registration: &Registration, expires_at: Option<WallTime>) -> Result<(), NotRegistered> {
+    async fn register(&self, registration: &Registration) -> Result<(), NotRegistered> {
         for _ in 1..REGISTER_ATTEMPTS_MAX {
-            match self.try_to_register(registration, expires_at).await {
+            match self.try_to_register(registration).await {
                 Err(NotRegistered::Store(StoreError::Conflict { .. })) => {}
                 outcome => return outcome,
             }
         }
-        self.try_to_register(registration, expires_at).await
+        self.try_to_register(registration).await
     }
 
-    async fn try_to_register(
-        &self,
-        registration: &Registration,
-        expires_at: Option<WallTime>,
-    ) -> Result<(), NotRegistered> {
+    async fn try_to_register(&self, registration: &Registration) -> Result<(), NotRegistered> {
         let world = self.shared.store.world().await?;
         let known = world.node(registration.node);
         let now = self.shared.now();
@@ -167,7 +162,6 @@ impl Sessions {
             process: registration.process,
             version: registration.version.clone(),
             engine_version: registration.engine_version,
-            certificate_expires_at: expires_at,
             metrics: registration.metrics,
             registered_at: known.map_or(now, |known| known.registered_at),
             // Only a report shows that the node is alive: older reports may be from a previous process.
@@ -253,7 +247,7 @@ impl Sessions {
                     let newest = world.borrow_and_update().clone();
                     let exists = newest.as_ref().is_some_and(|newest| newest.node(node).is_some());
                     if std::mem::replace(&mut has_existed, exists) && !exists {
-                        info!(%node, "the node was removed, and has to register again");
+                        info!(%node, "the node was removed");
                         return;
                     }
                     if let Some(next) = newest.and_then(|newest| sent.next(&newest, node)) && !send(&downs, next).await {
@@ -414,7 +408,7 @@ mod tests {
                 crashes: Vec::new(),
             };
             let sessions = sessions.clone();
-            async move { sessions.register(&registration, None).await }
+            async move { sessions.register(&registration).await }
         };
         let refused = register(19_990, 20_005).await.unwrap_err().to_string();
         assert!(

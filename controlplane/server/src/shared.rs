@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_store::{Store, StoreError};
+use tenure_identity::Supplied;
 use tenure_log::Log;
 use tenure_types::{Clock, WallTime};
 use tokio::sync::{Notify, watch};
@@ -30,18 +31,27 @@ pub struct Shared {
     pub clock: Arc<dyn Clock>,
     /// Newest known state of the log.
     pub observed: watch::Receiver<Arc<Observed>>,
-    /// Reason why the database is not backed up, if it should be.
-    pub backup_problem: watch::Receiver<Option<String>>,
+    /// State of the backups of the database.
+    pub backups: watch::Receiver<BackupState>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
     /// Wakes the reconcilers for another pass.
     pub wake: Arc<Notify>,
-    /// Certificate of the platform's authority, PEM.
-    pub authority_pem: Arc<str>,
+    /// Certificate that the operator has supplied for clients.
+    pub supplied: watch::Receiver<Option<Arc<Supplied>>>,
     /// Configuration.
     pub options: Arc<Options>,
     /// Metrics of this process.
     pub metrics: Metrics,
+}
+
+/// State of the backups of the database.
+#[derive(Debug, Clone, Default)]
+pub struct BackupState {
+    /// Reason why the database is not backed up, if it should be.
+    pub problem: Option<String>,
+    /// Time before which all changes are in a backup. `None` if this process makes none.
+    pub complete_at: Option<WallTime>,
 }
 
 impl Shared {
@@ -57,7 +67,8 @@ impl Shared {
             world,
             observed: Arc::clone(&self.observed.borrow()),
             options: Arc::clone(&self.options),
-            authority_pem: Arc::clone(&self.authority_pem),
+            supplied: self.supplied.borrow().clone(),
+            backed_up_at: self.backups.borrow().complete_at,
             now: self.now(),
             boot: self.clock.boot(),
             watching_for,

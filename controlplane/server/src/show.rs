@@ -2,6 +2,7 @@
 
 mod cluster;
 mod conditions;
+mod identity;
 mod key;
 mod lease;
 mod node;
@@ -15,6 +16,7 @@ mod text;
 
 pub(crate) use cluster::{cluster, deleted_cluster};
 pub(crate) use conditions::conditions;
+pub(crate) use identity::{authorities, join_token, node_certificate, node_role};
 pub(crate) use key::{api_key, role};
 pub(crate) use lease::{lease, log_groups};
 pub(crate) use node::node;

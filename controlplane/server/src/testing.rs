@@ -5,11 +5,10 @@ pub(crate) mod store;
 mod stream;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use rustls_pki_types::CertificateDer;
 use tenure_control_model::{
     Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, GatewayNode, Moments, Node, NodePolicy,
     NodeReport, Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen, ReplicaState, Revision,
@@ -46,7 +45,8 @@ impl View {
             world: world.clone(),
             observed: Arc::new(observed.clone()),
             options: Arc::new(options.clone()),
-            authority_pem: Arc::from(""),
+            supplied: None,
+            backed_up_at: None,
             now: NOW,
             boot: BootTime::from_nanos(0),
             watching_for: Duration::MAX,
@@ -55,10 +55,24 @@ impl View {
     }
 }
 
+/// World with nothing but its first authorities.
+static AUTHORITIES: LazyLock<World> = LazyLock::new(|| {
+    let mut world = World::default();
+    world.apply(&crate::first_authorities(None, None, before(1_000_000)).unwrap());
+    world
+});
+
+/// Returns a caller with the certificate of a node.
+pub(crate) fn peer(role: tenure_types::NodeRole, number: u64) -> crate::identity::Peer {
+    let name = Some(role.node(NodeId::new(number)).into());
+    crate::identity::Peer { name, ip: None }
+}
+
 pub(crate) fn gateway_node(number: u8) -> GatewayNode {
     GatewayNode {
         id: NodeId::new(number.into()),
         host: "127.0.0.1".parse().unwrap(),
+        identity: None,
         secret: [number; 32],
     }
 }
@@ -83,6 +97,9 @@ pub(crate) fn owner(node: u64, shard: u32) -> Owner {
 pub(crate) fn world() -> World {
     World {
         generation: 7,
+        authorities: AUTHORITIES.authorities.clone(),
+        identities: Vec::new().into(),
+        join_tokens: Vec::new().into(),
         gateway: Gateway {
             host: None,
             shared_port: None,
@@ -186,12 +203,6 @@ pub(crate) fn removal(number: u32) -> Removal {
         stored_bytes: 70,
         final_snapshot: None,
     }
-}
-
-/// Returns a self-signed certificate with this name.
-pub(crate) fn certificate_of(name: String) -> CertificateDer<'static> {
-    let certified = rcgen::generate_simple_self_signed(vec![name]).unwrap();
-    certified.cert.der().clone()
 }
 
 /// Returns the snapshots of a shard: the newest was begun a minute ago and reaches to `lsn`. 0 is the snapshot that the shard began with.
@@ -303,7 +314,6 @@ fn node(id: u64) -> Node {
         process: id,
         version: "0.1.0".to_owned(),
         engine_version: 1,
-        certificate_expires_at: None,
         metrics: None,
         registered_at: before(1_000_000),
         seen_at: before(200),

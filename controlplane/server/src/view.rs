@@ -11,6 +11,7 @@ use tenure_control_model::{
     Change, Cluster, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard, Standing,
     StreamSeen, World,
 };
+use tenure_identity::Supplied;
 use tenure_types::{BootTime, Epoch, NodeId, Owner, WallTime};
 
 use crate::observed::{Observed, is_recent, since};
@@ -26,8 +27,10 @@ pub(crate) struct View {
     /// Newest known state of the log.
     pub(crate) observed: Arc<Observed>,
     pub(crate) options: Arc<Options>,
-    /// Certificate of the authority that clients have to trust.
-    pub(crate) authority_pem: Arc<str>,
+    /// Certificate that the operator has supplied for clients.
+    pub(crate) supplied: Option<Arc<Supplied>>,
+    /// Time before which all changes are in a backup. `None` if this process makes none.
+    pub(crate) backed_up_at: Option<WallTime>,
     pub(crate) now: WallTime,
     pub(crate) boot: BootTime,
     /// Time for which this process has been watching without a gap.

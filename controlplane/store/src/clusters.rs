@@ -19,6 +19,7 @@ SELECT
     certificate_pem,
     certificate_key_pem,
     certificate_not_after,
+    certificate_source,
     created_at,
     tags,
     is_protected,
@@ -43,6 +44,7 @@ INSERT INTO clusters (
     certificate_pem,
     certificate_key_pem,
     certificate_not_after,
+    certificate_source,
     created_at,
     tags,
     is_protected,
@@ -53,7 +55,7 @@ INSERT INTO clusters (
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -68,14 +70,15 @@ SET
     certificate_pem = $8,
     certificate_key_pem = $9,
     certificate_not_after = $10,
-    created_at = $11,
-    tags = $12,
-    is_protected = $13,
-    window_from = $14,
-    lowered = $15,
-    held_memory_bytes = $16,
+    certificate_source = $11,
+    created_at = $12,
+    tags = $13,
+    is_protected = $14,
+    window_from = $15,
+    lowered = $16,
+    held_memory_bytes = $17,
     revision = revision + 1
-WHERE id = $1 AND revision = $17";
+WHERE id = $1 AND revision = $18";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -146,6 +149,7 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         certificate.map(|certificate| certificate.certificate_pem.as_str()),
         certificate.map(|certificate| certificate.key_pem.as_str()),
         certificate.map(|certificate| certificate.not_after),
+        certificate.and_then(|certificate| certificate.source),
         cluster.created_at,
         cluster.tags.clone(),
         cluster.is_protected,
@@ -187,5 +191,6 @@ fn certificate(row: &Row) -> Result<Option<Certificate>, SqlError> {
         certificate_pem,
         key_pem: row.get("certificate_key_pem")?,
         not_after: row.get("certificate_not_after")?,
+        source: row.get("certificate_source")?,
     }))
 }

@@ -12,10 +12,10 @@ use std::net::{IpAddr, SocketAddr};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Lowered, Name, OperationId, PluginId,
-    PluginVersion, Revision, ShardId, TenantKey,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, JoinTokenId, Lowered, Name, OperationId,
+    PluginId, PluginVersion, Revision, ShardId, TenantKey,
 };
-use tenure_types::{ClusterSpec, Epoch, Host, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
+use tenure_types::{Address, ClusterSpec, Epoch, Host, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
 
 use crate::sql::{Kind, Value};
 
@@ -175,8 +175,8 @@ macro_rules! text_columns {
 }
 
 text_columns! {
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Host, IpAddr, Name, OperationId, PluginId, PluginVersion, ShardId,
-    SocketAddr, TenantKey,
+    Address, ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Host, IpAddr, JoinTokenId, Name, OperationId, PluginId,
+    PluginVersion, ShardId, SocketAddr, TenantKey,
 }
 
 /// Implements [`Column`] for enums without data. Each variant is stored as a word, which a CHECK of the schema lists too.

@@ -13,6 +13,7 @@ pub mod change;
 pub mod constraint;
 pub mod control_plane;
 pub mod forget;
+pub mod identity;
 pub mod key;
 pub mod list;
 pub mod node;
@@ -59,6 +60,8 @@ macro_rules! store_contract {
             control_plane::a_timeline_begins_above_all_numbers_of_earlier_ones,
             forget::forget_deletes_a_limited_number_of_rows,
             forget::forget_deletes_only_old_and_finished_rows,
+            identity::a_name_has_one_key_and_a_purpose_one_active_authority,
+            identity::a_join_token_is_forgotten_after_its_end,
             list::a_list_of_one_tenant_has_no_rows_of_others,
             list::a_finished_operation_is_in_the_list_but_not_in_the_world,
             list::pages_hold_every_row_once_and_in_order,

@@ -16,6 +16,7 @@ mod counters;
 mod events;
 mod failovers;
 mod gateway;
+mod identities;
 mod nodes;
 mod object_store;
 mod open;
@@ -126,7 +127,7 @@ pub trait Store: Send + Sync {
     async fn audit_log(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<AuditRow>, StoreError>;
 
     /// Deletes old data: expired responses, and finished operations, events, failover attempts, audit rows, silent snapshotters and
-    /// control planes, and ended API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.
+    /// control planes, and ended join tokens and API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.
     async fn forget(&self, now: WallTime, before: WallTime) -> Result<(), StoreError>;
 }
 

@@ -19,7 +19,6 @@ SELECT
     process,
     version,
     engine_version,
-    certificate_expires_at,
     metrics,
     registered_at,
     seen_at,
@@ -37,13 +36,12 @@ INSERT INTO nodes (
     process,
     version,
     engine_version,
-    certificate_expires_at,
     metrics,
     registered_at,
     seen_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, 1)";
 
 /// Updates a node but never moves its lease back: the lease may have been renewed since the row was read, because renewals do not change
 /// the revision.
@@ -58,12 +56,11 @@ SET
     process = $7,
     version = $8,
     engine_version = $9,
-    certificate_expires_at = $10,
-    metrics = $11,
-    registered_at = $12,
-    seen_at = CASE WHEN seen_at > $13 THEN seen_at ELSE $13 END,
+    metrics = $10,
+    registered_at = $11,
+    seen_at = CASE WHEN seen_at > $12 THEN seen_at ELSE $12 END,
     revision = revision + 1
-WHERE id = $1 AND revision = $14";
+WHERE id = $1 AND revision = $13";
 
 const RENEW: &str = "
 UPDATE nodes
@@ -149,7 +146,6 @@ fn columns(node: &Node) -> Vec<Value> {
         node.process,
         node.version.as_str(),
         node.engine_version,
-        node.certificate_expires_at,
         node.metrics,
         node.registered_at,
         node.seen_at,
@@ -172,7 +168,6 @@ fn node(row: &Row) -> Result<Node, SqlError> {
         process: row.get("process")?,
         version: row.get("version")?,
         engine_version: row.get("engine_version")?,
-        certificate_expires_at: row.get("certificate_expires_at")?,
         metrics: row.get("metrics")?,
         registered_at: row.get("registered_at")?,
         seen_at: row.get("seen_at")?,

@@ -33,11 +33,16 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const MIGRATIONS: Migrations = &[
     (18, "init", include_str!("../migrations/postgres/0018_init.sql")),
     (19, "ports", include_str!("../migrations/postgres/0019_ports.sql")),
+    (
+        20,
+        "identities",
+        include_str!("../migrations/postgres/0020_identities.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports shards replicas plugins plugin_modules attachments snapshotters \
-    object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes recovery recalled counters";
+    object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes recovery recalled authorities identities join_tokens counters";
 
 /// Parameters that a URL may have.
 const PARAMETERS: &str = "sslmode, sslrootcert, sslcert, sslkey, host, hostaddr, port, dbname, user, password, options";

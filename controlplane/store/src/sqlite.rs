@@ -68,6 +68,11 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/sqlite/0018_control_planes.sql"),
     ),
     (19, "ports", include_str!("../migrations/sqlite/0019_ports.sql")),
+    (
+        20,
+        "identities",
+        include_str!("../migrations/sqlite/0020_identities.sql"),
+    ),
 ];
 
 impl SqliteStore {

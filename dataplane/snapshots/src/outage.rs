@@ -127,7 +127,7 @@ impl Snapshotter {
             if !memory.stored.as_ref().is_some_and(is_stored) {
                 let stored = wire::StoredOrders {
                     store: store.clone(),
-                    authority: self.options.authority.clone(),
+                    platform: self.options.platform.clone(),
                     orders: Some((*orders).clone()),
                 };
                 self.put(ORDERS, stored.encode_to_vec()).await?;
@@ -184,7 +184,7 @@ impl Snapshotter {
     async fn stored_orders(&self) -> Result<Option<wire::SnapshotterOrders>, ObjectError> {
         let stored =
             wire::StoredOrders::decode(self.get(ORDERS, 2 * MESSAGE_BYTES_MAX as u64).await?).unwrap_or_default();
-        let is_own = stored.store == self.store_name() && stored.authority.trim() == self.options.authority.trim();
+        let is_own = stored.store == self.store_name() && stored.platform == self.options.platform;
         Ok(stored.orders.filter(|_| is_own))
     }
 

@@ -69,8 +69,8 @@ pub struct SnapshotterOptions {
     pub replay_time_min: Duration,
     /// Address of the metrics endpoint for Prometheus. Default none. Since 0.1.
     pub metrics: Option<SocketAddr>,
-    /// Certificate of the platform's authority, PEM. Orders in the object store are followed only if they name the same. Default empty.
-    pub authority: String,
+    /// Id of the platform. Orders in the object store are followed only if they name the same. Default empty.
+    pub platform: String,
 }
 
 impl SnapshotterOptions {
@@ -83,7 +83,7 @@ impl SnapshotterOptions {
             replay_bytes_min: 64 << 20,
             replay_time_min: Duration::from_secs(5),
             metrics: None,
-            authority: String::new(),
+            platform: String::new(),
         }
     }
 }

@@ -7,14 +7,11 @@
 //! joined later, and may be the leader by now, from a removed one.
 
 use bytes::Bytes;
-use rustls_pki_types::ServerName;
+use tenure_identity::Name;
 use tenure_log_storage::QuorumId;
-use tenure_types::{GroupId, Incarnation, NodeId};
+use tenure_types::{GroupId, Incarnation, NodeId, NodeRole};
 use tenure_wire::log_v1 as wire;
-use tonic::transport::server::TlsConnectInfo;
-use webpki::EndEntityCert;
-
-use crate::transport::server_name;
+use tonic::Extensions;
 
 /// Identity of a log node, sent with every call to another log node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,24 +93,14 @@ pub(crate) enum Proof {
 }
 
 impl Proof {
-    /// Checks the certificate of a connection against the claimed name.
-    pub(crate) fn judge(self, tls_info: Option<&TlsConnectInfo<()>>, node: NodeId) -> Result<(), Rejection> {
+    /// Checks the certificate of a request's connection against the claimed name.
+    pub(crate) fn judge(self, request: &Extensions, node: NodeId) -> Result<(), Rejection> {
+        let certified = request.get::<Option<Name>>().copied().flatten();
         match self {
             Self::Nothing => Ok(()),
-            Self::Certificate if is_certified(tls_info, node) => Ok(()),
+            Self::Certificate if certified == Some(NodeRole::Log.node(node).into()) => Ok(()),
             Self::Certificate => Err(Rejection::CertificateMismatch { node }),
         }
-    }
-}
-
-/// Whether the connection's first certificate, which the TLS handshake has verified, is for `node`.
-fn is_certified(tls_info: Option<&TlsConnectInfo<()>>, node: NodeId) -> bool {
-    let certificates = tls_info.and_then(TlsConnectInfo::peer_certs).unwrap_or_default();
-    let certificate = certificates.first().and_then(|der| EndEntityCert::try_from(der).ok());
-    let name = ServerName::try_from(server_name(node)).ok();
-    match (certificate, name) {
-        (Some(certificate), Some(name)) => certificate.verify_is_valid_for_subject_name(&name).is_ok(),
-        _ => false,
     }
 }
 

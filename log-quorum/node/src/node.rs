@@ -55,7 +55,7 @@ use crate::raft::timing::Profile;
 use crate::raft::types::Voter;
 use crate::server::{CatchingUp, LogService, RaftService, Verifier, VotersService};
 use crate::spread::spread_leaders;
-use crate::transport::{Accept, Accepted, HANDSHAKES_MAX, Transport, TransportError};
+use crate::transport::{Accept, Arrival, HANDSHAKES_MAX, Transport};
 use crate::zones::Announcements;
 
 /// Maximum size of a message from a client: the largest append, plus 2 MiB for the rest of the message.
@@ -219,9 +219,6 @@ pub enum StartError {
     /// The folder cannot be read or written.
     #[error("the data folder cannot be read or written")]
     Folder(#[source] io::Error),
-    /// The TLS files or an address are invalid.
-    #[error("connections cannot be set up")]
-    Transport(#[from] TransportError),
     /// The registry already contains the metrics of a node.
     #[error("the metrics of the node cannot be registered")]
     Metrics(#[from] prometheus::Error),
@@ -352,14 +349,14 @@ impl LogNode {
             metrics::register_damage(&options.registry, &verifier)?;
             let catching_up = if transport.is_authenticated() {
                 let router = transport
-                    .server()?
+                    .server()
                     .add_service(log_server(&groups, &verifier, &announcements));
-                Some(CatchingUp::start(router).map_err(StartError::Thread)?)
+                Some(CatchingUp::start(router, transport.clone()).map_err(StartError::Thread)?)
             } else {
                 None
             };
             let router = transport
-                .server()?
+                .server()
                 .add_service(log_server(&groups, &verifier, &announcements))
                 .add_service(raft_server(here, &groups, &bootstrapping, proof))
                 .add_service(VotersServer::new(VotersService {
@@ -410,7 +407,7 @@ impl LogNode {
 
     fn serve_all<'a>(
         self,
-        connections: BoxStream<'static, io::Result<Seated<Accepted>>>,
+        connections: BoxStream<'static, Arrival>,
         serving: Box<dyn FnOnce() + Send + 'a>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, Result<(), ServeError>> {
@@ -434,7 +431,7 @@ impl LogNode {
                 Some(thread) => thread.take_from(connections).boxed(),
                 None => connections,
             };
-            let serve = router.serve_with_incoming(connections);
+            let serve = router.serve_with_incoming(transport.secure(connections));
             let filled = || remove_cut_marker(disk.as_ref());
             let removed = members::until_removed(
                 caller(&identity),
@@ -853,15 +850,15 @@ async fn initialize(bootstrap: &Bootstrap, groups: &[Group]) {
 }
 
 /// Stream of accepted connections, each with a seat until it has shown a certificate. A failed accept is logged and skipped.
-fn accepted(port: impl Accept) -> impl futures::Stream<Item = io::Result<Seated<Accepted>>> {
+fn accepted(port: impl Accept) -> impl futures::Stream<Item = Arrival> {
     let lobby: Lobby = Lobby::new(HANDSHAKES_MAX);
     futures::stream::unfold((port, lobby), |(mut port, lobby)| async {
         loop {
             lobby.pace().await;
             match port.accept().await {
                 Ok((io, peer)) => {
-                    let (stream, seat) = (Accepted(io), lobby.enter(peer));
-                    return Some((Ok(Seated { stream, seat }), (port, lobby)));
+                    let (stream, seat) = (io, lobby.enter(peer));
+                    return Some((Seated { stream, seat }, (port, lobby)));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");

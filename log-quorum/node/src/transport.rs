@@ -1,5 +1,5 @@
 //! Connections between nodes: gRPC over mutual TLS, or over the simulated network of a test.
-//! Both ends authenticate with certificates of one authority. A call notices a silent peer within the configured time,
+//! Both ends authenticate with their credentials, and a log node is found by its number. A call notices a silent peer within the configured time,
 //! even if its machine vanished without closing the connection, and connecting takes no longer than that. `server` and
 //! `client` define the messages. The caller provides the certificates.
 
@@ -14,17 +14,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::{BoxStream, Stream, StreamExt};
 use hyper_util::rt::TokioIo;
-use rustls::crypto::ring;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tenure_types::NodeId;
+use tenure_identity::{Credentials, Incoming, Name};
+use tenure_lobby::Seated;
+use tenure_types::{NodeId, NodeRole};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tonic::transport::server::Connected;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
+use tonic::transport::{Channel, Endpoint, Server};
 
 /// HTTP/2 flow-control window of a stream. The default of 64 KiB limits bulk transfer.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -71,29 +69,6 @@ impl Dial for TcpDial {
     }
 }
 
-/// Certificate and key of this process, and the authority that it trusts. PEM.
-#[derive(Clone)]
-pub struct Credentials {
-    /// Certificate of the authority that signed every node's certificate.
-    pub authority_pem: String,
-    /// This node's certificate.
-    pub certificate_pem: String,
-    /// Private key of the certificate.
-    pub key_pem: String,
-}
-
-impl fmt::Debug for Credentials {
-    /// Omits the private key.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").finish_non_exhaustive()
-    }
-}
-
-/// Returns the DNS name in a log node's certificate. A connection that reaches another node fails the name check.
-pub fn server_name(node: NodeId) -> String {
-    format!("{node}.log.tenure.internal")
-}
-
 /// Timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -120,24 +95,12 @@ impl fmt::Debug for Transport {
     }
 }
 
-/// Error in the certificates, the key or an address.
+/// Address that does not have the form `host:port`.
 #[derive(Debug, thiserror::Error)]
-pub enum TransportError {
-    /// The address does not have the form `host:port`.
-    #[error("{address:?} is not an address of the form host:port")]
-    Address {
-        /// Address as given.
-        address: String,
-    },
-    /// tonic rejected the certificate or the key.
-    #[error("the certificate or key of this node cannot be used")]
-    Credentials(#[source] tonic::transport::Error),
-    /// rustls rejected the certificate or the key, for a connection for catching up.
-    #[error("the certificate or key of this node cannot be used")]
-    Tls(#[source] rustls::Error),
-    /// A certificate or the key is not valid PEM.
-    #[error("the certificate or key of this node cannot be read")]
-    Pem(#[source] pem::Error),
+#[error("{address:?} is not an address of the form host:port")]
+pub struct TransportError {
+    /// Address as given.
+    pub address: String,
 }
 
 impl Transport {
@@ -156,112 +119,114 @@ impl Transport {
         self.credentials.is_some()
     }
 
-    /// Returns a separate connection to `node`. It connects on first use, and reconnects after a failure.
+    /// Returns a separate connection to the log node `node`. It connects on first use, and reconnects after a failure: to the address that
+    /// the node has announced last, or else to this one.
     pub fn channel(&self, node: NodeId, address: &str) -> Result<Channel, TransportError> {
-        let scheme = if self.credentials.is_some() { "https" } else { "http" };
-        let mut endpoint = self.endpoint(scheme, address)?;
-        if let Some(credentials) = &self.credentials {
-            let tls = ClientTlsConfig::new()
-                .domain_name(server_name(node))
-                .ca_certificate(Certificate::from_pem(&credentials.authority_pem))
-                .identity(credentials.identity());
-            endpoint = endpoint.tls_config(tls).map_err(TransportError::Credentials)?;
-        }
-        let (dial, address) = (Arc::clone(&self.dial), address.to_owned());
-        let connector = tower::service_fn(move |_| {
-            let dialled = dial.dial(&address);
-            async move { dialled.await.map(TokioIo::new) }
-        });
-        Ok(endpoint.connect_with_connector_lazy(connector))
+        self.open(NodeRole::Log.node(node).into(), address, None)
     }
 
     /// Returns a connection like [`channel`](Self::channel), for bulk reads of old records that are not urgent.
     pub(crate) fn channel_for_catching_up(&self, node: NodeId, address: &str) -> Result<Channel, TransportError> {
-        let Some(credentials) = &self.credentials else {
-            return self.channel(node, address);
+        self.open(NodeRole::Log.node(node).into(), address, Some(CATCHING_UP))
+    }
+
+    /// Returns a connection to a control plane.
+    pub fn channel_to_control(&self, address: &str) -> Result<Channel, TransportError> {
+        self.open(Name::Control, address, None)
+    }
+
+    fn open(&self, name: Name, address: &str, purpose: Option<&'static [u8]>) -> Result<Channel, TransportError> {
+        let address = address.to_owned();
+        // TLS runs below tonic, which sees a plain connection: the certificates of its own TLS could not be replaced.
+        let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else {
+            return Err(TransportError { address });
         };
-        let name = ServerName::try_from(server_name(node)).map_err(|_| not_an_address(address))?;
-        // TLS runs below tonic here, which sees a plain connection: tonic's own TLS offers no ALPN protocol besides
-        // HTTP/2.
-        let endpoint = self.endpoint("http", address)?;
-        let tls = TlsConnector::from(Arc::new(credentials.client_for_catching_up()?));
-        let (dial, address) = (Arc::clone(&self.dial), address.to_owned());
+        let endpoint = endpoint
+            .connect_timeout(self.timeouts.connect)
+            .http2_keep_alive_interval(self.timeouts.silence)
+            .keep_alive_timeout(self.timeouts.silence)
+            .keep_alive_while_idle(name == Name::Control)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let this = self.clone();
         let connector = tower::service_fn(move |_| {
-            let (dialled, tls, name) = (dial.dial(&address), tls.clone(), name.clone());
-            async move { tls.connect(name, dialled.await?).await.map(TokioIo::new) }
+            let dialled = this.dial.dial(this.announced(name).as_ref().unwrap_or(&address));
+            let credentials = this.credentials.clone();
+            async move {
+                let stream = dialled.await?;
+                io::Result::Ok(TokioIo::new(match credentials {
+                    Some(credentials) => Box::new(credentials.connect(name, purpose, stream).await?),
+                    None => stream,
+                }))
+            }
         });
         Ok(endpoint.connect_with_connector_lazy(connector))
     }
 
-    fn endpoint(&self, scheme: &str, address: &str) -> Result<Endpoint, TransportError> {
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(|_| not_an_address(address))?;
-        Ok(endpoint
-            .connect_timeout(self.timeouts.connect)
-            .http2_keep_alive_interval(self.timeouts.silence)
-            .keep_alive_timeout(self.timeouts.silence)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
+    fn announced(&self, name: Name) -> Option<String> {
+        let Name::Node(log_node) = name else { return None };
+        Some(
+            self.credentials
+                .as_ref()?
+                .grant()
+                .log_addresses
+                .get(&log_node.id)?
+                .to_string(),
+        )
     }
 
-    /// Returns a server with the same timeouts and credentials.
-    pub fn server(&self) -> Result<Server, TransportError> {
-        let server = Server::builder()
+    /// Returns a server with the same timeouts, for connections from [`secure`](Self::secure).
+    pub(crate) fn server(&self) -> Server {
+        Server::builder()
             .tcp_nodelay(true)
             .http2_keepalive_interval(Some(SERVER_SILENCES * self.timeouts.silence))
             .http2_keepalive_timeout(Some(self.timeouts.silence))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let Some(credentials) = &self.credentials else {
-            return Ok(server);
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+    }
+
+    /// Returns those of the incoming connections whose callers have authenticated. They leave the lobby.
+    pub(crate) fn secure(
+        &self,
+        arrivals: impl Stream<Item = Arrival> + Send + 'static,
+    ) -> BoxStream<'static, io::Result<Accepted>> {
+        let Some(credentials) = self.credentials.clone() else {
+            return arrivals.map(|arrival| Ok(Accepted(arrival.stream, None))).boxed();
         };
-        let tls = ServerTlsConfig::new()
-            .identity(credentials.identity())
-            .client_ca_root(Certificate::from_pem(&credentials.authority_pem))
-            .timeout(HANDSHAKE_TIMEOUT);
-        server.tls_config(tls).map_err(TransportError::Credentials)
-    }
-}
-
-fn not_an_address(address: &str) -> TransportError {
-    TransportError::Address {
-        address: address.to_owned(),
-    }
-}
-
-impl Credentials {
-    fn identity(&self) -> Identity {
-        Identity::from_pem(&self.certificate_pem, &self.key_pem)
-    }
-
-    /// Returns a TLS client configuration like tonic's, for a connection for catching up.
-    fn client_for_catching_up(&self) -> Result<ClientConfig, TransportError> {
-        let certificates = |pem: &str| {
-            let read = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-            read.map_err(TransportError::Pem)
+        let handshake = async |credentials: Credentials, Seated { stream, seat }: Arrival| {
+            let accepting = tokio::time::timeout(HANDSHAKE_TIMEOUT, credentials.accept(stream));
+            match seat.unless_evicted(accepting).await?.ok()? {
+                Ok(Incoming::Secured(stream)) => Some((stream.peer(), stream)),
+                Ok(Incoming::Enrolling(_)) => None,
+                Err(error) => {
+                    tracing::debug!(%error, "a caller did not authenticate");
+                    None
+                }
+            }
         };
-        let mut authority = RootCertStore::empty();
-        for certificate in certificates(&self.authority_pem)? {
-            authority.add(certificate).map_err(TransportError::Tls)?;
-        }
-        let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes()).map_err(TransportError::Pem)?;
-        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(TransportError::Tls)?
-            .with_root_certificates(authority)
-            .with_client_auth_cert(certificates(&self.certificate_pem)?, key)
-            .map_err(TransportError::Tls)?;
-        config.alpn_protocols = vec![b"h2".to_vec(), CATCHING_UP.to_vec()];
-        Ok(config)
+        // The lobby limits their number.
+        let handshakes = arrivals.map(move |arrival| tokio::spawn(handshake(credentials.clone(), arrival)));
+        let secured = handshakes
+            .buffer_unordered(usize::MAX)
+            .filter_map(|done| std::future::ready(done.ok().flatten()));
+        secured
+            .map(|(name, stream)| Ok(Accepted(Box::new(stream), Some(name))))
+            .boxed()
     }
 }
 
-/// Accepted connection over any kind of byte stream.
-pub struct Accepted(pub Box<dyn Io>);
+/// Incoming connection before its handshake.
+pub(crate) type Arrival = Seated<Box<dyn Io>>;
+
+/// Incoming connection with the name of its caller. Only a simulation has callers without one.
+pub(crate) struct Accepted(Box<dyn Io>, Option<Name>);
 
 impl Connected for Accepted {
-    type ConnectInfo = ();
+    type ConnectInfo = Option<Name>;
 
-    fn connect_info(&self) {}
+    fn connect_info(&self) -> Option<Name> {
+        self.1
+    }
 }
 
 impl AsyncRead for Accepted {
@@ -273,6 +238,19 @@ impl AsyncRead for Accepted {
 impl AsyncWrite for Accepted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        // One record of TLS for many frames. The network of the simulation is left as it is.
+        self.1.is_some()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -300,103 +278,103 @@ impl Accept for tokio::net::TcpListener {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use futures::StreamExt;
-    use tenure_lobby::{Lobby, Seated};
+    use std::sync::{LazyLock, Mutex};
+
+    use tenure_identity::{Authority, Grant, Validity};
+    use tenure_lobby::Lobby;
+    use tenure_types::WallTime;
     use tokio::io::AsyncReadExt;
     use tokio::time::timeout;
 
     use super::*;
-    use crate::generated::log_server::LogServer;
-    use crate::server::{LogService, Verifier};
-    use crate::zones::Announcements;
+    use crate::generated::log_client::LogClient;
 
-    /// Valid from 2020 to 2120.
-    const AUTHORITY_PEM: &str = "-----BEGIN CERTIFICATE-----
-MIIBZTCCAQugAwIBAgIBATAKBggqhkjOPQQDAjAZMRcwFQYDVQQDDA50ZXN0IGF1
-dGhvcml0eTAgFw0yMDAxMDEwMDAwMDBaGA8yMTIwMDEwMTAwMDAwMFowGTEXMBUG
-A1UEAwwOdGVzdCBhdXRob3JpdHkwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAATt
-2/LX2usyX6eKJrQzZjafe2Ehs3Mn1sKjA03nEH8tw4SAXc88roVboap4uHU0ulKd
-X6122WXlNW3QKWcR+U8Vo0IwQDAPBgNVHRMBAf8EBTADAQH/MA4GA1UdDwEB/wQE
-AwIBBjAdBgNVHQ4EFgQUR0X8tv4o/4+7uDq8oGLtJsy0rIUwCgYIKoZIzj0EAwID
-SAAwRQIgb340a7IFtt0SnyRq6pXkKTZSCfh7GlStg3aTyOoERRACIQDJAQQlqkX9
-T/6DfbcNem5h2+nwdARmBXqqOKvqS3rqbg==
------END CERTIFICATE-----";
-    /// Certificate of node 1 from this authority, for server and client.
-    const CERTIFICATE_PEM: &str = "-----BEGIN CERTIFICATE-----
-MIIBwzCCAWmgAwIBAgIBAjAKBggqhkjOPQQDAjAZMRcwFQYDVQQDDA50ZXN0IGF1
-dGhvcml0eTAgFw0yMDAxMDEwMDAwMDBaGA8yMTIwMDEwMTAwMDAwMFowETEPMA0G
-A1UEAwwGbm9kZS0xMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEeXpuqNAL3Tcr
-u2bXqoBn0HvF+W87xZYoNJCuDGCX6wqU5N7pRApVWfSHaICwO2Yr6hTDVkEyte66
-Tel2ZkiMNaOBpzCBpDAMBgNVHRMBAf8EAjAAMA4GA1UdDwEB/wQEAwIHgDAdBgNV
-HSUEFjAUBggrBgEFBQcDAQYIKwYBBQUHAwIwJQYDVR0RBB4wHIIabm9kZS0xLmxv
-Zy50ZW51cmUuaW50ZXJuYWwwHQYDVR0OBBYEFNtERkQy+1YakLtHUk/BWEP7B11q
-MB8GA1UdIwQYMBaAFEdF/Lb+KP+Pu7g6vKBi7SbMtKyFMAoGCCqGSM49BAMCA0gA
-MEUCIQDsw6xDKOz7rIxM8EfgFmgRweQMZ/vRrWW1SMZCVo55iwIgWpDakQ+UYEzu
-gQsLs+h7eUaTyDwjPhay15AV8eUIzO0=
------END CERTIFICATE-----";
-    const KEY_PEM: &str = "-----BEGIN PRIVATE KEY-----
-MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg4TVeWPFRGT3eoA9I
-Xu80bbvqprsfReRmgRm1F8pvkfehRANCAAR5em6o0AvdNyu7ZteqgGfQe8X5bzvF
-lig0kK4MYJfrCpTk3ulEClVZ9IdogLA7ZivqFMNWQTK17rpN6XZmSIw1
------END PRIVATE KEY-----";
+    const NODE: NodeId = NodeId::new(1);
 
-    /// Credentials of node 1.
+    /// Returns credentials of log node 1, which are valid from 1970 to 2170.
     pub(crate) fn credentials() -> Credentials {
-        Credentials {
-            authority_pem: AUTHORITY_PEM.to_owned(),
-            certificate_pem: CERTIFICATE_PEM.to_owned(),
-            key_pem: KEY_PEM.to_owned(),
-        }
-    }
-
-    fn router() -> tonic::transport::server::Router {
-        let timeouts = Timeouts {
-            connect: Duration::from_secs(1),
-            silence: Duration::from_secs(1),
+        static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::generate("tests").unwrap());
+        let validity = Validity {
+            now: WallTime::from_unix_millis(0),
+            lifetime: Duration::from_secs(200 * 365 * 24 * 3600),
         };
-        let server = Transport::new(Arc::new(TcpDial), Some(credentials()), timeouts).server();
-        server.unwrap().add_service(LogServer::new(LogService {
-            groups: Arc::default(),
-            verifier: Verifier::default(),
-            announcements: Announcements::default(),
-        }))
+        AUTHORITY
+            .credentials(NodeRole::Log.node(NODE).into(), validity)
+            .unwrap()
     }
 
-    /// Shows that tonic frees the seat after the handshake, and not before.
+    fn transport(dial: Arc<dyn Dial>, credentials: Credentials) -> Transport {
+        let (connect, silence) = (Duration::from_secs(1), Duration::from_secs(1));
+        Transport::new(dial, Some(credentials), Timeouts { connect, silence })
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn only_a_connection_that_has_shown_a_certificate_leaves_the_lobby() {
-        let (lobby, (incoming, accepted)) = (Lobby::<u8>::new(1), futures::channel::mpsc::unbounded());
-        tokio::spawn(router().serve_with_incoming(accepted));
+    async fn a_connection_keeps_its_seat_until_it_authenticates_and_is_closed_if_it_never_does() {
+        let (lobby, (incoming, arrivals)) = (Lobby::<u8>::new(1), futures::channel::mpsc::unbounded());
+        let accepted = tokio::spawn(
+            transport(Arc::new(TcpDial), credentials())
+                .secure(arrivals)
+                .collect::<Vec<_>>(),
+        );
         let connect = || {
             let (ours, theirs) = tokio::io::duplex(1 << 16);
-            let (stream, seat) = (Accepted(Box::new(theirs)), lobby.enter(0));
-            incoming
-                .unbounded_send(io::Result::Ok(Seated { stream, seat }))
-                .unwrap();
+            let (stream, seat) = (Box::new(theirs) as Box<dyn Io>, lobby.enter(0));
+            incoming.unbounded_send(Seated { stream, seat }).unwrap();
             ours
         };
         let mut silent = connect();
         assert!(timeout(HANDSHAKE_TIMEOUT / 4, silent.read_u8()).await.is_err());
-        let tls = TlsConnector::from(Arc::new(credentials().client_for_catching_up().unwrap()));
-        let name = ServerName::try_from(server_name(NodeId::new(1))).unwrap();
-        let mut node = tls.connect(name, connect()).await.unwrap();
-        assert!(timeout(HANDSHAKE_TIMEOUT / 4, silent.read_u8()).await.unwrap().is_err());
-        // The server's settings of HTTP/2.
-        node.read_u8().await.unwrap();
+        let mut node = credentials()
+            .connect(NodeRole::Log.node(NODE).into(), None, connect())
+            .await
+            .unwrap();
+        assert!(
+            timeout(HANDSHAKE_TIMEOUT / 4, silent.read_u8()).await.unwrap().is_err(),
+            "evicted"
+        );
+        assert!(
+            timeout(2 * HANDSHAKE_TIMEOUT, node.read_u8()).await.is_err(),
+            "still open"
+        );
         assert_eq!(lobby.taken(), 0);
+        assert!(
+            timeout(2 * HANDSHAKE_TIMEOUT, connect().read_u8())
+                .await
+                .unwrap()
+                .is_err()
+        );
+        drop(incoming);
+        assert_eq!(accepted.await.unwrap().len(), 1);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_that_never_authenticates_is_closed() {
-        let router = router();
-        let (mut silent, accepted) = tokio::io::duplex(64);
-        let accepted = futures::stream::iter([Ok::<_, io::Error>(Accepted(Box::new(accepted)))]);
-        let mut byte = [0];
-        tokio::select! {
-            _ = router.serve_with_incoming(accepted.chain(futures::stream::pending())) => panic!("the server ended"),
-            read = tokio::time::timeout(2 * HANDSHAKE_TIMEOUT, silent.read(&mut byte)) => {
-                assert_eq!(read.expect("the connection is closed").unwrap(), 0);
+    #[tokio::test]
+    async fn a_channel_follows_its_log_node_to_the_address_that_it_announces() {
+        struct Refusing(Mutex<String>);
+        impl Dial for Refusing {
+            fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>> {
+                address.clone_into(&mut self.0.lock().unwrap());
+                Box::pin(std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())))
             }
+        }
+        let (dial, credentials) = (Arc::new(Refusing(Mutex::default())), credentials());
+        let mut client = LogClient::new(
+            transport(dial.clone(), credentials.clone())
+                .channel(NODE, "old:1")
+                .unwrap(),
+        );
+        for (announcing, expected) in [(2, "old:1"), (1, "new:2")] {
+            let mut grant = Grant::clone(&credentials.grant());
+            grant
+                .log_addresses
+                .insert(NodeId::new(announcing), "new:2".parse().unwrap());
+            credentials.replace(grant).unwrap();
+            assert!(
+                client
+                    .status(tenure_wire::log_v1::StatusRequest::default())
+                    .await
+                    .is_err()
+            );
+            assert_eq!(*dial.0.lock().unwrap(), expected);
         }
     }
 }

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::transport::server::Connected;
 
 use crate::Seat;
 
@@ -45,16 +44,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Seated<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-/// tonic asks for this information after the TLS handshake. With client certificates, that handshake is the login.
-impl<S: Connected> Connected for Seated<S> {
-    type ConnectInfo = S::ConnectInfo;
-
-    fn connect_info(&self) -> Self::ConnectInfo {
-        self.seat.leave();
-        self.stream.connect_info()
     }
 }
 

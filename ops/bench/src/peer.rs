@@ -190,9 +190,10 @@ impl Peers {
 
 /// Writes a server certificate and its key. Returns the path of the CA certificate.
 fn write_certificates(files: &TempDir) -> Result<PathBuf> {
-    let server = Authority::new()?.loopback_server()?;
+    let authority = Authority::new()?;
+    let server = authority.loopback_server()?;
     let path = |name: &str| files.path().join(name);
-    replace(&path("ca.pem"), &server.authority_pem, PUBLIC)?;
+    replace(&path("ca.pem"), &authority.certificate_pem(), PUBLIC)?;
     replace(&path("certificate.pem"), &server.certificate_pem, PUBLIC)?;
     replace(&path("key.pem"), &server.key_pem, PRIVATE)?;
     Ok(path("ca.pem"))

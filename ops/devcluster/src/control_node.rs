@@ -3,7 +3,8 @@
 //! process. The caller provides the log, the files of the CA, and the clients.
 //!
 //! ```text
-//! <folder>/ca.pem, ca.key                                                   CA, created by the caller
+//! <folder>/nodes-ca.pem, nodes-ca.key    first authority for nodes, created by the caller
+//! <folder>/ca.pem                        what clients have to trust, written by the control plane
 //! <folder>/control-1/config.toml, output.log, data/tenure.sqlite, data/operator.token, data/recovery.key
 //! ```
 
@@ -47,6 +48,8 @@ pub struct ControlNodeOptions {
     pub rescue_after_seconds: Option<u64>,
     /// Time in seconds after which a lost replica is replaced if the shard has others that work.
     pub replace_after_seconds: Option<u64>,
+    /// Validity of certificates in seconds. Default: that of the control plane.
+    pub certificate_seconds: Option<u64>,
     /// Log filter, in the syntax of `TENURE_LOG`. Default: that of this process.
     pub log_filter: Option<String>,
 }
@@ -63,6 +66,7 @@ impl ControlNodeOptions {
             metrics: None,
             rescue_after_seconds: None,
             replace_after_seconds: None,
+            certificate_seconds: None,
             log_filter: None,
         }
     }
@@ -106,15 +110,19 @@ impl ControlNode {
         fleet.claim_metrics(options.metrics).await?;
         let folder = fleet.folder(NODE)?;
         make_folder(folder)?;
-        let authority = Authority::certificate_in(&options.folder);
+        let (authority, (certificate, key)) = (
+            Self::authority_in(&options.folder),
+            Authority::files_in(&options.folder),
+        );
         let folder = folder.to_owned();
         let config = Config {
             data_dir: &folder.join("data"),
             listen_api: api.address(),
             listen_nodes: nodes.address(),
+            ca_file: &authority,
             authority: AuthorityFiles {
-                certificate: &authority,
-                key: &options.folder.join("ca.key"),
+                certificate: &certificate,
+                key: &key,
             },
             log: log_section(&log.addresses()),
             clients: Clients {
@@ -131,6 +139,7 @@ impl ControlNode {
             limits: Limits {
                 rescue_after_seconds: options.rescue_after_seconds,
                 replace_after_seconds: options.replace_after_seconds,
+                certificate_seconds: options.certificate_seconds,
             },
         };
         replace(&config_file(&folder), &toml::to_string(&config)?, PRIVATE)?;
@@ -159,7 +168,12 @@ impl ControlNode {
         self.nodes.address()
     }
 
-    /// CA certificate for clients of the API.
+    /// Returns the file that clients of the platform in this folder have to trust.
+    pub fn authority_in(folder: &Path) -> PathBuf {
+        folder.join("ca.pem")
+    }
+
+    /// File that clients of the API and of clusters, and Prometheus, have to trust. Exists after the first start.
     pub fn authority(&self) -> &Path {
         &self.authority
     }
@@ -183,6 +197,7 @@ struct Config<'a> {
     data_dir: &'a Path,
     listen_api: SocketAddr,
     listen_nodes: SocketAddr,
+    ca_file: &'a Path,
     authority: AuthorityFiles<'a>,
     log: BTreeMap<String, SocketAddr>,
     clients: Clients,
@@ -208,4 +223,5 @@ struct Clients {
 struct Limits {
     rescue_after_seconds: Option<u64>,
     replace_after_seconds: Option<u64>,
+    certificate_seconds: Option<u64>,
 }

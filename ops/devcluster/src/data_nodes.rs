@@ -4,7 +4,7 @@
 //! or `fixed_clusters` does; `fleet` manages the processes. The caller provides the log, and creates and removes the folder.
 //!
 //! ```text
-//! <folder>/data-1/config.toml, output.log, authority.pem, certificate.pem, key.pem
+//! <folder>/data-1/config.toml, output.log, credentials.pem
 //! <folder>/data-1/data/desired
 //! ```
 
@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Serialize;
 use tenure_server::ClusterLayout;
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fixed_clusters::{self, ClusterOptions};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
 use crate::snapshot_node::SnapshotsSection;
-use crate::{CredentialFiles, Fleet, LogNodes, LogRoutes, Port, Ports, Profile};
+use crate::{Fleet, IdentitySection, LogNodes, LogRoutes, Port, Ports, Profile};
 
 /// Options of data nodes.
 #[derive(Debug, Clone)]
@@ -131,9 +131,7 @@ impl DataNodes {
         };
         for node in fleet.nodes() {
             let folder = fleet.folder(node)?;
-            make_folder(folder)?;
-            let authority = log.authority();
-            let tls = CredentialFiles::keep(folder, authority, || authority.data_node(node))?;
+            let identity = log.authority().admit(NodeRole::Data.node(node), folder)?;
             let dial = log_routes.as_ref().map(|routes| routes.addresses_for(node));
             let dial = dial.as_ref().unwrap_or(&log_addresses);
             let data_dir = folder.join("data");
@@ -147,7 +145,7 @@ impl DataNodes {
                 profile: options.profile,
                 reply_deadline_millis: options.reply_deadline_millis,
                 log: log_section(dial),
-                tls,
+                identity,
                 metrics: fleet.metrics_section(node),
                 snapshots: SnapshotsSection {
                     folder: snapshots.clone(),
@@ -204,7 +202,7 @@ struct Config<'a> {
     profile: Profile,
     reply_deadline_millis: Option<u64>,
     log: BTreeMap<String, SocketAddr>,
-    tls: CredentialFiles,
+    identity: IdentitySection,
     metrics: Option<MetricsSection>,
     snapshots: SnapshotsSection,
     control: Control,

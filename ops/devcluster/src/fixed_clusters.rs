@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use sha2::{Digest, Sha256};
-use tenure_server::{ClusterLayout, DesiredFile, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
+use tenure_server::{ClusterLayout, DesiredFile, ReplicaLayout, ShardLayout, SlotRange};
 use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1 as wire;
 
@@ -82,10 +82,7 @@ pub(crate) fn place(
                 next_password_sha256: None,
             }],
             spec: options.spec,
-            tls: server.map(|server| ServerCertificate {
-                certificate_pem: server.certificate_pem,
-                key_pem: server.key_pem,
-            }),
+            tls: server,
             shards: placement.plan(first_stream, &mut next_port)?,
             plugins: Vec::new(),
         };

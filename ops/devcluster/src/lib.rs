@@ -27,7 +27,7 @@ pub use fleet::Fleet;
 pub use links::Links;
 pub use log_nodes::{LogNodes, LogNodesOptions, Profile};
 pub use log_routes::LogRoutes;
-pub use pki::{Authority, CredentialFiles, data_node_name, snapshot_node_name};
+pub use pki::{Authority, IdentitySection, credentials_file};
 pub use placement::Placement;
 pub use platform::{Platform, PlatformOptions};
 pub use port::{Port, PortInUse, Ports};

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! <folder>/bootstrap.toml, join.toml
-//! <folder>/log-1/config.toml, output.log, authority.pem, certificate.pem, key.pem, data/
+//! <folder>/log-1/config.toml, output.log, credentials.pem, data/
 //! ```
 
 use std::collections::BTreeMap;
@@ -18,11 +18,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
-use tenure_types::{LeaseLength, NodeId};
+use tenure_types::{LeaseLength, NodeId, NodeRole};
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet};
-use crate::{Authority, CredentialFiles, Fleet, Links, Port, Ports};
+use crate::{Authority, Fleet, IdentitySection, Links, Port, Ports};
 
 /// Options of a log quorum.
 #[derive(Debug, Clone)]
@@ -40,6 +40,8 @@ pub struct LogNodesOptions {
     pub metrics: Option<Ports>,
     /// CA that issues the certificates. Default: a new one.
     pub authority: Option<Arc<Authority>>,
+    /// Port of the control plane that renews the certificates. Default none.
+    pub control: Option<SocketAddr>,
     /// Whether the nodes connect to each other through [`Links`] that a test can interrupt. Default true.
     pub links: bool,
     /// Number of log groups. Default 1.
@@ -92,6 +94,7 @@ impl LogNodesOptions {
             ports: Ports::default(),
             metrics: None,
             authority: None,
+            control: None,
             links: true,
             groups: 1,
             lease_max: None,
@@ -174,6 +177,19 @@ impl LogNodes {
             authority,
             ports,
             links,
+        })
+    }
+
+    /// Sets [`LogNodesOptions::control`] before the first start. A control plane can be prepared only after its log.
+    pub(crate) fn set_control(&mut self, control: SocketAddr) -> Result<()> {
+        self.options.control = Some(control);
+        self.nodes().into_iter().try_for_each(|node| {
+            let file = config_file(self.folder(node)?);
+            replace(
+                &file,
+                &(fs::read_to_string(&file)? + &control_section(control)),
+                PRIVATE,
+            )
         })
     }
 
@@ -264,6 +280,10 @@ impl LogNodes {
     }
 }
 
+fn control_section(control: SocketAddr) -> String {
+    format!("\n[control]\naddresses = [\"{control}\"]\n")
+}
+
 fn data_dir(folder: &Path) -> PathBuf {
     folder.join("data")
 }
@@ -351,7 +371,7 @@ struct Node<'a> {
 impl Node<'_> {
     /// Writes the configuration and the credentials.
     fn write(self, folder: &Path, options: &LogNodesOptions, authority: &Authority) -> Result<()> {
-        let tls = CredentialFiles::keep(folder, authority, || authority.log_node(self.number))?;
+        let identity = authority.admit(NodeRole::Log.node(self.number), folder)?;
         let config = Config {
             node: self.number.get(),
             listen: self.listen,
@@ -359,7 +379,7 @@ impl Node<'_> {
             bootstrap_file: self.bootstrap_file,
             join_file: self.join_file,
             profile: options.profile,
-            tls,
+            identity,
             disk: Disk {
                 cap_bytes: options.cap_bytes,
                 segment_bytes: options.segment_bytes,
@@ -367,7 +387,8 @@ impl Node<'_> {
             metrics: self.metrics,
             dial: self.dial,
         };
-        replace(&config_file(folder), &toml::to_string(&config)?, PRIVATE)
+        let control = options.control.map(control_section).unwrap_or_default();
+        replace(&config_file(folder), &(toml::to_string(&config)? + &control), PRIVATE)
     }
 }
 
@@ -438,7 +459,7 @@ struct Config<'a> {
     bootstrap_file: Option<&'a PathBuf>,
     join_file: Option<PathBuf>,
     profile: Profile,
-    tls: CredentialFiles,
+    identity: IdentitySection,
     disk: Disk,
     metrics: Option<MetricsSection>,
     dial: BTreeMap<String, SocketAddr>,

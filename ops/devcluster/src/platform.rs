@@ -57,9 +57,10 @@ impl Platform {
     /// Writes all files that the processes need, without starting them.
     pub async fn prepare(mut options: PlatformOptions) -> Result<Self> {
         options.log.authority = Some(Arc::new(Authority::kept_in(&options.log.folder)?));
-        let log = LogNodes::prepare(options.log).await?;
+        let mut log = LogNodes::prepare(options.log).await?;
         options.control.snapshots = Some(options.snapshot.snapshots.clone());
         let control = ControlNode::prepare(options.control, &log).await?;
+        log.set_control(control.nodes_port())?;
         options.data.control = Some(control.nodes_port());
         Ok(Self {
             snapshot: SnapshotNode::prepare(options.snapshot, &log, control.nodes_port()).await?,

@@ -3,7 +3,7 @@
 //! the log, the control plane and the folder for snapshots.
 //!
 //! ```text
-//! <folder>/snapshot-1/config.toml, output.log, authority.pem, certificate.pem, key.pem
+//! <folder>/snapshot-1/config.toml, output.log, credentials.pem
 //! ```
 
 use std::collections::BTreeMap;
@@ -12,11 +12,11 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use serde::Serialize;
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
-use crate::{CredentialFiles, Fleet, LogNodes, Ports};
+use crate::{Fleet, IdentitySection, LogNodes, Ports};
 
 /// Number of the only snapshotter.
 const NODE: NodeId = NodeId::new(1);
@@ -72,17 +72,16 @@ impl SnapshotNode {
         let mut fleet = Fleet::new(binary, "snapshot", filter, &options.folder, 1);
         fleet.claim_metrics(options.metrics).await?;
         let folder = fleet.folder(NODE)?;
-        make_folder(folder)?;
         make_folder(&options.snapshots)?;
-        let authority = log.authority();
-        let tls = CredentialFiles::keep(folder, authority, || authority.snapshot_node(NODE))?;
+        let identity = log.authority().admit(NodeRole::Snapshot.node(NODE), folder)?;
         let config = Config {
             node: NODE.get(),
+            data_dir: folder.to_owned(),
             after_bytes: options.after_bytes,
             // Only the machine limits the size of shards.
             memory_bytes: 1 << 40,
             log: log_section(&log.addresses()),
-            tls,
+            identity,
             control: Control { addresses: [control] },
             snapshots: SnapshotsSection {
                 folder: options.snapshots.clone(),
@@ -110,10 +109,11 @@ pub(crate) struct SnapshotsSection {
 #[derive(Serialize)]
 struct Config {
     node: u64,
+    data_dir: PathBuf,
     after_bytes: Option<u64>,
     memory_bytes: u64,
     log: BTreeMap<String, SocketAddr>,
-    tls: CredentialFiles,
+    identity: IdentitySection,
     control: Control,
     snapshots: SnapshotsSection,
     metrics: Option<MetricsSection>,

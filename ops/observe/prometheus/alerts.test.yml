@@ -308,10 +308,10 @@ tests:
   - name: RedisCertificateExpires
     interval: 1m
     input_series:
-      # In 89, 6 and 91 days.
-      - {series: 'tenure_cluster_certificate_expires_at_seconds{instance="control-1", tenant="demo", cluster="shop"}', values: '7689600x20'}
+      # In 20, 6 and 22 days.
+      - {series: 'tenure_cluster_certificate_expires_at_seconds{instance="control-1", tenant="demo", cluster="shop"}', values: '1728000x20'}
       - {series: 'tenure_cluster_certificate_expires_at_seconds{instance="control-1", tenant="demo", cluster="soon"}', values: '518400x20'}
-      - {series: 'tenure_cluster_certificate_expires_at_seconds{instance="control-1", tenant="demo", cluster="fresh"}', values: '7862400x20'}
+      - {series: 'tenure_cluster_certificate_expires_at_seconds{instance="control-1", tenant="demo", cluster="fresh"}', values: '1900800x20'}
     alert_rule_test:
       - {eval_time: 45s, alertname: RedisCertificateExpires}
       - eval_time: 10m
@@ -319,13 +319,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, tenant: demo, cluster: shop}
             exp_annotations:
-              summary: "The certificate of cluster demo/shop was not renewed, and expires in 88d 23h 50m 0s."
-              description: "Once it has expired, clients refuse to connect. The log of the control plane has the reason."
+              summary: "The certificate of cluster demo/shop was not renewed, and expires in 19d 23h 50m 0s."
+              description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
               runbook: ops/docs/alerts.md#rediscertificateexpires
           - exp_labels: {severity: critical, tenant: demo, cluster: soon}
             exp_annotations:
               summary: "The certificate of cluster demo/soon expires in 5d 23h 50m 0s."
-              description: "Once it has expired, clients refuse to connect. The log of the control plane has the reason."
+              description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
               runbook: ops/docs/alerts.md#rediscertificateexpires
 
   - name: RedisPluginQuarantined
@@ -805,7 +805,7 @@ tests:
       - {series: 'up{instance="log-3"}', values: '1x10 0x10'}
       - {series: 'up{instance="log-4"}', values: '1x4 stale'}
       - {series: 'up{instance="data-1"}', values: '1x20'}
-      # Was restarted with a new certificate.
+      # Has renewed its certificate.
       - {series: 'tenure_certificate_expires_at_seconds{instance="data-1"}', values: '600x4 31536000x20'}
     alert_rule_test:
       - {eval_time: 45s, alertname: TenureCertificateExpires}
@@ -815,12 +815,12 @@ tests:
           - exp_labels: {severity: warning, instance: log-1, zone: a}
             exp_annotations:
               summary: "The certificate of log-1 expires in 28d 23h 40m 0s."
-              description: "Once it has expired, all other processes refuse this one. Issue a new certificate and restart the process."
+              description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
               runbook: ops/docs/alerts.md#tenurecertificateexpires
           - exp_labels: {severity: critical, instance: log-3, zone: c}
             exp_annotations:
               summary: "The certificate of log-3 has expired."
-              description: "Once it has expired, all other processes refuse this one. Issue a new certificate and restart the process."
+              description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
               runbook: ops/docs/alerts.md#tenurecertificateexpires
 
   - name: TenureNoRoom

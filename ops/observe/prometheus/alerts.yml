@@ -132,15 +132,15 @@ groups:
           description: "Nothing is lost, but the log retains these writes until it is full. `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}` has the reason at `SnapshotsFresh`."
           runbook: ops/docs/alerts.md#redismissingbackup
 
-      # The control plane renews certificates 120 days before they expire.
+      # The control plane renews its certificates 60 days before they expire, and ACME clients renew theirs 30 days before.
       - alert: RedisCertificateExpires
-        expr: min by (tenant, cluster) (tenure_cluster_certificate_expires_at_seconds) - time() < 90 * 86400 >= 7 * 86400
+        expr: min by (tenant, cluster) (tenure_cluster_certificate_expires_at_seconds) - time() < 21 * 86400 >= 7 * 86400
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "The certificate of cluster {{ $labels.tenant }}/{{ $labels.cluster }} was not renewed, and expires in {{ humanizeDuration $value }}."
-          description: "Once it has expired, clients refuse to connect. The log of the control plane has the reason."
+          description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
           runbook: ops/docs/alerts.md#rediscertificateexpires
 
       - alert: RedisCertificateExpires
@@ -150,7 +150,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate of cluster {{ $labels.tenant }}/{{ $labels.cluster }} {{ if gt $value 0.0 }}expires in {{ humanizeDuration $value }}{{ else }}has expired{{ end }}."
-          description: "Once it has expired, clients refuse to connect. The log of the control plane has the reason."
+          description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
           runbook: ops/docs/alerts.md#rediscertificateexpires
 
       # The first quarantine lasts a minute, and each further one twice as long, so a plugin that keeps failing triggers this alert.
@@ -422,7 +422,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}."
-          description: "Once it has expired, all other processes refuse this one. Issue a new certificate and restart the process."
+          description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
           runbook: ops/docs/alerts.md#tenurecertificateexpires
 
       - alert: TenureCertificateExpires
@@ -434,7 +434,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in {{ humanizeDuration $value }}{{ else }}has expired{{ end }}."
-          description: "Once it has expired, all other processes refuse this one. Issue a new certificate and restart the process."
+          description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
           runbook: ops/docs/alerts.md#tenurecertificateexpires
 
       # Compared with the median of the existing shards, so that the alert suits platforms of any size.

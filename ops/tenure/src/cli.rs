@@ -5,10 +5,13 @@
 pub(crate) mod api_client;
 pub(crate) mod api_key;
 pub(crate) mod audit_log;
+pub(crate) mod ca;
+pub(crate) mod certificate;
 pub(crate) mod cluster;
 pub(crate) mod completion;
 mod confirm;
 pub(crate) mod event;
+pub(crate) mod join_token;
 pub(crate) mod lease;
 pub(crate) mod log;
 pub(crate) mod node;

@@ -3,8 +3,8 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
-    api_key, audit_log, cluster, completion, event, lease, log, node, operation, plugin, snapshot, status, tenant, top,
-    whoami,
+    api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, node, operation, plugin,
+    snapshot, status, tenant, top, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
@@ -65,6 +65,15 @@ pub(crate) enum Command {
     /// Manage a log quorum.
     #[command(subcommand)]
     Log(log::Log),
+    /// Manage the tokens with which nodes join.
+    #[command(subcommand)]
+    JoinToken(join_token::JoinToken),
+    /// Manage the certificates of nodes.
+    #[command(subcommand)]
+    Certificate(certificate::Certificate),
+    /// Manage the certificate authorities.
+    #[command(subcommand)]
+    Ca(ca::Ca),
     /// Show the owners of shards.
     #[command(subcommand)]
     Lease(lease::Lease),
@@ -96,6 +105,9 @@ impl Command {
             Self::Whoami(arguments) => whoami::run(&arguments),
             Self::Node(command) => command.run(),
             Self::Log(command) => command.run(),
+            Self::JoinToken(command) => command.run(),
+            Self::Certificate(command) => command.run(),
+            Self::Ca(command) => command.run(),
             Self::Lease(command) => command.run(),
             Self::Top(arguments) => top::run(&arguments),
             Self::Child(child) => child.run(),

@@ -6,6 +6,7 @@ mod confine;
 mod control;
 mod control_channels;
 mod data;
+mod identity;
 pub(crate) mod log;
 mod log_client;
 mod logging;
@@ -16,7 +17,6 @@ mod ports;
 mod private_folder;
 mod snapshot;
 mod snapshot_store;
-mod tls_files;
 
 use clap::Subcommand;
 

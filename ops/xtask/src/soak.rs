@@ -42,7 +42,7 @@ enum Part {
 }
 
 /// All parts, with their shares of the time. A part without a share takes as long as it needs.
-const PARTS: [(Part, u32); 16] = [
+const PARTS: [(Part, u32); 18] = [
     (Part::Model, 0),
     (Part::Test("-p tenure --test all beside_busy_processes"), 0),
     (Part::Test("-p tenure --test all planned_changes_stay"), 0),
@@ -50,6 +50,8 @@ const PARTS: [(Part, u32); 16] = [
     (Part::Test("-p tenure --test all a_million_commands"), 0),
     (Part::Test("-p tenure --test all schemathesis"), 0),
     (Part::Test("-p tenure --test all five_times_the_cap"), 0),
+    (Part::Test("-p tenure --test all certificates_of_a_minute"), 0),
+    (Part::Test("-p tenure --test all misses_as_many"), 0),
     (Part::Test("-p tenure-log-model --test searches is_needed"), 0),
     (Part::Histories, 5),
     (Part::Simulation, 4),
@@ -134,7 +136,7 @@ mod tests {
     fn the_parts_together_take_the_whole_budget() {
         for budget in [10, 25, 235] {
             let take = |left: u64, index| left - minutes_of(index, Duration::from_mins(left));
-            assert_eq!((7..PARTS.len()).fold(budget, take), 0, "{budget} minutes");
+            assert_eq!((9..PARTS.len()).fold(budget, take), 0, "{budget} minutes");
         }
     }
 }

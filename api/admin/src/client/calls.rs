@@ -5,9 +5,10 @@ use std::time::Duration;
 use super::target::Target;
 use super::{Call, Method, Nothing};
 use crate::{
-    ApiKey, AttachPlugin, AuditEntry, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
-    CreateTenant, DeletedCluster, DrainNode, Event, Failover, Lease, List, LogGroups, Moves, NewApiKey, Node,
-    Operation, Plugin, Rebalance, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
+    ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
+    CreateJoinToken, CreateTenant, DeletedCluster, DrainNode, Event, Failover, JoinToken, Lease, List, LogGroups,
+    Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin, Rebalance, RotateAuthority, ScrapeTarget,
+    Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -324,6 +325,54 @@ pub fn verify_log() -> Call<Operation> {
 #[must_use]
 pub fn list_leases(page: &Page) -> Call<List<Lease>> {
     list(Target::path(&["admin", "leases"]), page)
+}
+
+/// `POST /v1/admin/join-tokens`
+#[must_use]
+pub fn create_join_token(body: &CreateJoinToken) -> Call<NewJoinToken> {
+    post(Target::path(&["admin", "join-tokens"])).with_body(body)
+}
+
+/// `GET /v1/admin/join-tokens`
+#[must_use]
+pub fn list_join_tokens(page: &Page) -> Call<List<JoinToken>> {
+    list(Target::path(&["admin", "join-tokens"]), page)
+}
+
+/// `DELETE /v1/admin/join-tokens/{id}`
+#[must_use]
+pub fn revoke_join_token(id: &str) -> Call<Nothing> {
+    delete(Target::path(&["admin", "join-tokens", id]))
+}
+
+/// `GET /v1/admin/certificates`
+#[must_use]
+pub fn list_certificates(page: &Page) -> Call<List<NodeCertificate>> {
+    list(Target::path(&["admin", "certificates"]), page)
+}
+
+/// `DELETE /v1/admin/certificates/{name}`
+#[must_use]
+pub fn revoke_certificate(name: &str) -> Call<Nothing> {
+    delete(Target::path(&["admin", "certificates", name]))
+}
+
+/// `GET /v1/admin/authorities`
+#[must_use]
+pub fn get_authorities() -> Call<Authorities> {
+    get(Target::path(&["admin", "authorities"]))
+}
+
+/// `POST /v1/admin/authorities/prepare`
+#[must_use]
+pub fn prepare_authority() -> Call<Authorities> {
+    post(Target::path(&["admin", "authorities", "prepare"]))
+}
+
+/// `POST /v1/admin/authorities/rotate`
+#[must_use]
+pub fn rotate_authority(body: &RotateAuthority) -> Call<Operation> {
+    post(Target::path(&["admin", "authorities", "rotate"])).with_body(body)
 }
 
 fn get<T>(target: Target) -> Call<T> {

@@ -25,7 +25,6 @@ pub(crate) fn node(number: u64, zone: &str, memory_mib: u64, ports: u16) -> Node
         process: 1,
         version: String::new(),
         engine_version: 1,
-        certificate_expires_at: None,
         metrics: None,
         registered_at: AT,
         seen_at: AT,

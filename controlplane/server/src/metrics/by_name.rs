@@ -248,6 +248,7 @@ mod tests {
             certificate_pem: String::new(),
             key_pem: String::new(),
             not_after: NOW,
+            source: Some([9; 32]),
         });
         // Files of the deleted cluster `shop` count with those of the present one.
         let expected = r#"

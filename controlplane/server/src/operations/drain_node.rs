@@ -3,7 +3,7 @@
 //! 1. The request sets the policy of the node, so that it gets no new replicas and closes its ports for clients.
 //! 2. The clients that it forwards connect to other nodes.
 //! 3. Its replicas move, a few at a time. One that is kept only stops being the primary.
-//! 4. A removal waits until the node has stopped, and deletes its rows.
+//! 4. A removal waits until the node has stopped, deletes its rows, and revokes its key.
 //!
 //! Guarantees that a drain which has succeeded leaves a node that no client needs, unless it was asked to keep them.
 
@@ -14,11 +14,12 @@ use tenure_admin::{self as api, MoveKind};
 use tenure_control_model::{
     Change, ClusterId, Event, Lock, Node, NodePolicy, Replica, ReplicaState, Role, Shard, World, Write,
 };
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 
 use super::WORKFLOWS;
 use super::failover::{hand_over, is_handing_over, most_advanced};
 use super::waits::{is_lost, is_still_hosted};
+use crate::identity::revoke;
 use crate::moves::{self, PARALLEL, PARALLEL_DEFAULT, PARALLEL_MAX, PLANNED_MAX, Planner, Target};
 use crate::service::body::{Field, read_or_default};
 use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape};
@@ -65,7 +66,7 @@ pub(crate) const REMOVE_NODE: Request = Request {
     name: "remove_node",
     doc: "Removes a data node.\n\n\
           Its replicas move to other nodes, also if it is dead. If it runs, it is drained, and the operation waits until it \
-          is stopped. A node that is started again joins as a new one.",
+          is stopped. Its certificate is revoked.",
     options: DRAIN.options,
     replies: DRAIN.replies,
     problems: DRAIN.problems,
@@ -389,6 +390,11 @@ impl Workflow for RemoveNode {
         view.node(id)
             .into_iter()
             .for_each(|node| run.write(Write::DeleteNode(id, node.revision)));
+        let identity = view.identity(NodeRole::Data.node(id));
+        identity
+            .into_iter()
+            .flat_map(|identity| revoke(view, identity))
+            .for_each(|write| run.write(write));
         run.write(event(view, id, "node-removed", "was removed"));
         Progress::Done(format!("{name} was removed"))
     }

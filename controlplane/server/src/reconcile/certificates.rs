@@ -1,110 +1,139 @@
-//! Issues the certificates of clusters: before the first start, when a name or an address is missing, and before they expire.
+//! Gives clusters their certificates: before the first start, when a name or an address is missing, when the authority has changed, and
+//! before they expire. If the operator supplies one, all clusters get that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Revision, Tenant, Write};
+use tenure_control_model::{
+    AuthorityState, Certificate, Change, Cluster, ClusterId, ClusterState, Purpose, Revision, Write,
+};
+use tenure_identity::{IdentityError, Key};
 use tenure_types::{BootTime, Host};
 use tracing::error;
 
-use crate::authority::{Authority, is_current, names_all};
+use crate::identity::active;
 use crate::view::View;
 
 /// Maximum number of certificates in one pass. When the host of all URLs changes, other reconcilers must not wait for thousands of them.
 const ISSUED_MAX: usize = 50;
 
-/// Interval between checks while the desired state does not change.
+/// Maximum interval between checks while the desired state does not change.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// State between two passes.
+#[derive(Default)]
 pub(super) struct Certificates {
-    authority: Authority,
-    /// Generation and time of the last check that found nothing to do.
-    idle: Option<(u64, BootTime)>,
+    /// Generation, source of certificates, and time of the last check that found nothing to do.
+    idle: Option<(u64, [u8; 32], BootTime)>,
     /// Revision of each cluster whose certificate names its hosts, and these hosts. Parsing a certificate costs more than all else in a pass.
     named: BTreeMap<ClusterId, (Revision, BTreeSet<String>)>,
 }
 
 impl Certificates {
-    pub(super) fn new(authority: Authority) -> Self {
-        Self {
-            authority,
-            idle: None,
-            named: BTreeMap::new(),
-        }
-    }
-
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
-        let is_recent = |(generation, at)| generation == view.generation && view.boot.elapsed_since(at) < INTERVAL;
+        let authority = view
+            .authority(Purpose::Clients, AuthorityState::Active)
+            .map(|row| row.sha256);
+        let Some(source) = view
+            .supplied
+            .as_ref()
+            .map(|supplied| supplied.fingerprint.0)
+            .or(authority)
+        else {
+            return Vec::new();
+        };
+        let interval = INTERVAL.min(view.options.certificate_lifetime / 10);
+        let is_recent = |(generation, known, at)| {
+            (generation, known) == (view.generation, source) && view.boot.elapsed_since(at) < interval
+        };
         if self.idle.is_some_and(is_recent) {
             return Vec::new();
         }
         self.named.retain(|id, _| view.cluster(*id).is_some());
-        let with_tls = view.clusters.iter().filter(|cluster| cluster.spec.tls);
-        let remaining = with_tls.filter(|cluster| cluster.state != ClusterState::Deleting);
-        let changes = remaining.filter_map(|cluster| {
-            let (tenant, hosts) = self.due(view, cluster)?;
-            Some(issue(&self.authority, view, tenant, cluster, &hosts))
-        });
-        let changes: Vec<Option<Change>> = changes.take(ISSUED_MAX).collect();
-        self.idle = changes.is_empty().then_some((view.generation, view.boot));
-        changes.into_iter().flatten().collect()
+        let with_tls = view
+            .clusters
+            .iter()
+            .filter(|cluster| cluster.spec.tls && cluster.state != ClusterState::Deleting);
+        let due = Vec::from_iter(
+            with_tls
+                .filter(|cluster| !self.is_current(view, cluster, source))
+                .take(ISSUED_MAX),
+        );
+        self.idle = due.is_empty().then_some((view.generation, source, view.boot));
+        let change = |cluster: &Cluster| {
+            let certificate = certificate(view, cluster, source)
+                .inspect_err(|failed| error!(cluster = %cluster.name, error = crate::error_chain(failed), "cannot issue a certificate"));
+            let certificate = Some(certificate.ok()?);
+            Some(Change::from(Write::cluster(Cluster {
+                certificate,
+                ..cluster.clone()
+            })))
+        };
+        due.into_iter().filter_map(change).collect()
     }
 
-    /// Returns tenant and hosts of a cluster that needs a new certificate.
-    fn due<'a>(&mut self, view: &'a View, cluster: &Cluster) -> Option<(&'a Tenant, BTreeSet<String>)> {
-        let tenant = view.tenant(cluster.tenant)?;
-        let needed = (cluster.revision, hosts(view, tenant, cluster));
-        if let Some(present) = cluster
+    fn is_current(&mut self, view: &View, cluster: &Cluster, source: [u8; 32]) -> bool {
+        let Some(present) = cluster
             .certificate
             .as_ref()
-            .filter(|present| is_current(present, view.now))
-        {
-            if self.named.get(&cluster.id) == Some(&needed) {
-                return None;
-            }
-            if names_all(present, &needed.1) {
-                self.named.insert(cluster.id, needed);
-                return None;
-            }
+            .filter(|present| present.source == Some(source))
+        else {
+            return false;
+        };
+        if view.supplied.is_some() {
+            return true;
         }
-        Some((tenant, needed.1))
+        let needed = (cluster.revision, hosts(view, cluster));
+        let parsed = || tenure_identity::Certificate::from_pem(&present.certificate_pem);
+        let names_all = self.named.get(&cluster.id) == Some(&needed)
+            || parsed().is_ok_and(|parsed| parsed.lacks(&needed.1).is_none());
+        self.named.extend(names_all.then_some((cluster.id, needed)));
+        names_all && !view.validity().is_due(present.not_after)
     }
 }
 
-fn issue(
-    authority: &Authority,
-    view: &View,
-    tenant: &Tenant,
-    cluster: &Cluster,
-    hosts: &BTreeSet<String>,
-) -> Option<Change> {
-    match authority.cluster(tenant, cluster, hosts, view.now) {
-        Ok(certificate) => Some(Change::from(Write::cluster(Cluster {
-            certificate: Some(certificate),
-            ..cluster.clone()
-        }))),
-        Err(failed) => {
-            error!(cluster = %cluster.name, error = crate::error_chain(&failed), "cannot issue a certificate");
-            None
+fn certificate(view: &View, cluster: &Cluster, source: [u8; 32]) -> Result<Certificate, IdentityError> {
+    let (certificate_pem, key_pem, not_after) = match &view.supplied {
+        Some(supplied) => (
+            supplied.chain_pem.clone(),
+            supplied.key_pem.clone(),
+            supplied.certificate.not_after,
+        ),
+        None => {
+            let (key, mut hosts) = (Key::generate()?, hosts(view, cluster));
+            // In a domain of its own, so that no name chosen by a tenant is the name of a node.
+            hosts.insert(format!(
+                "{}.{}.clusters.tenure.internal",
+                cluster.name,
+                view.tenant_name(cluster.tenant)
+            ));
+            let issued = active(view, Purpose::Clients)?.issue_for_hosts(&hosts, &key.public(), view.validity())?;
+            (issued.to_string(), key.to_pem(), issued.not_after)
         }
-    }
+    };
+    Ok(Certificate {
+        certificate_pem,
+        key_pem,
+        not_after,
+        source: Some(source),
+    })
 }
 
-/// Returns the hosts at which clients reach the cluster: those of its URLs, and the addresses of its replicas.
-fn hosts(view: &View, tenant: &Tenant, cluster: &Cluster) -> BTreeSet<String> {
+/// Returns the hosts at which clients reach the cluster: those of its URLs, and those of its replicas.
+fn hosts(view: &View, cluster: &Cluster) -> BTreeSet<String> {
     let replicas = view.members_of_cluster(cluster.id);
-    let addresses: BTreeSet<Host> = replicas
+    let of_nodes: BTreeSet<Host> = replicas
         .filter_map(|replica| Some(view.address_of(replica)?.host))
         .collect();
     let clients = &view.options.clients;
-    let shared = clients.shared();
-    let mut hosts: BTreeSet<_> = addresses.iter().map(ToString::to_string).collect();
+    let mut hosts: BTreeSet<_> = of_nodes.iter().map(ToString::to_string).collect();
     hosts.extend(clients.host(view));
-    hosts.extend(shared.and_then(|shared| shared.server_name(tenant.name.as_str(), cluster)));
-    if addresses.iter().any(Host::is_loopback) {
-        hosts.insert("localhost".to_owned());
-    }
+    hosts.extend(
+        clients
+            .shared()
+            .and_then(|shared| shared.server_name(&view.tenant_name(cluster.tenant), cluster)),
+    );
+    hosts.extend(of_nodes.iter().any(Host::is_loopback).then(|| "localhost".to_owned()));
     hosts
 }
 
@@ -117,13 +146,13 @@ mod tests {
 
     /// Plans after a change of the desired state.
     fn plan(certificates: &mut Certificates, mut view: View) -> Vec<Change> {
-        view.world.generation = certificates.idle.map_or(0, |(generation, _)| generation + 1);
+        view.world.generation = certificates.idle.map_or(0, |(generation, ..)| generation + 1);
         certificates.plan(&view)
     }
 
     #[test]
     fn a_certificate_is_renewed_before_it_expires_even_if_nothing_changes() {
-        let mut certificates = Certificates::new(Authority::generate().unwrap().0);
+        let mut certificates = Certificates::default();
         let mut view = View::of(&world(), &observed(), &Options::default());
         view.world.clusters[SHOP].spec.tls = true;
         view = view.after(&certificates.plan(&view)[0]);
@@ -136,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_when_it_lacks_a_host_of_the_urls() {
-        let mut certificates = Certificates::new(Authority::generate().unwrap().0);
+        let mut certificates = Certificates::default();
         let (mut world, observed, mut options) = (world(), observed(), Options::default());
         world.clusters[SHOP].spec.tls = true;
         let mut issue = |options: &Options| {
@@ -160,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_cluster_gets_one_certificate_and_another_when_a_replica_moves_to_another_host() {
-        let mut certificates = Certificates::new(Authority::generate().unwrap().0);
+        let mut certificates = Certificates::default();
         let (mut world, observed, options) = (world(), observed(), Options::default());
         assert!(
             plan(&mut certificates, View::of(&world, &observed, &options)).is_empty(),

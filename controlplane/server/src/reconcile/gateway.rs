@@ -2,17 +2,23 @@
 //! which every node learns of it.
 
 use tenure_control_model::{Change, Gateway, GatewayNode, Node, Write};
+use tenure_types::NodeRole;
 
 use crate::view::View;
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
-    let node = |node: &Node| GatewayNode {
-        id: node.id,
-        host: node.host.clone(),
-        secret: view
-            .gateway
-            .node(node.id)
-            .map_or_else(rand::random, |known| known.secret),
+    let node = |node: &Node| {
+        let identity = view
+            .identity(NodeRole::Data.node(node.id))
+            .map(|identity| identity.key_sha256);
+        // Whoever had an earlier key of the node knows what was derived from its secret.
+        let known = view.gateway.node(node.id).filter(|known| known.identity == identity);
+        GatewayNode {
+            id: node.id,
+            host: node.host.clone(),
+            identity,
+            secret: known.map_or_else(rand::random, |known| known.secret),
+        }
     };
     let gateway = Gateway {
         host: view.options.clients.host.clone(),

@@ -19,7 +19,6 @@ use tenure_types::{Clock, Lsn, StreamId, WallTime};
 use tokio::sync::{Notify, watch};
 
 use super::Reconcilers;
-use crate::authority::Authority;
 use crate::observe::observe_once;
 use crate::observed::Observed;
 use crate::operations::create_snapshots::CreateSnapshots;
@@ -150,7 +149,7 @@ impl Platform {
         let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
         let faulty_store = Arc::new(FaultyStore::new(store.clone()));
         let shared = Shared {
-            backup_problem: tokio::sync::watch::channel(None).1,
+            backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
             store: faulty_store.clone(),
             log,
@@ -158,19 +157,18 @@ impl Platform {
             observed,
             plugin_check: Arc::new(FakePluginCheck),
             wake: Arc::new(Notify::new()),
-            authority_pem: Arc::from(""),
+            supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
         };
         let (world_sender, _) = watch::channel(None);
         let (engines, _) = watch::channel(None);
-        let (authority, _) = Authority::generate().unwrap();
         Self {
             store,
             faulty_store,
             clock,
             at_fences,
-            reconcilers: Reconcilers::new(shared.clone(), authority, world_sender, engines),
+            reconcilers: Reconcilers::new(shared.clone(), world_sender, engines),
             shared,
             observed_sender,
             _folder: folder,
@@ -214,8 +212,7 @@ impl Platform {
     fn restart(&mut self) {
         let (world_sender, _) = watch::channel(None);
         let (engines, _) = watch::channel(None);
-        let (authority, _) = Authority::generate().unwrap();
-        self.reconcilers = Reconcilers::new(self.shared.clone(), authority, world_sender, engines);
+        self.reconcilers = Reconcilers::new(self.shared.clone(), world_sender, engines);
     }
 
     /// Reports nodes 2 and 3 as followers. Node 1 does not report.

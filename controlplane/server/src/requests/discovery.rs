@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tenure_admin::ScrapeTarget;
 use tenure_control_model::{Node, Role, World};
-use tenure_types::WallTime;
+use tenure_types::{NodeRole, WallTime};
 
 use crate::observed::{Observed, is_recent};
 use crate::options::Options;
@@ -54,13 +54,11 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
         .chain(others.filter_map(|other| target("control", other.name.clone(), "", other.metrics, &other.host)));
     let log = observed.log_members.iter().filter_map(|member| {
         let (name, announced) = (show::log_node(member.node), member.announced.as_ref()?);
-        target(
-            "log",
-            name,
-            &announced.zone,
-            announced.metrics,
-            host_of(&member.address),
-        )
+        let moved = world
+            .identity(NodeRole::Log.node(member.node))
+            .and_then(|identity| identity.address.clone());
+        let address = moved.map_or_else(|| member.address.clone(), String::from);
+        target("log", name, &announced.zone, announced.metrics, host_of(&address))
     });
     let data = world.nodes.iter().filter(is_needed).filter_map(|node| {
         let host = host_of(&node.host.at(1).to_string()).to_owned();

@@ -11,7 +11,7 @@ use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
 use tenure_control_model::{
     Cluster, ClusterState, Inventory, Node, NodePolicy, Role, Shard, Standing, TenantKey, size,
 };
-use tenure_types::TenantCode;
+use tenure_types::{ClusterMode, TenantCode};
 
 use super::discovery::UNLIST_AFTER;
 use crate::observed::{is_recent, since};
@@ -25,9 +25,9 @@ const SUBJECTS_MAX: usize = 20;
 /// Maximum number of operations that the summary names.
 const OPERATIONS_MAX: usize = 3;
 /// Time without a renewal of its row after which a control plane is down.
-const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Remaining validity below which a certificate is a problem.
-const CERTIFICATE_LEFT_MIN: Duration = Duration::from_secs(30 * 24 * 3600);
+pub(crate) const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Remaining validity below which a supplied certificate is a problem. Clients of ACME renew earlier.
+const SUPPLIED_LEFT_MIN: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(crate) const GET: Request = Request {
     name: "get_status",
@@ -46,12 +46,13 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
     let (view, tenant) = (&call.view, call.tenant_asked_for()?);
     let mut components = Vec::new();
     if tenant.is_none() {
-        let backup_problem = call.service.shared.backup_problem.borrow().clone();
+        let backup_problem = call.service.shared.backups.borrow().problem.clone();
         components.extend([
             control_plane(view, backup_problem),
             log(view),
             data_nodes(view),
             snapshots(view),
+            certificates(view),
         ]);
     }
     components.extend([clusters(view, tenant), operations(view, tenant)]);
@@ -230,19 +231,6 @@ fn data_nodes(view: &View) -> Component {
             let message = format!("refuses a part of its desired state: {}", refusal.reason);
             found.add(Degraded, "DataNodeRefuses", name, message, "see the log of the node");
         }
-        if let Some(end) = node
-            .certificate_expires_at
-            .filter(|end| since(view.now, *end) < CERTIFICATE_LEFT_MIN)
-        {
-            let message = format!("its certificate is valid only until {}", show::time(end));
-            found.add(
-                Degraded,
-                "CertificateExpires",
-                name,
-                message,
-                "issue a new one, and restart the node",
-            );
-        }
     }
     let drained = view
         .nodes
@@ -303,6 +291,48 @@ fn snapshots(view: &View) -> Component {
         responding(view, view.now).count()
     );
     found.into_component("snapshots", summary)
+}
+
+fn certificates(view: &View) -> Component {
+    let mut found = Findings::default();
+    for row in view.members().filter(|row| view.validity().is_late(row.expires_at)) {
+        let message = format!(
+            "does not renew its certificate, which is valid until {}",
+            show::time(row.expires_at)
+        );
+        let hint = format!(
+            "see its log; if it is gone for good: tenure certificate revoke {}",
+            row.name
+        );
+        found.add(Degraded, "CertificateExpires", &row.name.to_string(), message, &hint);
+    }
+    let mut summary = format!("nodes with one: {}", view.members().count());
+    if let Some(supplied) = view.supplied.as_ref().map(|supplied| &supplied.certificate) {
+        let (subject, hint) = ("supplied certificate", "replace the files under [clients.certificate]");
+        let valid = format!("valid until {}", show::time(supplied.not_after));
+        summary += &format!("; the supplied one is {valid}");
+        let left = since(view.now, supplied.not_after);
+        if left < SUPPLIED_LEFT_MIN {
+            found.add(
+                if left.is_zero() { Down } else { Degraded },
+                "SuppliedCertificateExpires",
+                subject,
+                valid,
+                hint,
+            );
+        }
+        // Only clients in cluster mode connect to the nodes themselves.
+        let has_cluster_mode = |cluster: &Cluster| {
+            cluster.spec.tls && (cluster.spec.mode == Some(ClusterMode::Cluster) || cluster.spec.shards > 1)
+        };
+        let nodes = view.clusters.iter().any(has_cluster_mode).then_some(&view.nodes);
+        let hosts = nodes.into_iter().flatten().map(|node| node.host.to_string());
+        if let Some(host) = supplied.lacks(&hosts.chain(view.options.clients.host(view)).collect()) {
+            let message = format!("not valid for {host}, to which clients connect");
+            found.add(Degraded, "SuppliedCertificateLacksHost", subject, message, hint);
+        }
+    }
+    found.into_component("certificates", summary)
 }
 
 fn clusters(view: &View, only: Option<TenantKey>) -> Component {

@@ -3,10 +3,12 @@
 use axum::http::Method;
 
 use crate::operations::{
-    change_password, create_cluster, create_snapshots, delete_cluster, drain_node, failover, rebalance, update_cluster,
-    verify_log,
+    change_password, create_cluster, create_snapshots, delete_cluster, drain_node, failover, rebalance,
+    rotate_authority, update_cluster, verify_log,
 };
-use crate::requests::{api_keys, clusters, discovery, nodes, operations, plugins, records, status, tenants};
+use crate::requests::{
+    api_keys, clusters, discovery, identities, nodes, operations, plugins, records, status, tenants,
+};
 use crate::service::Request;
 
 /// Route of a request. `GET` also covers `HEAD`.
@@ -83,6 +85,14 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
         POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
         GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,
+        POST   "/v1/admin/join-tokens"                                           => identities::CREATE_TOKEN,
+        GET    "/v1/admin/join-tokens"                                           => identities::LIST_TOKENS,
+        DELETE "/v1/admin/join-tokens/{id}"                                      => identities::REVOKE_TOKEN,
+        GET    "/v1/admin/certificates"                                          => identities::LIST_CERTIFICATES,
+        DELETE "/v1/admin/certificates/{name}"                                   => identities::REVOKE_CERTIFICATE,
+        GET    "/v1/admin/authorities"                                           => identities::GET_AUTHORITIES,
+        POST   "/v1/admin/authorities/prepare"                                   => rotate_authority::PREPARE,
+        POST   "/v1/admin/authorities/rotate"                                    => rotate_authority::REQUEST,
     }
     "health" {
         GET    "/v1/status"                                                      => status::GET,

@@ -9,6 +9,7 @@ mod deletion;
 mod failover;
 mod fleet;
 mod idempotency;
+mod identities;
 mod input;
 mod keys;
 mod lease;

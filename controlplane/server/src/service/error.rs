@@ -64,13 +64,14 @@ codes! {
     MemoryInUse = "memory-in-use", 409, "the keys need more memory";
     SlotsCrossed = "slots-crossed", 409, "the application does not fit cluster mode";
     RotationInProgress = "rotation-in-progress", 409, "the cluster has two passwords already";
+    NotPrepared = "not-prepared", 409, "there is no next authority for clients";
     NotAReplica = "not-a-replica", 409, "the node has no live replica";
     AlreadyPrimary = "already-primary", 409, "the node is already the primary";
     NewerEngine = "newer-engine", 409, "another replica has an older engine";
     LastForwarder = "last-forwarder", 409, "the clients of the node could not connect to another one";
     OwnKey = "own-key", 409, "an API key cannot revoke itself";
     LastOwner = "last-owner", 409, "the last permanent owner key cannot be revoked";
-    TooManyKeys = "too-many-keys", 409, "the limit of API keys is reached";
+    TooManyKeys = "too-many-keys", 409, "the limit of API keys or join tokens is reached";
     TooManyPlugins = "too-many-plugins", 409, "the limit of plugins is reached";
     QuotaExceeded = "quota-exceeded", 409, "a quota of the tenant is reached";
     PreconditionFailed = "precondition-failed", 412, "the etag does not match";

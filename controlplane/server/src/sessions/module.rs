@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{PluginId, World};
+use tenure_types::NodeRole;
 use tenure_wire::control_v1::ModulePart;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{error, info};
 
-use super::peer::Peer;
 use crate::desired::desired;
+use crate::identity::Peer;
 use crate::shared::Shared;
 
 /// Maximum size of one part, in bytes.
@@ -86,7 +87,7 @@ pub(super) fn authorized_plugin(world: &World, peer: &Peer, sha256: &[u8]) -> Op
         .attachments
         .iter()
         .find(|attachment| attachment.sha256 == sha256)?;
-    let mut nodes = world.nodes.iter().filter(|node| peer.is_data_node(node.id));
+    let mut nodes = world.nodes.iter().filter(|node| peer.is(NodeRole::Data.node(node.id)));
     let is_named = nodes.any(|node| {
         let mut clusters = desired(world, node.id).clusters.into_iter();
         clusters.any(|cluster| cluster.plugins.iter().any(|plugin| plugin.sha256 == sha256))
@@ -106,14 +107,12 @@ mod tests {
     use tokio_stream::StreamExt;
 
     use super::*;
-    use crate::authority::data_node_name;
     use crate::observed::Observed;
     use crate::options::Options;
     use crate::testing::{FakePluginCheck, SHOP, attachment, world};
 
     fn peer(node: u64) -> Peer {
-        let certified = rcgen::generate_simple_self_signed(vec![data_node_name(NodeId::new(node))]).unwrap();
-        Peer::with_certificate(certified.cert.der().clone())
+        crate::testing::peer(NodeRole::Data, node)
     }
 
     #[test]
@@ -129,7 +128,7 @@ mod tests {
             "it hosts nothing of the cluster"
         );
         assert!(!is_authorized(&world, &peer(9), [1; 32]), "an unknown node");
-        assert!(!is_authorized(&world, &Peer::anonymous(), [1; 32]));
+        assert!(!is_authorized(&world, &Peer::default(), [1; 32]));
         assert!(authorized_plugin(&world, &peer(1), &[1; 31]).is_none());
         let on_2 = world
             .replicas
@@ -163,7 +162,7 @@ mod tests {
         let clock = Arc::new(ManualClock::new());
         let (_, observed) = watch::channel(Arc::new(Observed::default()));
         let shared = Shared {
-            backup_problem: tokio::sync::watch::channel(None).1,
+            backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
             store,
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
@@ -171,7 +170,7 @@ mod tests {
             observed,
             plugin_check: Arc::new(FakePluginCheck),
             wake: Arc::new(Notify::new()),
-            authority_pem: Arc::from(""),
+            supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
         };

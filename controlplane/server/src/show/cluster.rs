@@ -8,11 +8,15 @@ use super::plugin::plugins_of;
 use super::shard::address;
 use super::snapshot::restorable;
 use super::{etag, time};
+use crate::identity::ca_pem;
 use crate::view::View;
 
 /// Returns the current state of a cluster.
 pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
-    let ca_pem = cluster.spec.tls.then(|| view.authority_pem.to_string());
+    let ca_pem = cluster.spec.tls.then(|| match &view.supplied {
+        Some(supplied) => supplied.authorities_pem.clone(),
+        None => Some(ca_pem(view, None)),
+    });
     let tenant = view.tenant_name(cluster.tenant);
     let sni_url = view.options.clients.sni_url(&tenant, cluster);
     api::Cluster {
@@ -35,7 +39,7 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         password_rotation: cluster.users.iter().any(|user| user.next_password_sha256.is_some()),
         plugins: plugins_of(view, cluster),
         restorable: restorable(view, cluster),
-        ca_pem,
+        ca_pem: ca_pem.flatten(),
         slots_crossed_at: cluster.slots_crossed_at.map(time),
         operation: view
             .operations_of(cluster.id)

@@ -2,6 +2,7 @@
 
 use tenure_admin as api;
 use tenure_control_model::{Lock, Node, NodePolicy, Replica};
+use tenure_types::NodeRole;
 
 use super::shard::{address, role};
 use super::{data_node, time};
@@ -23,7 +24,9 @@ pub(crate) fn node(view: &View, node: &Node) -> api::Node {
         },
         alive: view.is_alive(node.id),
         seen_at: time(node.seen_at),
-        certificate_expires_at: node.certificate_expires_at.map(time),
+        certificate_expires_at: view
+            .identity(NodeRole::Data.node(node.id))
+            .map(|identity| time(identity.expires_at)),
         registered_at: time(node.registered_at),
         version: node.version.clone(),
         memory_bytes: node.memory_bytes,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tenure_control_model::{Change, Snapshotter, World, Write};
 use tenure_control_store::StoreError;
+use tenure_types::NodeRole;
 use tenure_wire::control_v1 as wire;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -13,9 +14,8 @@ use tracing::warn;
 use super::orders::{orders, works};
 use super::refusal;
 use super::report::{self, Report, StreamReport};
-use crate::authority::snapshotter_name;
 use crate::generated::snapshotters_server::Snapshotters;
-use crate::sessions::Peer;
+use crate::identity::Peer;
 use crate::shared::Shared;
 
 /// Maximum number of streams written in one change. The first report of a snapshotter has all streams, and other
@@ -50,9 +50,9 @@ impl Exchanges {
         let report =
             report::read(report, peer.ip, now).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         let id = report.snapshotter.id;
-        if !peer.is_snapshotter(id) {
+        let expected = NodeRole::Snapshot.node(id);
+        if !peer.is(expected) {
             warn!(snapshotter = %id, "a caller claims to be a snapshotter that its certificate does not name");
-            let expected = snapshotter_name(id);
             return Err(Status::permission_denied(format!(
                 "the certificate does not name {expected}"
             )));
@@ -137,7 +137,7 @@ fn change_for(world: &World, reported: StreamReport) -> Option<Write> {
 mod tests {
     use super::*;
     use crate::testing::store::Fate;
-    use crate::testing::{TestDatabase, certificate_of, failure, removal, stream};
+    use crate::testing::{TestDatabase, failure, removal, stream};
     use tenure_types::NodeId;
     use tonic::Code;
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     fn peer(node: u64) -> Peer {
-        Peer::with_certificate(certificate_of(snapshotter_name(NodeId::new(node))))
+        crate::testing::peer(NodeRole::Snapshot, node)
     }
 
     /// Returns a database with two shards and the pending removal of a third stream, without snapshotters.
@@ -219,8 +219,8 @@ mod tests {
     async fn a_snapshotter_needs_a_certificate_with_its_name() {
         let database = database().await;
         let exchanges = database.exchanges().await;
-        let data_node = Peer::with_certificate(certificate_of(crate::data_node_name(NodeId::new(1))));
-        for peer in [peer(2), data_node, Peer::anonymous()] {
+        let data_node = crate::testing::peer(NodeRole::Data, 1);
+        for peer in [peer(2), data_node, Peer::default()] {
             let refused = exchanges.answer(&peer, report(1, Vec::new())).await.unwrap_err();
             assert_eq!(refused.code(), Code::PermissionDenied);
         }

@@ -37,7 +37,7 @@ impl TestDatabase {
         let behind = NOW.as_unix_millis() - clock.wall().as_unix_millis();
         clock.step_wall(Duration::from_millis(behind));
         let shared = Shared {
-            backup_problem: watch::channel(None).1,
+            backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
             store: faulty.clone(),
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
@@ -45,7 +45,7 @@ impl TestDatabase {
             observed: watch::channel(Arc::new(Observed::default())).1,
             plugin_check: Arc::new(FakePluginCheck),
             wake: Arc::new(Notify::new()),
-            authority_pem: Arc::from(""),
+            supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
         };
@@ -96,6 +96,13 @@ pub(crate) fn rows(world: &World) -> Change {
             .iter()
             .cloned()
             .map(|row| Write::PutReplica(row, Expect::Absent)),
+    );
+    writes.extend(
+        world
+            .authorities
+            .iter()
+            .cloned()
+            .map(|row| Write::PutAuthority(row, Expect::Absent)),
     );
     writes.extend(world.removals.iter().cloned().map(Write::AddRemoval));
     Change { writes }

@@ -83,6 +83,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
             certificate_pem: "-----BEGIN CERTIFICATE-----\n".to_owned(),
             key_pem: "-----BEGIN PRIVATE KEY-----\n".to_owned(),
             not_after: at(1_800_000_000_000),
+            source: Some([9; 32]),
         }),
         port: u16::try_from(number).ok(),
         slots_crossed_at: Some(at(1_700_000_000_002)),
@@ -106,6 +107,7 @@ pub(super) fn gateway() -> Gateway {
         nodes: Vec::from([(1, "data-1.test"), (2, "2001:db8::1")].map(|(id, host)| GatewayNode {
             id: NodeId::new(id),
             host: host.parse().unwrap(),
+            identity: Some([8; 32]),
             secret: [7; 32],
         })),
         last_port: 29_999,
@@ -132,7 +134,6 @@ pub(super) fn node(number: u64) -> Node {
         process: u64::MAX - 7,
         version: "0.1.0".to_owned(),
         engine_version: u16::MAX,
-        certificate_expires_at: Some(at(99)),
         metrics: Some(SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 7431))),
         registered_at: at(5),
         seen_at: at(6),

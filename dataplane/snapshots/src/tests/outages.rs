@@ -92,7 +92,7 @@ async fn one_snapshotter_works_and_another_one_takes_over_when_it_is_silent() {
 async fn stored_orders_of_another_platform_are_ignored() {
     let (world, _) = with_stored_orders(order_of(STREAM)).await;
     assert_eq!(
-        working(&world, &[&world.another(1, "another authority").await]).await,
+        working(&world, &[&world.another(1, "another platform").await]).await,
         [false]
     );
 }

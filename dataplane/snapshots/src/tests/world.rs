@@ -112,9 +112,9 @@ impl World {
     }
 
     /// Returns another snapshotter on the same store, which no control plane answers.
-    pub(super) async fn another(&self, node: u64, authority: &str) -> Snapshotter {
+    pub(super) async fn another(&self, node: u64, platform: &str) -> Snapshotter {
         let mut another = snapshotter(&self.clock, &self.log, &self.faulty, self.retry_policy, 100 + node);
-        (another.options.node, another.options.authority) = (NodeId::new(node), authority.to_owned());
+        (another.options.node, another.options.platform) = (NodeId::new(node), platform.to_owned());
         another.check_name().await;
         another
     }

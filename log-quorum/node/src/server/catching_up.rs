@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Router;
 
-use crate::transport::{Accepted, CATCHING_UP, HANDSHAKE_TIMEOUT, Io};
+use crate::transport::{Arrival, CATCHING_UP, HANDSHAKE_TIMEOUT, Io, Transport};
 
 /// Maximum number of connections waiting for the thread.
 const TRANSFERS_MAX: usize = 64;
@@ -32,14 +32,14 @@ pub(crate) struct CatchingUp(mpsc::Sender<(DetachedConnection, Seat)>);
 
 impl CatchingUp {
     /// Starts the thread, which serves connections with `router`.
-    pub(crate) fn start(router: Router) -> io::Result<Self> {
+    pub(crate) fn start(router: Router, transport: Transport) -> io::Result<Self> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let (connections, handed_over) = mpsc::channel(TRANSFERS_MAX);
         let serve = move || {
-            // Boxed like the node's other connections, so that the server code is compiled only once.
-            let take =
-                |(connection, seat): (DetachedConnection, _)| connection.take().map(|stream| Seated { stream, seat });
-            let handed_over = ReceiverStream::new(handed_over).map(take).boxed();
+            let take = |(connection, seat): (DetachedConnection, _)| {
+                std::future::ready(connection.take().ok().map(|stream| Seated { stream, seat }))
+            };
+            let handed_over = transport.secure(ReceiverStream::new(handed_over).filter_map(take));
             if let Err(error) = runtime.block_on(router.serve_with_incoming(handed_over)) {
                 tracing::error!(%error, "the server for readers that catch up has stopped");
             }
@@ -51,21 +51,17 @@ impl CatchingUp {
     }
 
     /// Passes the connections for catching up to the thread, and returns the others.
-    pub(crate) fn take_from(
-        self,
-        all: impl Stream<Item = io::Result<Seated<Accepted>>>,
-    ) -> impl Stream<Item = io::Result<Seated<Accepted>>> {
-        let identified = all.map(async |accepted| {
-            let Seated { stream, seat } = accepted?;
-            let read = seat.unless_evicted(tokio::time::timeout(HANDSHAKE_TIMEOUT, read_purpose(stream.0)));
+    pub(crate) fn take_from(self, all: impl Stream<Item = Arrival>) -> impl Stream<Item = Arrival> {
+        let identified = all.map(async |Seated { stream, seat }: Arrival| {
+            let read = seat.unless_evicted(tokio::time::timeout(HANDSHAKE_TIMEOUT, read_purpose(stream)));
             let (purpose, connection) = read.await.ok_or(io::ErrorKind::ConnectionAborted)???;
             Ok((purpose, connection, seat))
         });
         let elsewhere = move |identified: io::Result<(Purpose, Replayed, Seat)>| {
             let handed_over = match identified {
                 Ok((Purpose::Other, connection, seat)) => {
-                    let stream = Accepted(Box::new(connection));
-                    return Some(Ok(Seated { stream, seat }));
+                    let stream: Box<dyn Io> = Box::new(connection);
+                    return Some(Seated { stream, seat });
                 }
                 Ok((Purpose::CatchingUp, connection, seat)) => connection.detach().map(|detached| (detached, seat)),
                 Err(error) => Err(error),
@@ -162,13 +158,13 @@ impl Replayed {
 
 impl DetachedConnection {
     /// Registers the socket with the current runtime.
-    fn take(self) -> io::Result<Accepted> {
+    fn take(self) -> io::Result<Box<dyn Io>> {
         let io: Box<dyn Io> = match self.io {
             Detached::Socket(socket) => Box::new(TcpStream::from_std(socket)?),
             Detached::Other(io) => io,
         };
         let received = self.received;
-        Ok(Accepted(Box::new(Replayed { received, io })))
+        Ok(Box::new(Replayed { received, io }))
     }
 }
 

@@ -14,7 +14,6 @@ use openraft::raft::{
 };
 use tenure_types::{GroupId, NodeId};
 use tenure_wire::log_v1::{self as wire, RaftStage};
-use tonic::transport::server::TlsConnectInfo;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::bootstrap::Bootstrapping;
@@ -56,10 +55,9 @@ impl RaftService {
             return Err(Status::unavailable("this node is stopping"));
         }
         let known = |node: NodeId| self.status_of(group, node);
-        let tls_info = extensions.get::<TlsConnectInfo<()>>();
         let certified = |id| {
             let node = NodeId::new(caller.map_or(0, |caller| caller.node));
-            self.proof.judge(tls_info, node).map(|()| id)
+            self.proof.judge(extensions, node).map(|()| id)
         };
         match self.here.admit(caller, known).and_then(certified) {
             Ok(id) => group.ok_or_else(|| Status::not_found(format!("{id} does not exist here"))),
@@ -78,8 +76,7 @@ impl RaftService {
         let is_meant = caller.quorum[..] == here.quorum.get().to_be_bytes()[..]
             && caller.target == here.node.get()
             && caller.target_incarnation == here.incarnation.get();
-        let tls_info = extensions.get::<TlsConnectInfo<()>>();
-        (is_meant && self.proof.judge(tls_info, node).is_ok()).then_some(node)
+        (is_meant && self.proof.judge(extensions, node).is_ok()).then_some(node)
     }
 
     /// Returns the stage of this node.

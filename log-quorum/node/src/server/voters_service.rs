@@ -10,7 +10,6 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tenure_types::{LeaseLength, NodeId};
 use tenure_wire::log_v1::{self as wire, change_voters_response::Outcome};
-use tonic::transport::server::TlsConnectInfo;
 use tonic::{Request, Response, Status};
 
 use crate::generated::voters_server::Voters;
@@ -57,8 +56,7 @@ impl Voters for VotersService {
         request: Request<wire::ChangeVotersRequest>,
     ) -> Result<Response<wire::ChangeVotersResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let tls_info = extensions.get::<TlsConnectInfo<()>>();
-        let proven = self.proof.judge(tls_info, NodeId::new(request.caller));
+        let proven = self.proof.judge(&extensions, NodeId::new(request.caller));
         proven.map_err(|rejection| Status::permission_denied(rejection.to_string()))?;
         if request.quorum[..] != self.here.quorum.get().to_be_bytes()[..] {
             return Err(Status::permission_denied("this node belongs to another quorum"));

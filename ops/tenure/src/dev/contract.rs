@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use tenure_devcluster::{Authority, Fleet, PRIVATE, replace};
+use tenure_devcluster::{ControlNode, Fleet, PRIVATE, replace};
 use tenure_server::{ClusterLayout, ReplicaLayout, ShardLayout};
 use tenure_types::Address;
 use tenure_types::{ClusterMode, NodeId};
@@ -58,7 +58,7 @@ pub(super) fn path(folder: &Folder) -> PathBuf {
 
 /// Returns the path of the CA certificate of clusters and processes.
 pub(super) fn authority(folder: &Folder) -> PathBuf {
-    Authority::certificate_in(folder.path())
+    ControlNode::authority_in(folder.path())
 }
 
 #[derive(Serialize)]

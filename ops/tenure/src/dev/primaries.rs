@@ -4,10 +4,14 @@
 //! and is not an error. `contract` and `greeting` publish the primaries, `supervisor` decides when to query.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use tenure_devcluster::credentials_file;
+use tenure_identity::Credentials;
 use tenure_log::{DescribeAnswer, Log};
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
@@ -23,8 +27,6 @@ use crate::cli::api_client::ApiClient;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::server::TIMEOUTS;
 
-/// Node id in the certificate of the queries. Not the id of a data node: those have 16 bits.
-const QUERY_NODE: NodeId = NodeId::new(1 << 16);
 /// Timeout of a query. Short, because the query is soon repeated, and a call in flight must not delay the shutdown of log nodes.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -79,6 +81,8 @@ impl Primaries {
 /// Queries the log for the owners of the shards, and the control plane for their nodes. Connections are closed when it is dropped.
 #[derive(Clone)]
 pub(super) struct StatusQuery {
+    /// Credentials of the snapshotter, with the file in which it renews them.
+    borrowed: (PathBuf, Credentials),
     log: QuorumLog,
     api: Arc<ApiClient>,
     saved: Arc<SavedSettings>,
@@ -95,8 +99,9 @@ pub(super) struct Report {
 impl StatusQuery {
     /// Creates a query for all shards of a platform. Must be called inside a runtime.
     pub(super) fn new(platform: &Platform, saved: &SavedSettings) -> Result<Self, Failure> {
-        let credentials = platform.log.authority().data_node(QUERY_NODE).or_hint(DEFECT)?;
-        let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
+        let file = credentials_file(platform.snapshot.folder(platform.snapshot.id()).or_hint(DEFECT)?);
+        let credentials = Credentials::from_pem(&fs::read_to_string(&file).or_hint(DEFECT)?).or_hint(DEFECT)?;
+        let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
         let nodes = platform.log.addresses().into_iter().map(|(id, address)| NodeAddress {
             id,
             address: address.to_string(),
@@ -107,6 +112,7 @@ impl StatusQuery {
         };
         let log = QuorumLog::new(transport, nodes.collect(), options, &Handle::current()).or_hint(DEFECT)?;
         Ok(Self {
+            borrowed: (file, credentials),
             log,
             api: Arc::new(client(&platform.control)?),
             saved: Arc::new(saved.clone()),
@@ -126,6 +132,12 @@ impl StatusQuery {
 
     /// Queries the log once. Returns after about a second at most, with or without responses.
     pub(super) async fn owners(self, layout: &Layout) -> Vec<ReportedOwner> {
+        let (file, credentials) = &self.borrowed;
+        let stored = fs::read_to_string(file).ok().and_then(|text| text.parse().ok());
+        if let Some(grant) = stored.filter(|grant| *grant != *credentials.grant()) {
+            // If the snapshotter has another key now, the old certificate is used until it expires.
+            drop(credentials.replace(grant));
+        }
         owners(&self.log, layout).await
     }
 }

@@ -1,10 +1,11 @@
 //! `tenure server control`: runs a control plane, from reading its configuration to a clean stop.
 //! The line `ready` is printed to stdout when both ports are bound and the database is open. SIGINT and SIGTERM stop
-//! the process in bounded time. The first start creates what is missing: the authority, the database, and an API key
+//! the process in bounded time. The first start creates what is missing: the database, the authorities, and an API key
 //! for the operator, whose token is in `operator.token`. Everything else is done by `tenure_control_server`.
 
 mod backup;
 mod check;
+mod client_trust;
 mod clients;
 mod config;
 mod first_start;
@@ -19,11 +20,12 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use tenure_control_model::Certificate;
-use tenure_control_server::{Authority, Parts, RunError, is_superseded};
+use tenure_control_model::World;
+use tenure_control_server::{BackupState, OwnIdentity, Parts, RunError, is_superseded};
 use tenure_control_store::{OpenError, PostgresStore, SqliteStore, Store};
 use tenure_devcluster::make_folder;
-use tenure_log_node::transport::{Credentials, TcpDial, Transport};
+use tenure_identity::Credentials;
+use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_types::Clock;
 use tokio::runtime::Handle;
@@ -32,6 +34,7 @@ use tracing::{info, warn};
 
 use self::backup::Backup;
 use self::check::CheckInChild;
+use self::client_trust::ClientTrust;
 use self::config::Config;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
@@ -86,8 +89,9 @@ async fn run_control(config: Config) -> Result<(), Failure> {
     if is_new {
         backup::check_none_exists(&config).await?;
     }
-    let (authority, key_pem) = first_start::authority(&config, is_new)?;
-    let (certificate, credentials) = identity(&config, &authority)?;
+    let world = first_start::authorities(&config, &*store, world).await?;
+    let identity = identity(&config, &world)?;
+    let credentials = identity.credentials().clone();
     let metrics_port = MetricsPort::open(config.metrics.as_ref(), "control", "control", &credentials)?;
     let log = log_client(&config, credentials)?;
     // A log that does not answer now is asked again and again.
@@ -95,8 +99,9 @@ async fn run_control(config: Config) -> Result<(), Failure> {
         return Err(ended(RunError::Superseded(world.timeline())));
     }
     first_start::operator_key(&*store, &config.data_dir, MachineClock.wall()).await?;
-    let (problem, backup_problem) = tokio::sync::watch::channel(None);
-    let backup = Backup::of(&config, sqlite, &authority, key_pem, metrics_port.registry(), problem)?;
+    let trust = ClientTrust::open(&config, &world)?;
+    let (backup_state, backups) = tokio::sync::watch::channel(BackupState::default());
+    let backup = Backup::of(&config, sqlite, metrics_port.registry(), backup_state)?;
     let options = config.options();
     if let Some(cluster) = options.clients.cluster_on_shared_port(&world) {
         let error = anyhow!("shared_port under [clients] is the port of the cluster {cluster}");
@@ -110,15 +115,17 @@ async fn run_control(config: Config) -> Result<(), Failure> {
         store,
         log: Arc::new(log),
         clock: Arc::new(MachineClock),
-        authority,
-        backup_problem,
-        certificate,
+        identity,
+        backups,
+        supplied: trust.supplied.subscribe(),
+        ca_pem: trust.ca_pem.clone(),
         plugin_check: Arc::new(CheckInChild::default()),
         options,
         api,
         sessions,
         registry: metrics_port.registry().clone(),
     };
+    tokio::spawn(trust.follow());
     metrics_port.ready();
     ready_line::print();
     let (tell_stop, stopped) = oneshot::channel();
@@ -163,16 +170,12 @@ async fn open_postgres(url: &str) -> Result<PostgresStore, Failure> {
     PostgresStore::open(url).await.or_hint(hint)
 }
 
-/// Issues the certificate of this process.
-fn identity(config: &Config, authority: &Authority) -> Result<(Certificate, Credentials), Failure> {
-    let certificate = authority.control_plane(&config.hosts(), MachineClock.wall());
-    let certificate = certificate.or_hint("check the files under [authority]")?;
-    let credentials = Credentials {
-        authority_pem: authority.certificate_pem().to_string(),
-        certificate_pem: certificate.certificate_pem.clone(),
-        key_pem: certificate.key_pem.clone(),
-    };
-    Ok((certificate, credentials))
+/// Issues the credentials of this process.
+fn identity(config: &Config, world: &World) -> Result<OwnIdentity, Failure> {
+    let identity = OwnIdentity::new(world, config.hosts(), config.options().validity(MachineClock.wall()));
+    identity
+        .context("the control plane cannot issue its own certificates")
+        .or_hint("check hosts in the configuration")
 }
 
 fn log_client(config: &Config, credentials: Credentials) -> Result<QuorumLog, Failure> {
@@ -202,14 +205,13 @@ fn not_opened(error: OpenError) -> Failure {
 
 fn ended(error: RunError) -> Failure {
     let hint = match &error {
-        RunError::Certificate(_) => "check the files under [authority]",
         RunError::Port(_) | RunError::Sessions(_) | RunError::Rest(_) | RunError::Thread(_) => {
             "check the limit for open files of this machine, and start the control plane again"
         }
         RunError::Superseded(_) => {
             "use the recovered control plane. To go back to this database, stop that one and run tenure server recover --existing-database"
         }
-        RunError::Defect(_) | RunError::Metrics(_) => DEFECT,
+        RunError::Certificate(_) | RunError::Defect(_) | RunError::Metrics(_) => DEFECT,
     };
     Failure::new(error, hint)
 }

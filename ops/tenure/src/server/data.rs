@@ -18,6 +18,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use futures::FutureExt;
+use tenure_devcluster::make_folder;
+use tenure_identity::Credentials;
 use tenure_log::Log;
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
@@ -35,7 +37,7 @@ use crate::parent::DieWithParent;
 use crate::ready_line;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
-use crate::server::{logging, memory, open_files};
+use crate::server::{control_channels, logging, memory, open_files};
 use crate::stop_signals::StopSignals;
 
 /// Lease of the fast profile. A dead primary is detected in less than two seconds, and machines must never stall for as
@@ -65,16 +67,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // This thread only waits for signals. The shards have their own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_node(&config, open_files_max));
+    make_folder(&config.data_dir).or_hint(control::CHECK_DATA_DIR)?;
+    let serve = async |node, credentials| run_node(&config, node, credentials, open_files_max).await;
+    let outcome = runtime.block_on(config.member().run(serve));
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the node, and runs it.
-async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure> {
+async fn run_node(
+    config: &Config,
+    node: NodeId,
+    credentials: Credentials,
+    open_files_max: usize,
+) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
-    let node = NodeId::new(config.node.get());
-    let credentials = config.tls.read()?;
     let metrics_port = MetricsPort::open(
         config.metrics.as_ref(),
         "data",
@@ -82,13 +89,13 @@ async fn run_node(config: &Config, open_files_max: usize) -> Result<(), Failure>
         &credentials,
     )?;
     let plane = &config.control;
-    let channels = plane.channels(&credentials)?;
+    let channels = control_channels::open(&plane.addresses, &credentials)?;
     let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
     let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
     let zone: Arc<str> = Arc::from(plane.zone.as_str());
     let offered_bytes = usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX);
     let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
-    let log = log_factory(config, Arc::clone(&zone))?;
+    let log = log_factory(config, credentials, Arc::clone(&zone))?;
     let defaults = DataNodeOptions::new(node, rand::random());
     let options = DataNodeOptions {
         workers: config.workers,
@@ -156,8 +163,8 @@ fn register_metrics(
 
 /// Returns a factory for clients of the log. One client is created at once, so that an invalid configuration is
 /// reported before anything is started.
-fn log_factory(config: &Config, zone: Arc<str>) -> Result<LogFactory, Failure> {
-    let transport = Transport::new(Arc::new(TcpDial), Some(config.tls.read()?), TIMEOUTS);
+fn log_factory(config: &Config, credentials: Credentials, zone: Arc<str>) -> Result<LogFactory, Failure> {
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let nodes = addresses(&config.log);
     let options = ClientOptions {
         zone,
@@ -195,7 +202,7 @@ fn client_options(profile: Profile) -> ClientOptions {
 
 fn not_started(error: StartError) -> Failure {
     let hint = match &error {
-        StartError::Log(_) => "check [log]: the addresses of its nodes, and the files under [tls]",
+        StartError::Log(_) => "check the addresses under [log]",
         StartError::Thread(_) => "check the limits for threads and open files of this machine",
     };
     Failure::new(error, hint)

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use tenure_log_node::transport::{Timeouts, Transport, server_name};
+use tenure_identity::Credentials;
+use tenure_log_node::transport::{Timeouts, Transport};
 use tenure_log_node::{
     Bootstrap, Join, JoinRefused, LogNode, NodeOptions, Profile, ServeError, StartError, drive_by_thread,
 };
@@ -52,7 +53,7 @@ const TOO_OLD: &str = "start the release that wrote it, or a newer one";
 const NOT_NEEDED: &str = "this node is no longer needed: stop it, remove its bootstrap_file, and then its data_dir";
 
 #[derive(Args)]
-#[command(after_long_help = config::EXAMPLE)]
+#[command(after_long_help = config::example())]
 pub(crate) struct Arguments {
     /// Configuration file, in TOML. `--help` shows an example.
     #[arg(long, value_name = "FILE")]
@@ -69,18 +70,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // One thread, and more only for several groups. A log node mostly waits for its peers and its disk, which has its own thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_node(config));
+    let outcome = runtime.block_on(
+        config
+            .member()
+            .run(async |node, credentials| run_node(config, node, credentials).await),
+    );
     // A blocked read of the disk must not delay the shutdown.
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the node, and runs it.
-async fn run_node(config: Config) -> Result<(), Failure> {
+async fn run_node(config: Config, node: NodeId, credentials: Credentials) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     let mut second_stop = StopSignals::listen()?;
-    let (node, format) = (NodeId::new(config.node.get()), config.format());
-    let credentials = config.tls.read()?;
+    let format = config.format();
     let metrics_port = MetricsPort::open(
         config.metrics.as_ref(),
         "log",
@@ -130,7 +134,7 @@ async fn run_node(config: Config) -> Result<(), Failure> {
     info!(%node, data_dir = %config.data_dir.display(), "starting");
     let starting = LogNode::start(options, Arc::new(disk), Arc::new(MachineClock), transport, drive);
     let log_node = tokio::select! {
-        started = starting => started.map_err(|error| not_started(error, node))?,
+        started = starting => started.map_err(not_started)?,
         () = stop.next() => return Ok(()),
     };
 
@@ -209,7 +213,7 @@ pub(crate) fn refused_folder(error: OpenFolderError) -> Failure {
 }
 
 /// Converts an error of starting a node or opening its journal.
-pub(crate) fn not_started(error: StartError, node: NodeId) -> Failure {
+pub(crate) fn not_started(error: StartError) -> Failure {
     let hint = match &error {
         StartError::NoIdentity => {
             "set bootstrap_file to the file of this quorum; if this node has run before, its disk is lost: see tenure log replace"
@@ -224,13 +228,6 @@ pub(crate) fn not_started(error: StartError, node: NodeId) -> Failure {
         }
         StartError::Removed { .. } => NOT_NEEDED,
         StartError::Folder(_) => "check that this user may read and write the data_dir, and its disk",
-        StartError::Transport(_) => {
-            let hint = format!(
-                "check [tls]: the certificate must be for {} and the key must belong to it",
-                server_name(node)
-            );
-            return Failure::new(error, hint);
-        }
         StartError::Thread(_) => "check the limits for threads and files of this user: ulimit -u -n",
         StartError::Panicked(_) | StartError::Group { .. } | StartError::Metrics(_) => DEFECT,
     };

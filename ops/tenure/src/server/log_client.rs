@@ -55,9 +55,7 @@ pub(super) fn no_client(error: ClientError) -> Failure {
     let hint = match &error {
         ClientError::NoNodes => "list the log nodes under [log]",
         ClientError::NamedTwice { .. } => "list each log node once under [log]",
-        ClientError::Transport { .. } => {
-            "check the address under [log], and that the files under [tls] belong to this node"
-        }
+        ClientError::Transport { .. } => "check the address under [log]",
     };
     Failure::new(error, hint)
 }

@@ -1,6 +1,6 @@
 //! Metrics port of a process: `/metrics` for Prometheus, and `/healthz` and `/readyz` for the system that starts and
 //! stops the process. The comments here are the manual of `[metrics]`.
-//! It uses TLS with the certificate of the process, and responds already while the process starts. Connections, their
+//! It uses TLS with the public certificate of the process, and responds already while the process starts. Connections, their
 //! duration, and concurrent scrapes are limited. Requests change nothing, and responses contain no data of tenants.
 //! Each component defines its own metrics.
 
@@ -20,15 +20,12 @@ use axum::response::{IntoResponse, Response};
 use axum::{Router, routing};
 use futures::future::BoxFuture;
 use prometheus::process_collector::ProcessCollector;
-use prometheus::{IntGauge, Opts, Registry, TextEncoder};
-use rustls::ServerConfig;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use prometheus::{IntGauge, Opts, PullingGauge, Registry, TextEncoder};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
-use tenure_control_server::{Bounds, expires_at, serve_rest};
-use tenure_log_node::transport::Credentials;
+use tenure_control_server::{Bounds, serve_rest};
+use tenure_identity::{Credentials, server_config};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -161,18 +158,16 @@ fn register_process_metrics(registry: &Registry, role: &str, name: &str) -> Resu
     registry.register(Box::new(ProcessCollector::for_self()))
 }
 
-/// Registers the expiry of the certificate that the process read at its start.
+/// Registers the expiry of the process' newest certificate.
 fn register_certificate_metric(registry: &Registry, credentials: &Credentials) -> Result<(), prometheus::Error> {
     let help = "Expiry of the certificate that this process shows to other processes, in seconds since the Unix epoch.";
-    let expires = IntGauge::new("tenure_certificate_expires_at_seconds", help)?;
-    let certificate = CertificateDer::from_pem_slice(credentials.certificate_pem.as_bytes()).ok();
-    // An invalid certificate is reported where it is used.
-    if let Some(expires_at) = certificate.as_ref().and_then(expires_at) {
-        let seconds = expires_at.as_unix_millis() / 1000;
-        expires.set(i64::try_from(seconds).unwrap_or(i64::MAX));
-        registry.register(Box::new(expires))?;
-    }
-    Ok(())
+    let credentials = credentials.clone();
+    let seconds = move || (credentials.grant().certificate.not_after.as_unix_millis() / 1000) as f64;
+    registry.register(Box::new(PullingGauge::new(
+        "tenure_certificate_expires_at_seconds",
+        help,
+        Box::new(seconds),
+    )?))
 }
 
 fn read_token(path: &Path) -> Result<[u8; 32], Failure> {
@@ -191,8 +186,7 @@ fn serve(
     credentials: &Credentials,
     state: Arc<HandlerState>,
 ) -> Result<(watch::Sender<bool>, JoinHandle<()>), Failure> {
-    let tls =
-        tls(credentials).or_hint("check the certificate and key of this node: the metrics port uses them, too")?;
+    let tls = server_config(credentials.clone()).or_hint(DEFECT)?;
     let listener = TcpListener::bind(address)
         .with_context(|| format!("could not listen on {address} for metrics"))
         .or_hint("stop the process that uses the port, or configure another address under [metrics]")?;
@@ -209,20 +203,6 @@ fn serve(
     let task = tokio::spawn(serving);
     info!(listen = %address, "serving metrics");
     Ok((stop, task))
-}
-
-fn tls(credentials: &Credentials) -> anyhow::Result<Arc<ServerConfig>> {
-    let chain = CertificateDer::pem_slice_iter(credentials.certificate_pem.as_bytes());
-    let chain = chain
-        .collect::<Result<Vec<_>, _>>()
-        .context("the certificate is not valid PEM")?;
-    let key = PrivateKeyDer::from_pem_slice(credentials.key_pem.as_bytes()).context("the key is not valid PEM")?;
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .context("the certificate and key do not belong together")?;
-    Ok(Arc::new(config))
 }
 
 fn router(state: Arc<HandlerState>) -> Router {

@@ -9,9 +9,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::Args;
+use tenure_devcluster::make_folder;
+use tenure_identity::Credentials;
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_snapshots::Snapshotter;
+use tenure_types::{NodeId, NodeRole};
 use tokio::runtime::Handle;
 use tracing::info;
 
@@ -41,26 +44,26 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     logging::start(config.log_format)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_snapshotter(&config));
+    make_folder(&config.data_dir).or_hint("check data_dir, and that this user may read and write there")?;
+    let serve = async |node, credentials| run_snapshotter(&config, node, credentials).await;
+    let outcome = runtime.block_on(config.member().run(serve));
     // Encoding or loading a shard must not delay the shutdown.
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the snapshotter, and runs it.
-async fn run_snapshotter(config: &Config) -> Result<(), Failure> {
+async fn run_snapshotter(config: &Config, node: NodeId, credentials: Credentials) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
-    let node = config.node.get();
-    let credentials = config.tls.read()?;
     let metrics_port = MetricsPort::open(
         config.metrics.as_ref(),
         "snapshot",
-        &format!("snapshot-{node}"),
+        &NodeRole::Snapshot.node(node).to_string(),
         &credentials,
     )?;
     let channels = control_channels::open(&config.control.addresses, &credentials)?;
-    let mut options = config.options();
-    options.authority.clone_from(&credentials.authority_pem);
+    let mut options = config.options(node);
+    options.platform = credentials.grant().platform.to_string();
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let log = QuorumLog::new(
         transport,
@@ -72,7 +75,7 @@ async fn run_snapshotter(config: &Config) -> Result<(), Failure> {
     let store = config.snapshots.open()?;
     let snapshotter = Snapshotter::new(options, log, store, Arc::new(MachineClock));
     snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
-    info!(node, "serving");
+    info!(%node, "serving");
     metrics_port.ready();
     ready_line::print();
     snapshotter.run(channels, stop.next()).await;

@@ -136,6 +136,7 @@ const SHORT_RESCUE: Shape = Shape {
     data_nodes: 3,
     rescue_after_seconds: Some(3),
     replace_after_seconds: None,
+    certificate_seconds: None,
     profile: Profile::Fast,
     snapshot_after_bytes: None,
 };

@@ -152,7 +152,7 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
 
     plane.kill_control().await;
     fs::remove_dir_all(data_dir(&plane)).unwrap();
-    fs::remove_file(plane.snapshots().with_file_name("ca.key")).unwrap();
+    fs::remove_file(plane.snapshots().with_file_name("nodes-ca.key")).unwrap();
     let (mut client, value) = (
         shop.connection_to(shop.addresses[0]).await.unwrap(),
         "x".repeat(64 << 10),

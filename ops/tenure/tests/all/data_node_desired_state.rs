@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tenure_devcluster::{Authority, CredentialFiles, LogNodes, LogNodesOptions, Port, Process, State};
-use tenure_types::{GroupId, NodeId, StreamId};
+use tenure_devcluster::{Authority, LogNodes, LogNodesOptions, Port, Process, State};
+use tenure_types::{GroupId, NodeId, NodeRole, StreamId};
 use tenure_wire::control_v1::{Cluster, Desired, Replica, Shard, SlotRange, Standing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -20,9 +20,8 @@ const NODE: NodeId = NodeId::new(1);
 
 /// Writes all files that a node needs. Returns the path of its configuration.
 fn configure(folder: &Path, log: &LogNodes, control: &[SocketAddr]) -> PathBuf {
-    let tls = folder.join("node");
-    fs::create_dir(&tls).unwrap();
-    CredentialFiles::keep(&tls, log.authority(), || log.authority().data_node(NODE)).unwrap();
+    let folder = folder.join("node");
+    log.authority().admit(NodeRole::Data.node(NODE), &folder).unwrap();
     let addresses: Vec<String> = control.iter().map(|address| format!("\"{address}\"")).collect();
     let log: Vec<String> = log
         .addresses()
@@ -31,12 +30,11 @@ fn configure(folder: &Path, log: &LogNodes, control: &[SocketAddr]) -> PathBuf {
         .collect();
     let text = format!(
         "node = 1\nprofile = \"fast\"\ndata_dir = \"data\"\n[control]\naddresses = [{}]\nzone = \"a\"\nhost = \"127.0.0.1\"\nports = \
-         [\"7501-7516\"]\nmemory_bytes = 1000000\n[snapshots]\nfolder = \"snapshots\"\n[log]\n{}\n[tls]\nauthority = \"authority.pem\"\ncertificate = \
-         \"certificate.pem\"\nkey = \"key.pem\"\n",
+         [\"7501-7516\"]\nmemory_bytes = 1000000\n[snapshots]\nfolder = \"snapshots\"\n[log]\n{}\n[identity]\nfile = \"credentials.pem\"\n",
         addresses.join(", "),
         log.join("\n"),
     );
-    let path = tls.join("config.toml");
+    let path = folder.join("config.toml");
     fs::write(&path, text).unwrap();
     path
 }

@@ -20,6 +20,7 @@ const PIPELINED: usize = 256;
 const DIFFERENCE_MAX: u64 = 5;
 
 #[tokio::test]
+#[ignore = "takes a minute; `cargo xtask soak` runs it"]
 async fn a_cluster_misses_as_many_requests_as_in_the_simulation() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulator/tests/traces/cache2k_web12.trace.zst");
     let trace = Trace::read(&path, Some(Format::Keys32)).unwrap().stored();

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_devcluster::Authority;
+use tenure_identity::Credentials;
 use tenure_log::Log;
-use tenure_log_node::transport::{Credentials, TcpDial, Timeouts, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ChangeVoters, ChangeVotersError, ClientOptions, NodeAddress, QuorumLog};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 use tenure_wire::log_v1 as wire;
 use tonic::Code;
 
@@ -58,8 +59,8 @@ async fn nobody_else_can_use_the_identity_of_a_voter() {
         let nodes = quorum.nodes.lock().await;
         let authority = nodes.authority();
         (
-            authority.log_node(NodeId::new(2)).unwrap(),
-            authority.log_node(NodeId::new(3)).unwrap(),
+            authority.issue(NodeRole::Log.node(NodeId::new(2))).unwrap(),
+            authority.issue(NodeRole::Log.node(NodeId::new(3))).unwrap(),
             authority.data_node(NodeId::new(2)).unwrap(),
         )
     };

@@ -13,6 +13,7 @@
 mod support;
 
 mod api_commands;
+mod certificates;
 mod command_line;
 mod compatibility_page;
 mod conformance;

@@ -6,14 +6,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tenure_devcluster::{Authority, PRIVATE, Process, replace};
-use tenure_types::NodeId;
 
+use crate::certificates::{DAY, reissue};
 use crate::support::control_plane::command_line::CommandLine;
 use crate::support::platform::{Dev, kill};
 use crate::support::wait::{TIMEOUT, until_true};
-
-/// Validity of a certificate that expires during the test. It is long enough for a data node to start and be scraped.
-const SHORT: Duration = Duration::from_secs(45);
 
 /// The Prometheus of one `tenure dev`.
 struct Prometheus(String);
@@ -114,25 +111,28 @@ async fn prometheus_finds_every_process_and_each_fault_fires_its_alert() {
     every_dashboard_has_data(&dev, &prometheus).await;
     until_true("nothing is wrong", async || prometheus.firing("").is_empty()).await;
 
-    // The certificate of this node expires while other things are broken.
-    let authority = || Authority::kept_in(&dev.folder()).unwrap();
-    let issue = |authority: Authority| {
-        let issued = authority.data_node(NodeId::new(3)).unwrap();
-        for (file, text) in [("certificate.pem", issued.certificate_pem), ("key.pem", issued.key_pem)] {
-            replace(&dev.folder().join("data-3").join(file), &text, PRIVATE).unwrap();
-        }
-    };
-    kill(dev.pid("data-3"));
-    issue(authority().issuing_for(SHORT));
-    let node = start(&dev, "data", "data-3");
-
     let mut restarted = Vec::new();
     let log = dev.pid("log-2");
     let down = "alertname=\"TenureLogNodeDown\", instance=\"log-2\"";
     kill(log);
+    // It comes back with a certificate for a day, and without a control plane that renews it.
+    let file = dev.folder().join("log-2/config.toml");
+    let config = fs::read_to_string(&file).unwrap();
+    let mut without_control: toml::Table = config.parse().unwrap();
+    without_control.remove("control");
+    fs::write(&file, without_control.to_string()).unwrap();
+    let authority = Authority::kept_in(&dev.folder()).unwrap();
+    reissue(&authority, &dev.folder().join("log-2"), Duration::ZERO, DAY);
     prometheus
         .check_alert(down, async || {}, async || restarted.push(start(&dev, "log", "log-2")))
         .await;
+    let renew = async || {
+        restarted.pop().unwrap().kill(TIMEOUT).await.unwrap();
+        fs::write(&file, &config).unwrap();
+        restarted.push(start(&dev, "log", "log-2"));
+    };
+    let expires = "alertname=\"TenureCertificateExpires\", instance=\"log-2\"";
+    prometheus.check_alert(expires, async || {}, renew).await;
 
     kill(dev.pid("data-1"));
     let down = "alertname=\"TenureDataNodeDown\", instance=\"data-1\"";
@@ -158,20 +158,5 @@ async fn prometheus_finds_every_process_and_each_fault_fires_its_alert() {
         .await
     };
     prometheus.check_alert(full, fill, empty).await;
-
-    let expires = "alertname=\"TenureCertificateExpires\", instance=\"data-3\"";
-    let expired = async || {
-        let left = "last_over_time(tenure_certificate_expires_at_seconds{instance=\"data-3\"}[1m]) - time() < 0";
-        until_true("the certificate has expired", async || {
-            !prometheus.query(left).is_empty()
-        })
-        .await;
-    };
-    let renew = async || {
-        node.kill(TIMEOUT).await.unwrap();
-        issue(authority());
-        restarted.push(start(&dev, "data", "data-3"));
-    };
-    prometheus.check_alert(expires, expired, renew).await;
     until_true("nothing is wrong", async || prometheus.firing("").is_empty()).await;
 }

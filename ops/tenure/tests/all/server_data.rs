@@ -87,10 +87,10 @@ async fn an_invalid_key_is_refused_before_anything_is_started() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodes::prepare(log_options(folder.path())).await.unwrap();
     let mut nodes = DataNodes::prepare(data_options(folder.path()), &log).await.unwrap();
-    fs::write(nodes.folder(NODE).unwrap().join("key.pem"), "no key").unwrap();
+    fs::write(nodes.folder(NODE).unwrap().join("credentials.pem"), "no key").unwrap();
     let message = nodes.restart(NODE).await.unwrap_err().to_string();
     assert!(
-        message.contains("exit status: 1") && message.contains("hint: check the files under [tls]"),
+        message.contains("exit status: 1") && message.contains("hint: set token_file under [identity]"),
         "{message}"
     );
 }
@@ -107,11 +107,11 @@ async fn a_quorum_keeps_the_ports_and_certificates_of_its_folder() {
     let first = LogNodes::start(with_authority()).await.unwrap();
     let addresses = first.addresses();
     let read = |name: &str| fs::read_to_string(folder.path().join("log-1").join(name)).unwrap();
-    let certificate = read("certificate.pem");
+    let certificate = read("credentials.pem");
     drop(first);
     let second = LogNodes::start(with_authority()).await.unwrap();
     assert_eq!(second.addresses(), addresses);
-    assert_eq!(read("certificate.pem"), certificate);
+    assert_eq!(read("credentials.pem"), certificate);
     drop(second);
     let more = LogNodesOptions {
         count: 3,
@@ -124,5 +124,5 @@ async fn a_quorum_keeps_the_ports_and_certificates_of_its_folder() {
     );
     // With another authority, the old certificates would not be trusted.
     let _third = LogNodes::start(options()).await.unwrap();
-    assert_ne!(read("certificate.pem"), certificate);
+    assert_ne!(read("credentials.pem"), certificate);
 }

@@ -4,8 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use tenure_control_model::{
     Attachment, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState, Expect, Lock, Node, NodePolicy,
     Operation, Recovery, Removal, Replica, ReplicaState, Revision, Shard, ShardId, SlotRange, Tenant, TenantKey, Write,
@@ -15,7 +13,6 @@ use tenure_types::{Address, Epoch, NodeId, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::States;
-use crate::authority::expires_at;
 use crate::show::data_node;
 use crate::view::{View, new_id};
 use crate::workflow::Progress;
@@ -187,7 +184,6 @@ impl<'a> Adoption<'a> {
                 .map(|node| node.engine_version)
                 .max()
                 .unwrap_or(1),
-            certificate_expires_at: None,
             metrics: None,
             registered_at: self.recovery.at,
             seen_at: self.recovery.at,
@@ -276,7 +272,10 @@ impl<'a> Adoption<'a> {
         );
         let certificate = stored.tls.as_ref().and_then(|tls| {
             Some(Certificate {
-                not_after: expires_at(&CertificateDer::from_pem_slice(tls.certificate_pem.as_bytes()).ok()?)?,
+                not_after: tenure_identity::Certificate::from_pem(&tls.certificate_pem)
+                    .ok()?
+                    .not_after,
+                source: None,
                 certificate_pem: tls.certificate_pem.clone(),
                 key_pem: tls.key_pem.clone(),
             })

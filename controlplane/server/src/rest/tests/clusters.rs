@@ -30,7 +30,10 @@ async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
     assert_eq!(created.body["operation"]["target"], "demo/shop");
     assert_eq!(created.body["operation"]["progress_percent"], 33);
     assert_eq!(created.body["cluster"]["state"], "CREATING");
-    assert_eq!(created.body["cluster"]["ca_pem"], "the authority");
+    assert_eq!(
+        created.body["cluster"]["ca_pem"],
+        crate::ca_pem(&platform.world().await, None)
+    );
     assert_eq!(created.body["cluster"]["endpoints"].as_array().unwrap().len(), 9);
     assert!(!created.text.contains(PASSWORD));
 

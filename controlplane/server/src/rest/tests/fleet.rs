@@ -16,7 +16,6 @@ use tokio::sync::watch;
 
 use super::platform::{PASSWORD, Reply, TestPlatform, log_status, owner_of};
 use crate::Observed;
-use crate::authority::Authority;
 use crate::reconcile::Reconcilers;
 
 pub(super) const CLUSTERS: &str = "/v1/tenants/demo/clusters";
@@ -277,11 +276,5 @@ impl Fleet {
 }
 
 pub(super) fn reconcilers(shared: &crate::Shared) -> Reconcilers {
-    let (authority, _) = Authority::generate().unwrap();
-    Reconcilers::new(
-        shared.clone(),
-        authority,
-        watch::channel(None).0,
-        watch::channel(None).0,
-    )
+    Reconcilers::new(shared.clone(), watch::channel(None).0, watch::channel(None).0)
 }

@@ -36,7 +36,8 @@ pub(super) struct TestPlatform {
     pub(super) clock: Arc<ManualClock>,
     pub(super) log: Arc<MemoryLog>,
     pub(super) observed: watch::Sender<Arc<Observed>>,
-    pub(super) backup_problem: watch::Sender<Option<String>>,
+    pub(super) backups: watch::Sender<crate::BackupState>,
+    pub(super) supplied: watch::Sender<Option<Arc<tenure_identity::Supplied>>>,
     pub(super) shared: Shared,
     pub(super) router: Router,
     pub(super) rest: Rest,
@@ -85,9 +86,14 @@ impl TestPlatform {
         let clock = Arc::new(ManualClock::new());
         let log = Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default()));
         let (observed, receiver) = watch::channel(Arc::new(Observed::default()));
-        let backup_problem = watch::Sender::new(None);
+        let backups = watch::Sender::default();
+        let supplied = watch::Sender::default();
+        store
+            .apply(crate::first_authorities(None, None, clock.wall()).unwrap())
+            .await
+            .unwrap();
         let shared = Shared {
-            backup_problem: backup_problem.subscribe(),
+            backups: backups.subscribe(),
             process: 1,
             store: store.clone(),
             log: log.clone(),
@@ -95,7 +101,7 @@ impl TestPlatform {
             observed: receiver,
             plugin_check: Arc::new(FakePluginCheck),
             wake: Arc::new(Notify::new()),
-            authority_pem: Arc::from("the authority"),
+            supplied: supplied.subscribe(),
             options: Arc::new(options),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
         };
@@ -105,7 +111,8 @@ impl TestPlatform {
             clock,
             log,
             observed,
-            backup_problem,
+            backups,
+            supplied,
             router: router_of(rest.clone()),
             rest,
             shared,
@@ -294,7 +301,6 @@ impl TestPlatform {
             process: number,
             version: "0.1.0".to_owned(),
             engine_version: 1,
-            certificate_expires_at: None,
             metrics: None,
             registered_at: self.clock.wall(),
             seen_at: self.clock.wall(),

@@ -8,7 +8,6 @@ use tenure_types::{NodeId, StreamId};
 use tokio::sync::watch;
 
 use super::platform::TestPlatform;
-use crate::Authority;
 use crate::reconcile::Reconcilers;
 
 /// Healthy platform, and reconcilers that have nothing left to do.
@@ -18,13 +17,7 @@ impl Settled {
     async fn with_clusters(count: u16) -> Self {
         let platform = TestPlatform::new().await;
         platform.shop().await;
-        let (authority, _) = Authority::generate().unwrap();
-        let reconcilers = Reconcilers::new(
-            platform.shared.clone(),
-            authority,
-            watch::channel(None).0,
-            watch::channel(None).0,
-        );
+        let reconcilers = Reconcilers::new(platform.shared.clone(), watch::channel(None).0, watch::channel(None).0);
         let mut settled = Self(platform, reconcilers);
         settled.settle().await;
         let world = settled.0.world().await;

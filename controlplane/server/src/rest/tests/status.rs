@@ -89,7 +89,9 @@ async fn planned_states_are_healthy() {
 async fn a_log_that_does_not_answer_and_failing_backups_are_problems() {
     let mut fleet = Fleet::new().await;
     after(&mut fleet, 1).await;
-    fleet.backup_problem.send_replace(Some("the bucket is gone".to_owned()));
+    fleet
+        .backups
+        .send_modify(|state| state.problem = Some("the bucket is gone".to_owned()));
     assert_eq!(digest(&fleet.get("/v1/status").await.body), "DEGRADED NoBackups*1");
     fleet.observed.send_replace(Arc::default());
     assert_eq!(

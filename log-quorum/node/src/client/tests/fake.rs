@@ -148,7 +148,7 @@ impl Cluster {
                 shared: Arc::clone(&shared),
             };
             let service = LogServer::new(node).max_decoding_message_size(32 << 20);
-            let router = transport().server().unwrap().add_service(service);
+            let router = transport().server().add_service(service);
             tokio::spawn(async move {
                 router
                     .serve_with_incoming(TcpListenerStream::new(listener))

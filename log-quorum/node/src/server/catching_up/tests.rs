@@ -87,7 +87,7 @@ fn a_transferred_socket_does_not_need_the_runtime_that_accepted_it() {
     drop(accepts);
     caller.write_all(b", and more").unwrap();
     let received = serves.block_on(async {
-        let Accepted(mut io) = handed_over.take().unwrap();
+        let mut io = handed_over.take().unwrap();
         let mut received = [0; 22];
         io.read_exact(&mut received).await.unwrap();
         received

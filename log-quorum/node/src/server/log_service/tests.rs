@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prometheus::Registry;
+use tenure_identity::Credentials;
 use tenure_log::{
     Append, Chain, Create, DiskReport, Draft, EngineVersion, Fence, Log as _, ManualClock, TAIL_BATCH_PAYLOAD_BYTES_MAX,
 };
@@ -24,7 +25,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::generated::log_client::LogClient;
 use crate::transport::tests::credentials;
-use crate::transport::{Accept, CATCHING_UP, Credentials, Dial, Io, Timeouts, Transport};
+use crate::transport::{Accept, CATCHING_UP, Dial, Io, Timeouts, Transport};
 use crate::{Bootstrap, ClientOptions, LogNode, Member, NodeAddress, NodeOptions, Profile, QuorumLog, drive_by_thread};
 
 const NODE: NodeId = NodeId::new(1);

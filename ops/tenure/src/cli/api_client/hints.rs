@@ -60,10 +60,11 @@ fn of_problem(problem: &Problem, output: Output) -> Failure {
 /// Returns the flag that sets a field of a request, such as `--request-max` for `/request_bytes_max`.
 pub(crate) fn flag_of(field: &str) -> String {
     let name = match field {
-        "/name" => return "NAME".to_owned(),
+        "/name" | "/purpose" => return "NAME".to_owned(),
         "/version" => return "VERSION".to_owned(),
         "/password" => "password-file",
         "/tags" => "tag",
+        "/roles" => "role",
         "/restore" | "/restore/cluster" => "from",
         "/restore/lsns" => "lsn",
         "/restore/plugins" => "no-plugins",
@@ -111,6 +112,7 @@ fn hint(problem: &Problem) -> String {
         ("memory-in-use", _) => "request more --memory, or add --eviction-policy allkeys-lru to evict the rest",
         ("slots-crossed", _) => "add --force if the application no longer does that",
         ("rotation-in-progress", _) => "--finish keeps the new password, --abort the old one",
+        ("not-prepared", _) => "tenure ca prepare prints what clients have to trust",
         ("own-key", _) => "revoke it with another key that has at least the same role",
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "ops/docs/data-nodes.md describes the order of upgrades",

@@ -23,6 +23,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
     let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    if cluster.spec.tls && cluster.ca_pem.is_none() {
+        let error = anyhow!("{tenant}/{} has the certificate of a public authority", cluster.name);
+        return Err(Failure::new(
+            error,
+            "connect without a CA file: clients trust it already",
+        ));
+    }
     let Some(pem) = &cluster.ca_pem else {
         let error = anyhow!(
             "{tenant}/{} has no TLS, so there is no certificate to trust",

@@ -11,7 +11,7 @@ use anyhow::Context;
 use clap::Args;
 use tenure_log_node::transport::{Timeouts, Transport};
 use tenure_log_node::{ChangeVoters, ChangeVotersError, NodeAddress, QuorumView, Stage};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 
 use crate::cli::log::bootstrap::parse_member;
 use crate::cli::output::{self, say};
@@ -49,10 +49,8 @@ impl QuorumArguments {
     /// Reads the configuration. Opens no connection yet.
     pub(crate) fn open(&self) -> Result<Quorum, Failure> {
         let config = Config::read(&self.config)?;
-        let own = (
-            NodeId::new(config.node.get()),
-            reachable_address(config.listen).to_string(),
-        );
+        let (node, credentials) = config.identity.read(NodeRole::Log)?;
+        let own = (node, reachable_address(config.listen).to_string());
         let mut ways_in = self.ask.clone();
         ways_in.push(own);
         let bootstrap_file = config.bootstrap_file.as_deref().filter(|path| path.exists());
@@ -65,8 +63,8 @@ impl QuorumArguments {
         Ok(Quorum {
             runtime: runtime.context("could not start the runtime").or_hint(DEFECT)?,
             voters: ChangeVoters {
-                transport: Transport::new(dial, Some(config.tls.read()?), TIMEOUTS),
-                caller: NodeId::new(config.node.get()),
+                transport: Transport::new(dial, Some(credentials), TIMEOUTS),
+                caller: node,
                 ways_in: ways_in
                     .into_iter()
                     .map(|(id, address)| NodeAddress { id, address })

@@ -9,7 +9,7 @@ use anyhow::Context;
 use clap::Args;
 use tenure_log_node::{NodeOptions, Survived, SurvivedStream, Survivor, drive_by_thread};
 use tenure_log_storage::{Scheduling, StdDisk};
-use tenure_types::{Lsn, NodeId};
+use tenure_types::{Lsn, NodeRole};
 
 use crate::cli::confirm::Confirm;
 use crate::cli::output::{Table, print, say};
@@ -38,7 +38,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::read(&arguments.config)?;
-    let node = NodeId::new(config.node.get());
+    let (node, _) = config.identity.read(NodeRole::Log)?;
     let mut options = NodeOptions::new(node);
     options.format = config.format();
     if let Some(segment_bytes) = config.disk.segment_bytes {
@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     runtime.block_on(async {
         let drive = drive_by_thread(Scheduling::Ordinary, Box::new(exit_after_disk_error));
         let opened = Survivor::open(&options, Arc::new(disk), drive).await;
-        let mut survivor = opened.map_err(|error| not_started(error, node))?;
+        let mut survivor = opened.map_err(not_started)?;
         print(&format!("{}\n{}", table(&survivor.groups()), ends(&survivor.streams())))?;
         say(WHAT_IS_LOST);
         if arguments.r#unsafe {
@@ -105,7 +105,7 @@ fn ends(streams: &[SurvivedStream]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tenure_types::GroupId;
+    use tenure_types::{GroupId, NodeId};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use crate::timestamp;
 use crate::wrap::WIDTH;
 
 /// Days until a certificate expires, from which on that is no problem.
-const CERTIFICATE_DAYS_MIN: f64 = 30.0;
+const CERTIFICATE_DAYS_MIN: f64 = 21.0;
 
 /// Initial sort orders: clusters by operations, nodes and log groups by name.
 pub(super) const SORTS: [Sort; 3] = [Sort::by(2), Sort::by(0), Sort::by(0)];

@@ -1,20 +1,16 @@
-//! Backups of SQLite and of the authority, in the object store of the snapshots.
+//! Backups of SQLite, in the object store of the snapshots.
 //! Guarantees that a backup begins at most a second after a change, unless the last one took longer than a tenth of a second: backups take
 //! at most a tenth of the time. A failed one is tried again, and delays nothing else. `tenure_snapshots` encrypts and stores them.
-//!
-//! The content of a backup is one line of JSON with the authority, and then the database file.
 
 use std::fs::{self, File};
-use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use prometheus::{IntCounter, PullingGauge, Registry};
-use serde::{Deserialize, Serialize};
 use tenure_control_model::Node;
-use tenure_control_server::Authority;
+use tenure_control_server::BackupState;
 use tenure_control_store::{SqliteStore, Store};
 use tenure_devcluster::{PRIVATE, replace};
 use tenure_snapshots::{BackupName, Backups, RecoveryKey};
@@ -47,25 +43,16 @@ const FIRST_REPORT_MILLIS: u64 = 5000;
 /// Timeout for the list of backups at the first start.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// First line of a backup.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) authority_pem: String,
-    pub(super) authority_key_pem: String,
-}
-
 /// Task that makes the backups.
 pub(super) struct Backup {
     store: Arc<SqliteStore>,
     backups: Backups,
-    header: String,
     /// File for the copy of the database.
     copy: PathBuf,
     /// Last time at which all changes were in a backup, or the start.
     complete_at: Arc<Mutex<Instant>>,
     failures: IntCounter,
-    /// Reason why the last attempt failed.
-    problem: watch::Sender<Option<String>>,
+    state: watch::Sender<BackupState>,
     started_at: WallTime,
 }
 
@@ -74,14 +61,12 @@ impl Backup {
     pub(super) fn of(
         config: &Config,
         sqlite: Option<Arc<SqliteStore>>,
-        authority: &Authority,
-        authority_key_pem: String,
         registry: &Registry,
-        problem: watch::Sender<Option<String>>,
+        state: watch::Sender<BackupState>,
     ) -> Result<Option<Self>, Failure> {
         let Some(store) = sqlite else { return Ok(None) };
         let Some(snapshots) = &config.snapshots else {
-            problem.send_replace(Some("the configuration has no [snapshots]".to_owned()));
+            state.send_modify(|state| state.problem = Some("the configuration has no [snapshots]".to_owned()));
             warn!("the database is not backed up: add [snapshots] to the configuration");
             return Ok(None);
         };
@@ -90,10 +75,7 @@ impl Backup {
             write_key(&path, &RecoveryKey::new(rand::random()))?;
             warn!(path = %path.display(), "created the recovery key: keep a copy on another machine, or no backup can be read");
         }
-        let header = Header {
-            authority_pem: authority.certificate_pem().to_string(),
-            authority_key_pem,
-        };
+        state.send_modify(|state| state.complete_at = Some(WallTime::from_unix_millis(0)));
         let complete_at = Arc::new(Mutex::new(Instant::now()));
         let since = Arc::clone(&complete_at);
         let lag = Box::new(move || {
@@ -118,11 +100,10 @@ impl Backup {
         Ok(Some(Self {
             store,
             backups: Backups::new(snapshots.open_optional()?, &read_key(&path)?),
-            header: serde_json::to_string(&header).or_hint(DEFECT)? + "\n",
             copy: config.data_dir.join("backup.sqlite"),
             complete_at,
             failures,
-            problem,
+            state,
             started_at: MachineClock.wall(),
         }))
     }
@@ -145,14 +126,14 @@ impl Backup {
                 match self.make().await {
                     Ok(None) => next = began + SPACING_MIN,
                     Ok(Some(name)) => {
-                        if self.problem.send_replace(None).is_some() || saved.is_none() {
+                        if self.set_problem(None) || saved.is_none() {
                             info!(%name, "the database is backed up");
                         }
                         (saved, next) = (Some((changes, began)), began + SPACING_MIN.max(began.elapsed() * 10));
                         self.set_complete_at(began);
                     }
                     Err(error) => {
-                        if self.problem.send_replace(Some(format!("{error:#}"))).is_some() {
+                        if self.set_problem(Some(format!("{error:#}"))) {
                             debug!(error = format!("{error:#}"), "a backup failed again");
                         } else {
                             warn!(error = format!("{error:#}"), "the database cannot be backed up");
@@ -193,12 +174,21 @@ impl Backup {
         // The space is free again when the file is closed, also after a crash.
         let _ = fs::remove_file(&self.copy);
         copied?;
-        let content = Cursor::new(self.header.clone()).chain(database?);
-        Ok(Some(self.backups.add(name, |store| store == own, content).await?))
+        Ok(Some(self.backups.add(name, |store| store == own, database?).await?))
     }
 
     fn set_complete_at(&self, at: Instant) {
         *self.complete_at.lock().unwrap_or_else(PoisonError::into_inner) = at;
+        let ago_millis = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let at = WallTime::from_unix_millis(MachineClock.wall().as_unix_millis().saturating_sub(ago_millis));
+        self.state.send_modify(|state| state.complete_at = Some(at));
+    }
+
+    /// Sets the reason why the last attempt failed. Returns whether the one before had failed.
+    fn set_problem(&self, problem: Option<String>) -> bool {
+        let had_failed = self.state.borrow().problem.is_some();
+        self.state.send_modify(|state| state.problem = problem);
+        had_failed
     }
 }
 

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use tenure_control_model::PortRange;
 use tenure_control_server::Clients;
 
+use super::client_trust::SuppliedFiles;
 use crate::server::ports::PortsText;
 
 /// Maximum length of a host name, in bytes. The names of clusters before it have up to 128, and a DNS name has up to 253.
@@ -23,6 +24,8 @@ pub(super) struct ClientsText {
     ports: Option<Vec<PortsText>>,
     /// Needs `host` to be a name. Default none. Since 0.1.
     shared_port: Option<NonZeroU16>,
+    /// Default: certificates from the authority for clients. Since 0.1.
+    pub(super) certificate: Option<SuppliedFiles>,
 }
 
 impl ClientsText {

@@ -25,20 +25,21 @@ const EXAMPLE_HINT: &str = "tenure server control --help shows an example";
 /// Example configuration, shown by `--help`.
 pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
 
-  data_dir = "/var/lib/tenure/control"  # database, authority and operator.token
+  data_dir = "/var/lib/tenure/control"  # database and operator.token
   listen_api = "127.0.0.1:7400"         # REST API, with TLS
   listen_nodes = "127.0.0.1:7401"       # connections from data nodes
   hosts = ["127.0.0.1"]                 # IP addresses and DNS names in its certificate, if not those above
   log_format = "text"                   # or "json"
   # database = "postgres://tenure@db.example.com/tenure"   # for several control planes. Default: SQLite in data_dir
+  # ca_file = "ca.pem"                  # is written: what users of the API have to trust. Default: in data_dir
   # recovery_key_file = "recovery.key"  # encrypts the backups. Default: created in data_dir
 
   [snapshots]                           # the object store of the snapshotters, for backups of SQLite. Default: no backups
   folder = "/var/lib/tenure/snapshots"  # or a bucket: see tenure server snapshot --help
 
-  [authority]                           # signs all certificates of the platform. Default: created in data_dir
-  certificate = "ca.pem"
-  key = "ca.key"
+  # [authority]                         # your own authority for nodes, read at the first start. Default: a new one
+  # certificate = "nodes-ca.pem"
+  # key = "nodes-ca.key"
 
   [log]                                 # number and address of each log node
   1 = "127.0.0.1:7411"
@@ -50,6 +51,11 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # host = "redis.example.com"          # name that leads to all data nodes. Default: IP address of the first one
   # shared_port = 6379                  # one for all clusters: clients name theirs by SNI, as CLUSTER.TENANT.HOST
 
+  # [clients.certificate]               # your own certificate for all clusters and the API; see certificates.md
+  # chain_file = "fullchain.pem"
+  # key_file = "privkey.pem"
+  # authority_file = "company-ca.pem"   # unless it is a public one
+
   [metrics]                             # port for Prometheus, with TLS; see metrics.md. Default: no metrics
   listen = "0.0.0.0:7402"
   # token_file = "metrics.token"        # token that Prometheus must send
@@ -60,6 +66,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   rescue_after_seconds = 10             # the same for shards that have no other live replica
   brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
   requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
+  certificate_seconds = 7776000         # validity of certificates, 90 days. They are renewed after a third
 "#;
 
 /// Configuration of a control plane.
@@ -67,7 +74,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 #[cfg_attr(test, derive(Debug))] // `database` may contain a password
 #[serde(deny_unknown_fields)]
 pub(super) struct Config {
-    /// Folder of the database, the authority and the operator's token. It is created if it does not exist. No default. Since 0.1.
+    /// Folder of the database and the operator's token. It is created if it does not exist. No default. Since 0.1.
     pub(super) data_dir: PathBuf,
     /// Address of the REST API. No default. Since 0.1.
     pub(super) listen_api: SocketAddr,
@@ -78,7 +85,7 @@ pub(super) struct Config {
     /// Name in events and metrics, unique among the control planes on a database. Default `control`; with `database`, followed by the name
     /// of the machine and the port of the API. Since 0.1.
     name: Option<String>,
-    /// Object store of the snapshotters, to which SQLite and the authority are backed up. Default: no backups. Since 0.1.
+    /// Object store of the snapshotters, to which SQLite is backed up. Default: no backups. Since 0.1.
     pub(super) snapshots: Option<SnapshotStoreText>,
     /// File with the key that encrypts the backups. Default `recovery.key` in `data_dir`, which the first start creates. Since 0.1.
     pub(super) recovery_key_file: Option<PathBuf>,
@@ -88,14 +95,16 @@ pub(super) struct Config {
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
     pub(super) log_format: LogFormat,
-    /// Certificate and key of the authority, which the log nodes must trust. Default `ca.pem` and `ca.key` in
-    /// `data_dir`, which the first start creates. Since 0.1.
+    /// File to which the control plane writes what users of the API and Prometheus have to trust, whenever that changes. Default `ca.pem` in
+    /// `data_dir`. Since 0.1.
+    ca_file: Option<PathBuf>,
+    /// First authority for nodes. Copied to the database at the first start, and not read again. Default: a new one. Since 0.1.
     pub(super) authority: Option<AuthorityFiles>,
     /// Number and address of each log node. No default. Since 0.1.
     pub(super) log: BTreeMap<LogNode, String>,
     /// Addresses at which applications connect to clusters.
     #[serde(default)]
-    clients: ClientsText,
+    pub(super) clients: ClientsText,
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(super) metrics: Option<MetricsPortText>,
     /// Timers and limits.
@@ -127,6 +136,8 @@ struct Limits {
     brake_percent: Option<u8>,
     /// Default 50. Since 0.1.
     requests_per_second: Option<NonZeroU32>,
+    /// From 10 s to ten years. Default 90 days. Since 0.1.
+    certificate_seconds: Option<NonZeroU64>,
 }
 
 impl Config {
@@ -150,6 +161,16 @@ impl Config {
             .is_some_and(|percent| !(1..=100).contains(&percent))
         {
             return Err(refused("brake_percent is out of range", "use a number from 1 to 100"));
+        }
+        if self
+            .limits
+            .certificate_seconds
+            .is_some_and(|seconds| !(10..=315_360_000).contains(&seconds.get()))
+        {
+            return Err(refused(
+                "certificate_seconds is out of range",
+                "use a number from 10 to 315360000",
+            ));
         }
         if let Some((problem, hint)) = self.clients.problem() {
             return Err(refused(&problem, hint));
@@ -180,6 +201,10 @@ impl Config {
         }
         let folder = path.parent().unwrap_or(Path::new(""));
         self.recovery_key_file = self.recovery_key_file.map(|file| folder.join(file));
+        self.ca_file = self.ca_file.map(|file| folder.join(file));
+        if let Some(files) = &mut self.clients.certificate {
+            files.start_at(folder);
+        }
         if let Some(snapshots) = &mut self.snapshots {
             snapshots.start_at(folder);
         }
@@ -195,12 +220,9 @@ impl Config {
         Ok(self)
     }
 
-    /// Returns the files of the authority.
-    pub(super) fn authority_files(&self) -> AuthorityFiles {
-        self.authority.clone().unwrap_or_else(|| AuthorityFiles {
-            certificate: self.data_dir.join("ca.pem"),
-            key: self.data_dir.join("ca.key"),
-        })
+    /// Returns the file for what users have to trust.
+    pub(super) fn ca_path(&self) -> PathBuf {
+        self.ca_file.clone().unwrap_or_else(|| self.data_dir.join("ca.pem"))
     }
 
     /// Returns the file of the recovery key.
@@ -250,6 +272,7 @@ impl Config {
             requests_per_second: limits
                 .requests_per_second
                 .map_or(default.requests_per_second, NonZeroU32::get),
+            certificate_lifetime: seconds(limits.certificate_seconds, default.certificate_lifetime),
             clients: self.clients.settings(),
             metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
         }
@@ -288,7 +311,6 @@ mod tests {
         assert_eq!(example.options(), with_metrics);
         assert_eq!(example.hosts(), shortest.hosts());
         assert_eq!(shortest.data_dir, Path::new("/etc/tenure/data"));
-        assert_eq!(example.authority.unwrap().key, Path::new("/etc/tenure/ca.key"));
     }
 
     #[test]

@@ -1,20 +1,22 @@
-//! Authority and operator's key: created by the first start of a control plane, and found by every later one.
-//! Existing files are not changed. After a crash between two steps, the next start repairs the result.
+//! Authorities and operator's key: created by the first start of a control plane, and found by every later one.
+//! After a crash between two steps, the next start repairs the result.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use tenure_control_model::{ApiKey, ApiKeyId, Change, Expect, Role, World, Write};
-use tenure_control_server::{Authority, Token};
-use tenure_control_store::Store;
-use tenure_devcluster::{PRIVATE, PUBLIC, replace};
-use tenure_types::WallTime;
+use tenure_control_server::{Token, first_authorities};
+use tenure_control_store::{Store, StoreError};
+use tenure_devcluster::{PRIVATE, replace};
+use tenure_identity::Authority;
+use tenure_types::{Clock, WallTime};
 use tracing::info;
 
 use super::CHECK_DATABASE;
-use super::config::Config;
-use crate::failure::{Failure, OrHint};
+use super::config::{AuthorityFiles, Config};
+use crate::failure::{DEFECT, Failure, OrHint};
+use crate::machine_clock::MachineClock;
 
 /// File of the operator's token.
 pub(super) const TOKEN_FILE: &str = "operator.token";
@@ -24,36 +26,43 @@ pub(super) fn is_unused(world: &World) -> bool {
     world.tenants.is_empty() && world.nodes.is_empty() && world.object_store.is_none()
 }
 
-/// Returns the authority, which signs all certificates, and its key in PEM. Creates it for a new platform if none is configured.
-pub(super) fn authority(config: &Config, is_new: bool) -> Result<(Authority, String), Failure> {
-    let files = config.authority_files();
-    if config.authority.is_none() && !exists(&files.certificate)? {
-        if !is_new {
-            let error = anyhow!(
-                "{} is missing, and the nodes of this platform trust no other authority",
-                files.certificate.display()
-            );
-            return Err(Failure::new(
-                error,
-                "copy ca.pem and ca.key from the first control plane, or name them under [authority]",
-            ));
-        }
-        let (authority, key_pem) = Authority::generate().or_hint("check this machine's source of randomness")?;
-        // The certificate is written last, so if it exists, the key exists, too.
-        let disk = "check data_dir and its disk";
-        replace(&files.key, &key_pem, PRIVATE).or_hint(disk)?;
-        replace(&files.certificate, authority.certificate_pem(), PUBLIC).or_hint(disk)?;
-        info!(certificate = %files.certificate.display(), "created the authority of this platform");
-        return Ok((authority, key_pem));
+/// Gives a database its first authorities, unless it has them. Returns the world after that.
+pub(super) async fn authorities(config: &Config, store: &dyn Store, world: World) -> Result<World, Failure> {
+    if !world.authorities.is_empty() {
+        return Ok(world);
     }
+    let given = config.authority.as_ref().map(read_authority).transpose()?;
+    // Before the authorities were in the database, one signed for nodes and for clients.
+    let for_clients = (!is_unused(&world)).then(|| {
+        given
+            .clone()
+            .context("the database is of a version that kept its authority in files")
+    });
+    let for_clients = for_clients
+        .transpose()
+        .or_hint("name them under [authority]: by default they were ca.pem and ca.key in data_dir")?;
+    match store
+        .apply(first_authorities(given, for_clients, MachineClock.wall()).or_hint(DEFECT)?)
+        .await
+    {
+        Ok(_) => info!("created the authorities of this platform"),
+        // Another control plane was faster.
+        Err(StoreError::Conflict { .. }) => {}
+        Err(error) => return Err(Failure::new(error, CHECK_DATABASE)),
+    }
+    store.world().await.or_hint(CHECK_DATABASE)
+}
+
+fn read_authority(files: &AuthorityFiles) -> Result<Authority, Failure> {
     let read = |path: &Path| {
         let text = fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()));
         text.or_hint("check the paths under [authority], and that this user may read the files")
     };
-    let key_pem = read(&files.key)?;
-    let read = Authority::from_pem(&read(&files.certificate)?, &key_pem).map(|authority| (authority, key_pem));
-    read.with_context(|| format!("{} and its key cannot be used", files.certificate.display()))
-        .or_hint("both must be PEM files: a CA certificate, and the private key that belongs to it")
+    Authority::from_pem(&read(&files.certificate)?, &read(&files.key)?)
+        .with_context(|| format!("{} and its key cannot be used", files.certificate.display()))
+        .or_hint(
+            "both must be PEM files: a CA certificate, and its private key, such as from openssl pkcs8 -topk8 -nocrypt",
+        )
 }
 
 pub(super) fn exists(path: &Path) -> Result<bool, Failure> {

@@ -3,20 +3,20 @@
 //! any failure it can be run again. The control plane that starts next adopts from the data nodes what is newer.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
 use tenure_control_model::{Recovery, World, Write};
-use tenure_control_server::{Authority, TimelineError, begin_recovery};
+use tenure_control_server::{TimelineError, begin_recovery};
 use tenure_control_store::{SqliteStore, Store};
-use tenure_devcluster::{PRIVATE, PUBLIC, make_folder, replace};
-use tenure_snapshots::{BackupError, BackupName, Backups};
+use tenure_devcluster::make_folder;
+use tenure_snapshots::{BackupError, BackupName, Backups, RecoveryKey};
 use tenure_types::Clock;
 
-use super::backup::{Header, read_key, write_key};
+use super::backup::{read_key, write_key};
 use super::config::Config;
 use super::first_start::{self, TOKEN_FILE, exists, is_unused};
 use super::{CHECK_DATABASE, CHECK_DISK, bind, identity, log_client, not_opened, open_database, open_postgres};
@@ -107,7 +107,7 @@ async fn from_backup(config: &Config, arguments: &Arguments) -> Result<(), Failu
         .prefix("recover-")
         .tempdir_in(&config.data_dir)
         .or_hint(CHECK_DISK)?;
-    let (header, database) = download(&backups, name, folder.path()).await?;
+    let database = download(&backups, name, folder.path()).await?;
     let store = SqliteStore::open(&database).await.map_err(not_opened)?;
     let world = store.world().await.or_hint(CHECK_DATABASE)?;
     say!(
@@ -119,17 +119,11 @@ async fn from_backup(config: &Config, arguments: &Arguments) -> Result<(), Failu
         return Ok(());
     }
     check_unused(config).await?;
-    // 1. Write the keys. 2. Begin the timeline. 3. Put the database in place. Until then, no control plane starts here.
-    let authority = restore_authority(config, &header)?;
+    // 1. Write the recovery key. 2. Begin the timeline. 3. Put the database in place. Until then, no control plane starts here.
     if config.database.is_none() {
-        restore_file(
-            &config.recovery_key_path(),
-            &key.reveal(),
-            config.recovery_key_file.is_some(),
-            |path| write_key(path, &key),
-        )?;
+        restore_key(config, &key)?;
     }
-    begin(config, &store, &authority).await?;
+    begin(config, &store, &world).await?;
     first_start::new_operator_key(&store, &config.data_dir, MachineClock.wall()).await?;
     if let Some(url) = &config.database {
         open_postgres(url).await?.import(&store).await.or_hint(CHECK_DATABASE)?;
@@ -154,7 +148,8 @@ async fn in_place(config: &Config) -> Result<(), Failure> {
             "put your copy in place first, or leave out --existing-database",
         ));
     }
-    begin(config, &*store, &first_start::authority(config, false)?.0).await?;
+    let world = first_start::authorities(config, &*store, world).await?;
+    begin(config, &*store, &world).await?;
     say!("The database has {}.", contents(&world));
     Ok(())
 }
@@ -197,10 +192,10 @@ async fn choose(backups: &Backups, arguments: &Arguments) -> Result<BackupName, 
     }
 }
 
-/// Decrypts a backup into a folder. Returns its first line, and the file of its database.
-async fn download(backups: &Backups, name: BackupName, folder: &Path) -> Result<(Header, PathBuf), Failure> {
-    let (whole, database) = (folder.join("backup"), folder.join("tenure.sqlite"));
-    let read = backups.read(name, File::create(&whole).or_hint(CHECK_DISK)?).await;
+/// Decrypts a backup into a folder. Returns the file of its database.
+async fn download(backups: &Backups, name: BackupName, folder: &Path) -> Result<PathBuf, Failure> {
+    let database = folder.join("tenure.sqlite");
+    let read = backups.read(name, File::create(&database).or_hint(CHECK_DISK)?).await;
     read.map_err(|error| {
         let hint = match error {
             BackupError::NotAuthentic(_) => {
@@ -211,14 +206,7 @@ async fn download(backups: &Backups, name: BackupName, folder: &Path) -> Result<
         };
         Failure::new(error, hint)
     })?;
-    let split = || -> anyhow::Result<Header> {
-        let (mut content, mut line) = (BufReader::new(File::open(&whole)?), String::new());
-        content.read_line(&mut line)?;
-        io::copy(&mut content, &mut File::create(&database)?)?;
-        fs::remove_file(&whole)?;
-        Ok(serde_json::from_str(&line)?)
-    };
-    Ok((split().or_hint(CHECK_DISK)?, database))
+    Ok(database)
 }
 
 async fn check_unused(config: &Config) -> Result<(), Failure> {
@@ -240,30 +228,13 @@ async fn check_unused(config: &Config) -> Result<(), Failure> {
     ))
 }
 
-fn restore_authority(config: &Config, header: &Header) -> Result<Authority, Failure> {
-    let files = config.authority_files();
-    for (path, text, mode) in [
-        (&files.key, &header.authority_key_pem, PRIVATE),
-        (&files.certificate, &header.authority_pem, PUBLIC),
-    ] {
-        restore_file(path, text, config.authority.is_some(), |path| {
-            replace(path, text, mode).or_hint(CHECK_DISK)
-        })?;
+/// Writes the recovery key. One that the operator has configured is not replaced.
+fn restore_key(config: &Config, key: &RecoveryKey) -> Result<(), Failure> {
+    let path = config.recovery_key_path();
+    if config.recovery_key_file.is_none() || !exists(&path)? {
+        return write_key(&path, key);
     }
-    Authority::from_pem(&header.authority_pem, &header.authority_key_pem).or_hint(DEFECT)
-}
-
-/// Writes a file of the backup. One that the operator has configured is not replaced.
-fn restore_file(
-    path: &Path,
-    text: &str,
-    is_configured: bool,
-    write: impl FnOnce(&Path) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    if !is_configured || !exists(path)? {
-        return write(path);
-    }
-    if fs::read_to_string(path).or_hint(CHECK_DISK)?.trim() == text.trim() {
+    if fs::read_to_string(&path).or_hint(CHECK_DISK)?.trim() == key.reveal() {
         return Ok(());
     }
     Err(Failure::new(
@@ -272,8 +243,8 @@ fn restore_file(
     ))
 }
 
-async fn begin(config: &Config, store: &dyn Store, authority: &Authority) -> Result<(), Failure> {
-    let log = log_client(config, identity(config, authority)?.1)?;
+async fn begin(config: &Config, store: &dyn Store, world: &World) -> Result<(), Failure> {
+    let log = log_client(config, identity(config, world)?.credentials().clone())?;
     let begun = begin_recovery(store, &log, MachineClock.wall()).await;
     begun.map(drop).map_err(|error| match error {
         TimelineError::Log(_) => Failure::new(

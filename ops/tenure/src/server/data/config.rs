@@ -8,22 +8,23 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use serde::Deserialize;
 use tenure_log::EngineVersion;
+use tenure_types::NodeRole;
 
 use super::control::ControlPlane;
 use crate::failure::Failure;
+use crate::server::identity::{self, IdentityText, Member};
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
 use crate::server::metrics_port::MetricsPortText;
 use crate::server::snapshot_store::{self, SnapshotStoreText};
-use crate::server::tls_files::TlsFiles;
 use crate::settings;
 
 const EXAMPLE_HINT: &str = "tenure server data --help shows an example";
 
 const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
 
-  node = 1                            # unique among data nodes
-  data_dir = "data"                   # stores what the control plane assigned to the node
+  # node = 1                          # default: the next free number, when the node joins
+  data_dir = "data"                   # for its credentials, and what the control plane assigned to it
   workers = 1                         # maximum number of threads per tenant; each shard runs on one
   profile = "conservative"            # or "fast": quicker failover, for machines that never stall
   reply_deadline_millis = 10000       # a reply that waits longer for the log closes its connection
@@ -42,11 +43,6 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
 
-  [tls]                               # identity of this node, for mutual TLS
-  authority = "authority.pem"
-  certificate = "certificate.pem"
-  key = "key.pem"
-
   [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
   listen = "0.0.0.0:7431"
   # token_file = "metrics.token"      # token that Prometheus must send
@@ -54,15 +50,15 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
 
 /// Returns the example for `--help`.
 pub(super) fn example() -> String {
-    format!("{EXAMPLE}\n{}", snapshot_store::EXAMPLE)
+    format!("{EXAMPLE}\n{}\n{}", identity::EXAMPLE, snapshot_store::EXAMPLE)
 }
 
 /// Configuration of a data node.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Config {
-    /// Number of this data node. No default: two nodes with the same number would conflict. Since 0.1.
-    pub(super) node: NonZeroU64,
+    /// Number of this data node. Default: that of its certificate; a node that joins gets the next free one. Since 0.1.
+    node: Option<NonZeroU64>,
     /// Folder in which the node stores what the control plane assigned to it. It is created if it does not exist. No default. Since 0.1.
     pub(super) data_dir: PathBuf,
     /// Connection to the control plane, which assigns shards to this node. No default. Since 0.1.
@@ -85,8 +81,9 @@ pub(super) struct Config {
     /// Number and address of each log node. The list must be complete, because the number of copies of a write depends
     /// on its length. No default. Since 0.1.
     pub(super) log: BTreeMap<LogNode, String>,
-    /// Identity of this node, for mutual TLS with the log nodes. No default. Since 0.1.
-    pub(super) tls: TlsFiles,
+    /// Credentials of this node, and the token with which it joins.
+    #[serde(default)]
+    identity: IdentityText,
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(super) metrics: Option<MetricsPortText>,
     /// Object store with the snapshots. No default: without it, the node cannot start a shard once the log has dropped
@@ -127,12 +124,25 @@ impl Config {
         }
         let folder = path.parent().unwrap_or(Path::new(""));
         config.data_dir = folder.join(&config.data_dir);
-        config.tls.start_at(folder);
+        config.identity.start_at(folder, &config.data_dir);
         config.snapshots.start_at(folder);
         if let Some(metrics) = &mut config.metrics {
             metrics.start_at(folder);
         }
         Ok(config)
+    }
+
+    /// Returns what the node needs to get its credentials.
+    pub(super) fn member(&self) -> Member {
+        Member {
+            role: NodeRole::Data,
+            number: self.node,
+            identity: self.identity.clone(),
+            control: self.control.addresses.clone(),
+            host: Some(self.control.host.clone()),
+            address: None,
+            metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
+        }
     }
 
     /// Returns the pretended engine version, or `None` for the node's own.
@@ -161,10 +171,8 @@ mod tests {
         snapshots = { folder = "snapshots" }
         [log]
         1 = "127.0.0.1:7411"
-        [tls]
-        authority = "a.pem"
-        certificate = "/etc/c.pem"
-        key = "k.pem"
+        [identity]
+        token_file = "/etc/join.token"
     "#;
 
     fn read_in(folder: &Path, text: &str) -> Result<Config, String> {
@@ -204,7 +212,7 @@ mod tests {
         let cases = [
             ("data_dir", "datadir", "did you mean data_dir?"),
             ("[log]", "profil = 'fast'\n[log]", "did you mean profile?"),
-            ("certificate", "cert", "did you mean certificate?"),
+            ("token_file", "tokenfile", "did you mean token_file?"),
             ("[log]", "profile = 'quick'\n[log]", "use one of: fast, conservative"),
         ];
         for (from, to, hint) in cases {
@@ -243,7 +251,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let config = read_in(folder.path(), SHORTEST).unwrap();
         assert_eq!(config.data_dir, folder.path().join("data"));
-        assert_eq!(config.tls.key, folder.path().join("k.pem"));
-        assert_eq!(config.tls.certificate, Path::new("/etc/c.pem"));
+        assert_eq!(config.identity.file, folder.path().join("data/credentials.pem"));
     }
 }

@@ -12,14 +12,11 @@ use anyhow::Context;
 use minidumper_child::ClientHandle;
 use serde::Deserialize;
 use tenure_log_node::ZONE_BYTES_MAX;
-use tenure_log_node::transport::Credentials;
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_server::{Control, CrashFile, DesiredFile, Introduction, Modules};
-use tenure_types::{Host, NodeId};
-use tonic::transport::Channel;
+use tenure_types::{Address, Host, NodeId};
 
 use crate::failure::{Failure, OrHint};
-use crate::server::control_channels;
 use crate::server::data::fault_handler;
 use crate::server::memory;
 use crate::server::ports::PortsText;
@@ -28,14 +25,14 @@ use crate::server::private_folder::close_to_others;
 /// Folder for plugin modules, in `data_dir`.
 const MODULES: &str = "modules";
 
-const CHECK_DATA_DIR: &str = "check data_dir, and that this user may read and write there";
+pub(super) const CHECK_DATA_DIR: &str = "check data_dir, and that this user may read and write there";
 
 /// Section `[control]`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ControlText {
     /// Addresses of all control planes, as host:port. The node uses one connection at a time. No default. Since 0.1.
-    addresses: Vec<String>,
+    addresses: Vec<Address>,
     /// Zone of the node. Replicas of one shard are placed in different zones. If log nodes have zones, too, a log group
     /// is led in the zone where most of its primaries are. Default `default`. Since 0.1.
     #[serde(default = "default_zone")]
@@ -61,7 +58,7 @@ fn default_zone() -> String {
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "ControlText")]
 pub(super) struct ControlPlane {
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<Address>,
     pub(super) zone: String,
     pub(super) host: Host,
     pub(super) listen: IpAddr,
@@ -122,11 +119,6 @@ fn default_memory_bytes() -> u64 {
 }
 
 impl ControlPlane {
-    /// Returns a channel to each control plane. It connects when it is used.
-    pub(super) fn channels(&self, credentials: &Credentials) -> Result<Vec<Channel>, Failure> {
-        control_channels::open(&self.addresses, credentials)
-    }
-
     /// Opens the folder of plugin modules. They are compiled on this node.
     fn modules(data_dir: &Path) -> Result<Modules, Failure> {
         let host = PluginHost::new(Options::default());
@@ -205,6 +197,7 @@ mod tests {
         let long_zone = format!("zone = \"{}\"\nports", "z".repeat(ZONE_BYTES_MAX + 1));
         let cases = [
             ("\"127.0.0.1:7401\"", "", "the list of control planes is empty"),
+            ("127.0.0.1:7401", "no address", "\"no address\" is not an address"),
             ("\"7501-7516\"", "", "the list of ports is empty"),
             ("7501-7516", "7516-7501", "\"7516-7501\" is not a range of ports"),
             ("7501-7516", "0-7", "\"0-7\" is not a range of ports"),
@@ -225,24 +218,5 @@ mod tests {
             let message = check(&SHORTEST.replace(from, to)).unwrap_err();
             assert!(message.starts_with(reason), "{message}, not {reason}");
         }
-    }
-
-    #[tokio::test]
-    async fn an_invalid_address_or_key_is_reported() {
-        let authority = tenure_devcluster::Authority::new().unwrap();
-        let credentials = authority.data_node(NodeId::new(1)).unwrap();
-        assert_eq!(check(SHORTEST).unwrap().channels(&credentials).unwrap().len(), 1);
-        let plane = check(&SHORTEST.replace("127.0.0.1:7401", "no address")).unwrap();
-        let message = plane.channels(&credentials).unwrap_err().to_string();
-        assert!(message.contains("\"no address\" is not an address"), "{message}");
-        let broken = Credentials {
-            key_pem: "none".to_owned(),
-            ..credentials
-        };
-        let message = check(SHORTEST).unwrap().channels(&broken).unwrap_err().to_string();
-        assert!(
-            message.contains("cannot be used") && message.contains("[tls]"),
-            "{message}"
-        );
     }
 }

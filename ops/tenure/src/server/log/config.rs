@@ -10,20 +10,22 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use serde::Deserialize;
 use tenure_log_node::{Format, ZONE_BYTES_MAX};
+use tenure_types::{Address, NodeRole};
 
 use crate::failure::Failure;
+use crate::server::control_channels::ControlAddresses;
+use crate::server::identity::{self, IdentityText, Member};
 use crate::server::logging::LogFormat;
 use crate::server::metrics_port::MetricsPortText;
-use crate::server::tls_files::TlsFiles;
 use crate::settings;
 
 const EXAMPLE_HINT: &str = "tenure server log --help shows an example";
 
-/// Example configuration, shown by `--help`.
-pub(crate) const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
+const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
 
   node = 1                            # as in the bootstrap file
   listen = "127.0.0.1:7411"
+  # address = "log-1.example.com:7411"  # at which others reach it now. Default: as in the bootstrap file
   data_dir = "/var/lib/tenure/log"    # must exist
   bootstrap_file = "bootstrap.toml"   # for the first start; see tenure log bootstrap
   # join_file = "join.toml"           # instead, for a node that joins later; see tenure log invite
@@ -31,10 +33,8 @@ pub(crate) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   log_format = "text"                 # or "json"
   zone = "a"                          # same names as for data nodes: log groups are led where their primaries are
 
-  [tls]
-  authority = "authority.pem"
-  certificate = "certificate.pem"
-  key = "key.pem"
+  [control]
+  addresses = ["127.0.0.1:7401"]      # all control planes, which renew the certificates
 
   [disk]
   cap_bytes = 8589934592              # writes are refused when records that are not trimmed take two fifths of it
@@ -50,14 +50,22 @@ pub(crate) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   "10.0.0.2:7411" = "192.0.2.2:7411"
 "#;
 
+/// Returns the example for `--help`.
+pub(super) fn example() -> String {
+    format!("{EXAMPLE}\n{}", identity::EXAMPLE)
+}
+
 /// Configuration of a log node.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// Number of this log node in its quorum. No default: two nodes with the same number would conflict. Since 0.1.
-    pub(crate) node: NonZeroU64,
-    /// Address and port on which the node listens, and at which others reach it. No default. Since 0.1.
+    /// Number of this log node in its quorum. Default: that of its certificate; a node that joins gets the next free one. Since 0.1.
+    node: Option<NonZeroU64>,
+    /// Address and port on which the node listens. No default. Since 0.1.
     pub(crate) listen: SocketAddr,
+    /// Address at which others reach the node, with an IP address or a DNS name. It may be another one at each start: the control plane
+    /// tells all other processes. Default: the one with which the node became a member of the quorum. Since 0.1.
+    address: Option<Address>,
     /// Folder of the log. It must exist: a missing folder may be a disk that is not mounted, and a voter that starts
     /// with an empty folder has lost its vote. No default. Since 0.1.
     pub(crate) data_dir: PathBuf,
@@ -79,8 +87,12 @@ pub(crate) struct Config {
     /// half of them do. Default: unknown. Since 0.1.
     #[serde(default)]
     pub(crate) zone: String,
-    /// Identity of this node, for mutual TLS. No default. Since 0.1.
-    pub(crate) tls: TlsFiles,
+    /// Credentials of this node, and the token with which it joins.
+    #[serde(default)]
+    pub(crate) identity: IdentityText,
+    /// Control planes, which issue and renew its certificates. The log itself never needs them. Default none. Since 0.1.
+    #[serde(default)]
+    control: ControlAddresses,
     /// Limits on disk usage.
     #[serde(default)]
     pub(crate) disk: Disk,
@@ -140,12 +152,32 @@ impl Config {
             let hint = "a node either starts a new quorum or joins a running one: remove one of the two lines";
             return Err(Failure::new(error, hint));
         }
+        if config.address.is_some() && config.control.addresses.is_empty() {
+            let error = anyhow!(
+                "{} has an address, but no control plane that could announce it",
+                path.display()
+            );
+            return Err(Failure::new(error, "add addresses under [control]"));
+        }
         if config.zone.len() > ZONE_BYTES_MAX {
             let error = anyhow!("{} has a zone with more than {ZONE_BYTES_MAX} bytes", path.display());
             let hint = "choose a shorter name, for data nodes, too";
             return Err(Failure::new(error, hint));
         }
         Ok(config.relative_to(path.parent().unwrap_or(Path::new(""))))
+    }
+
+    /// Returns what the node needs to get its credentials.
+    pub(super) fn member(&self) -> Member {
+        Member {
+            role: NodeRole::Log,
+            number: self.node,
+            identity: self.identity.clone(),
+            control: self.control.addresses.clone(),
+            host: self.address.clone().map(|address| address.host),
+            address: self.address.clone(),
+            metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
+        }
     }
 
     /// Returns the newest format that the node reads.
@@ -169,7 +201,7 @@ impl Config {
         for path in [&mut self.data_dir].into_iter().chain(files) {
             *path = folder.join(&*path);
         }
-        self.tls.start_at(folder);
+        self.identity.start_at(folder, &self.data_dir);
         if let Some(metrics) = &mut self.metrics {
             metrics.start_at(folder);
         }
@@ -185,10 +217,8 @@ mod tests {
         node = 1
         listen = "127.0.0.1:7411"
         data_dir = "data"
-        [tls]
-        authority = "a.pem"
-        certificate = "/etc/c.pem"
-        key = "k.pem"
+        [identity]
+        token_file = "/etc/join.token"
     "#;
 
     fn parse(text: &str) -> Result<Config, String> {
@@ -197,7 +227,8 @@ mod tests {
 
     #[test]
     fn the_example_is_valid_and_has_every_key() {
-        let (_, example) = EXAMPLE.split_once("\n\n").unwrap();
+        let example = example();
+        let (_, example) = example.split_once("\n\n").unwrap();
         let config = parse(example).unwrap();
         assert_eq!(config.disk.cap_bytes, NonZeroU64::new(8 << 30));
         assert_eq!(config.disk.segment_bytes, NonZeroU64::new(64 << 20));
@@ -222,8 +253,8 @@ mod tests {
         let cases = [
             ("listen", "listn", "did you mean listen?"),
             ("data_dir", "data-dir", "did you mean data_dir?"),
-            ("certificate", "cert", "did you mean certificate?"),
-            ("[tls]", "[TLS]", "did you mean tls?"),
+            ("token_file", "tokenfile", "did you mean token_file?"),
+            ("[identity]", "[Identity]", "did you mean identity?"),
         ];
         for (from, to, hint) in cases {
             let message = parse(&SHORTEST.replace(from, to)).unwrap_err();
@@ -242,7 +273,7 @@ mod tests {
     fn relative_paths_start_at_the_folder_of_the_configuration() {
         let config = parse(SHORTEST).unwrap().relative_to(Path::new("/srv/log-1"));
         assert_eq!(config.data_dir, Path::new("/srv/log-1/data"));
-        assert_eq!(config.tls.key, Path::new("/srv/log-1/k.pem"));
-        assert_eq!(config.tls.certificate, Path::new("/etc/c.pem"));
+        assert_eq!(config.identity.file, Path::new("/srv/log-1/data/credentials.pem"));
+        assert_eq!(config.identity.token_file.unwrap(), Path::new("/etc/join.token"));
     }
 }

@@ -7,7 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use futures::FutureExt;
 use tenure_devcluster::{Authority, Port};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 use tokio::task::{spawn_blocking, yield_now};
 use tower::ServiceExt;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
@@ -132,7 +132,7 @@ async fn metrics_are_updated_for_one_scrape_at_a_time() {
 #[tokio::test]
 async fn it_has_the_certificate_of_the_process_and_can_be_closed() {
     let authority = Authority::new().unwrap();
-    let credentials = authority.log_node(NodeId::new(1)).unwrap();
+    let credentials = authority.issue(NodeRole::Log.node(NodeId::new(1))).unwrap();
     let claimed = Port::claim().unwrap();
     let text = MetricsPortText {
         listen: claimed.address(),
@@ -161,17 +161,20 @@ async fn it_has_the_certificate_of_the_process_and_can_be_closed() {
             answer.body_mut().read_to_string()
         })
     };
-    let text_of = scrape(authority.certificate_pem().to_owned()).await.unwrap().unwrap();
+    let text_of = scrape(authority.certificate_pem()).await.unwrap().unwrap();
     assert!(text_of.contains("tenure_build_info"), "{text_of}");
     let other = Authority::new().unwrap();
-    assert!(scrape(other.certificate_pem().to_owned()).await.unwrap().is_err());
+    assert!(scrape(other.certificate_pem()).await.unwrap().is_err());
     port.close().await;
-    assert!(scrape(authority.certificate_pem().to_owned()).await.unwrap().is_err());
+    assert!(scrape(authority.certificate_pem()).await.unwrap().is_err());
 }
 
 #[tokio::test]
 async fn an_unusable_port_or_token_is_an_error_with_a_hint() {
-    let credentials = Authority::new().unwrap().log_node(NodeId::new(1)).unwrap();
+    let credentials = Authority::new()
+        .unwrap()
+        .issue(NodeRole::Log.node(NodeId::new(1)))
+        .unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
     let mut text = MetricsPortText {

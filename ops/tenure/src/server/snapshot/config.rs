@@ -3,28 +3,30 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use rand::RngExt;
 use serde::Deserialize;
 use tenure_snapshots::SnapshotterOptions;
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
 
 use crate::failure::Failure;
+use crate::server::control_channels::ControlAddresses;
+use crate::server::identity::{self, IdentityText, Member};
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
 use crate::server::memory;
 use crate::server::metrics_port::MetricsPortText;
 use crate::server::snapshot_store::{self, SnapshotStoreText};
-use crate::server::tls_files::TlsFiles;
 use crate::settings;
 
 const EXAMPLE_HINT: &str = "tenure server snapshot --help shows an example";
 
 const EXAMPLE: &str = r#"Example configuration (relative paths start at the folder of the file):
 
-  node = 1                            # unique among snapshotters
+  # node = 1                          # default: the next free number, when the snapshotter joins
+  data_dir = "data"                   # for its credentials
   after_bytes = 67108864              # size of new records after which a shard gets a new snapshot
   memory_bytes = 4294967296           # memory for the data of shards; a larger shard gets no snapshot
   log_format = "text"                 # or "json"
@@ -37,11 +39,6 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
 
-  [tls]                               # identity of this snapshotter, for mutual TLS
-  authority = "authority.pem"
-  certificate = "certificate.pem"     # for the name node-1.snapshot.tenure.internal
-  key = "key.pem"
-
   [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
   listen = "0.0.0.0:7403"
 
@@ -49,15 +46,18 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
 
 /// Returns the examples for `--help`.
 pub(super) fn example() -> String {
-    format!("{EXAMPLE}{}", snapshot_store::EXAMPLE)
+    format!("{EXAMPLE}{}\n{}", identity::EXAMPLE, snapshot_store::EXAMPLE)
 }
 
 /// Configuration of a snapshotter.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Config {
-    /// Number of this snapshotter. If several run, the one with the lowest number works, and the others wait. No default. Since 0.1.
-    pub(super) node: NonZeroU64,
+    /// Number of this snapshotter. If several run, the one with the lowest number works, and the others wait.
+    /// Default: that of its certificate; a node that joins gets the next free one. Since 0.1.
+    node: Option<NonZeroU64>,
+    /// Folder for its credentials. It is created if it does not exist. No default. Since 0.1.
+    pub(super) data_dir: PathBuf,
     /// Size of new records after which a shard gets a new snapshot. A shard that holds more data gets one after as much
     /// as it holds. Default 64 MiB. Since 0.1.
     after_bytes: Option<NonZeroU64>,
@@ -69,23 +69,16 @@ pub(super) struct Config {
     #[serde(default)]
     pub(super) log_format: LogFormat,
     /// Connection to the control plane, which sends the jobs.
-    pub(super) control: Control,
+    pub(super) control: ControlAddresses,
     /// Number and address of each log node. No default. Since 0.1.
     pub(super) log: BTreeMap<LogNode, String>,
-    /// Identity of this snapshotter, for mutual TLS with the log and the control plane. No default. Since 0.1.
-    pub(super) tls: TlsFiles,
+    /// Credentials of this snapshotter, and the token with which it joins.
+    #[serde(default)]
+    identity: IdentityText,
     /// Object store for the snapshots. No default. Since 0.1.
     pub(super) snapshots: SnapshotStoreText,
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(super) metrics: Option<MetricsPortText>,
-}
-
-/// Section `[control]`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Control {
-    /// Addresses of all control planes, as host:port. The snapshotter uses one connection at a time. No default. Since 0.1.
-    pub(super) addresses: Vec<String>,
 }
 
 impl Config {
@@ -100,7 +93,8 @@ impl Config {
             return wrong("the list of control planes is empty", "list them under [control]");
         }
         let folder = path.parent().unwrap_or(Path::new(""));
-        config.tls.start_at(folder);
+        config.data_dir = folder.join(&config.data_dir);
+        config.identity.start_at(folder, &config.data_dir);
         config.snapshots.start_at(folder);
         if let Some(metrics) = &mut config.metrics {
             metrics.start_at(folder);
@@ -108,11 +102,24 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns what the node needs to get its credentials.
+    pub(super) fn member(&self) -> Member {
+        Member {
+            role: NodeRole::Snapshot,
+            number: self.node,
+            identity: self.identity.clone(),
+            control: self.control.addresses.clone(),
+            host: None,
+            address: None,
+            metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
+        }
+    }
+
     /// Returns the options of the snapshotter.
-    pub(super) fn options(&self) -> SnapshotterOptions {
+    pub(super) fn options(&self, node: NodeId) -> SnapshotterOptions {
         let process = rand::rng().random_range(1..=u64::MAX);
         let process = NonZeroU64::new(process).unwrap_or(NonZeroU64::MIN);
-        let mut options = SnapshotterOptions::new(NodeId::new(self.node.get()), process);
+        let mut options = SnapshotterOptions::new(node, process);
         options.metrics = self.metrics.as_ref().map(|metrics| metrics.listen);
         if let Some(bytes) = self.after_bytes {
             options.replay_bytes_min = bytes.get();
@@ -146,7 +153,7 @@ mod tests {
     fn the_example_is_valid_and_has_the_default_values() {
         let config = read(&example_text()).unwrap();
         let (example, defaults) = (
-            config.options(),
+            config.options(NodeId::new(1)),
             SnapshotterOptions::new(NodeId::new(1), NonZeroU64::MIN),
         );
         assert_eq!(example.replay_bytes_min, defaults.replay_bytes_min);

@@ -39,6 +39,7 @@ pub(crate) struct Shape {
     pub(crate) data_nodes: u16,
     pub(crate) rescue_after_seconds: Option<u64>,
     pub(crate) replace_after_seconds: Option<u64>,
+    pub(crate) certificate_seconds: Option<u64>,
     pub(crate) profile: Profile,
     /// Size of new records after which the snapshotter makes a snapshot. `None`: there is no snapshotter.
     pub(crate) snapshot_after_bytes: Option<u64>,
@@ -53,6 +54,7 @@ impl Default for Shape {
             data_nodes: 3,
             rescue_after_seconds: None,
             replace_after_seconds: None,
+            certificate_seconds: None,
             profile: Profile::Fast,
             snapshot_after_bytes: None,
         }
@@ -96,6 +98,7 @@ impl Plane {
         options.log.segment_bytes = Some(SEGMENT_BYTES);
         options.control.rescue_after_seconds = shape.rescue_after_seconds;
         options.control.replace_after_seconds = shape.replace_after_seconds;
+        options.control.certificate_seconds = shape.certificate_seconds;
         (options.data.count, options.data.profile) = (shape.data_nodes, shape.profile);
         options.snapshot.after_bytes = shape.snapshot_after_bytes;
         let mut platform = Platform::prepare(options).await.unwrap();

@@ -7,13 +7,16 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use tenure_devcluster::Authority;
+use tenure_identity::{Credentials, Incoming, Name};
 use tenure_wire::control_v1::{Desired, Down, Hello, Report, Up, down, up};
+use tokio::io::{DuplexStream, copy_bidirectional, duplex};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::{Grpc, NamedService, StreamingService};
-use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
+use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Running server. It ends when this value is dropped.
@@ -32,18 +35,24 @@ pub(crate) struct Received {
 
 impl NodesService {
     pub(crate) fn start(authority: &Authority, address: SocketAddr) -> Self {
-        let credentials = authority.issue("control.tenure.internal").unwrap();
-        let tls = ServerTlsConfig::new()
-            .identity(Identity::from_pem(&credentials.certificate_pem, &credentials.key_pem))
-            .client_ca_root(Certificate::from_pem(&credentials.authority_pem));
+        let credentials = authority.issue(Name::Control).unwrap();
         let desired = watch::Sender::new(None);
         let (recorder, received) = watch::channel(Received::default());
         let nodes = Nodes {
             desired: desired.subscribe(),
             recorder,
         };
-        let server = Server::builder().tls_config(tls).unwrap().add_service(nodes);
-        let serving = tokio::spawn(async move { server.serve(address).await.unwrap() });
+        let serving = tokio::spawn(async move {
+            let connections = futures::stream::unfold(TcpListener::bind(address).await.unwrap(), |listener| async {
+                let (socket, _) = listener.accept().await.unwrap();
+                Some((Ok::<_, Infallible>(decrypted(socket, credentials.clone())), listener))
+            });
+            Server::builder()
+                .add_service(nodes)
+                .serve_with_incoming(connections)
+                .await
+                .unwrap();
+        });
         Self {
             desired,
             received,
@@ -54,6 +63,17 @@ impl NodesService {
     pub(crate) fn send(&self, desired: Desired) {
         self.desired.send_replace(Some(desired));
     }
+}
+
+/// Does the TLS of a connection. A request for a renewal fails in the handshake.
+fn decrypted(socket: TcpStream, credentials: Credentials) -> DuplexStream {
+    let (mut near, far) = duplex(1 << 16);
+    tokio::spawn(async move {
+        if let Ok(Incoming::Secured(mut stream)) = credentials.accept(socket).await {
+            let _ = copy_bidirectional(&mut stream, &mut near).await;
+        }
+    });
+    far
 }
 
 impl Drop for NodesService {

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls_pki_types::ServerName;
 use tenure_admin::Cluster;
+use tenure_identity::{Certificate, client_config};
 use tenure_resp::{Value, Version, decode, encode_request};
 
 use crate::failure::{Exit, Failure, OrHint};
@@ -51,10 +51,7 @@ impl Login {
         user: &str,
         password: String,
     ) -> Result<Self, Failure> {
-        let tls = cluster
-            .spec
-            .tls
-            .then(|| tls(cluster.ca_pem.as_deref().unwrap_or_default(), host));
+        let tls = cluster.spec.tls.then(|| tls(cluster.ca_pem.as_deref(), host));
         Ok(Self {
             address: format!("{host}:{port}"),
             tls: tls
@@ -183,14 +180,18 @@ fn named(error: io::Error) -> io::Error {
     }
 }
 
-fn tls(ca_pem: &str, host: &str) -> anyhow::Result<(Arc<ClientConfig>, ServerName<'static>)> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-        roots.add(certificate.context("the CA certificate of the cluster is invalid")?)?;
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let config = config
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots);
-    Ok((Arc::new(config.with_no_client_auth()), host.to_owned().try_into()?))
+/// Trusts these authorities, or else the public ones.
+fn tls(ca_pem: Option<&str>, host: &str) -> anyhow::Result<(Arc<ClientConfig>, ServerName<'static>)> {
+    let public = || {
+        Ok(Vec::from_iter(
+            rustls_native_certs::load_native_certs()
+                .certs
+                .iter()
+                .flat_map(Certificate::from_der),
+        ))
+    };
+    let authorities = ca_pem
+        .map_or_else(public, Certificate::all_in)
+        .context("the CA certificate of the cluster is invalid")?;
+    Ok((client_config(&authorities)?, host.to_owned().try_into()?))
 }

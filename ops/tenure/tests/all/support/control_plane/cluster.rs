@@ -28,7 +28,8 @@ pub(crate) struct Cluster {
     /// URL for clients that know nothing of clusters.
     pub(crate) stable_url: String,
     password: String,
-    ca_pem: String,
+    /// What its clients trust.
+    pub(crate) ca_pem: String,
 }
 
 impl Cluster {
@@ -61,16 +62,31 @@ impl Cluster {
 
     /// Saves the data to a file, by `redis-cli --rdb` at the stable address.
     pub(crate) fn export(&self, file: &Path) {
-        let ca = file.with_extension("pem");
-        fs::write(&ca, &self.ca_pem).unwrap();
-        let mut command = Command::new("redis-cli");
-        command
-            .args(["-u", &self.stable_url, "--cacert"])
-            .arg(ca)
+        let output = self
+            .command(&self.stable_url, &file.with_extension("pem"))
             .arg("--rdb")
-            .arg(file);
-        let output = command.output().unwrap();
+            .arg(file)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
+    }
+
+    /// Runs redis-cli at the stable port of a host, with its files in `folder`. Returns its output.
+    pub(crate) fn redis_cli(&self, host: &str, arguments: &[&str], folder: &Path) -> String {
+        let url = self.stable_url.replace("@127.0.0.1", &format!("@{host}"));
+        let output = self
+            .command(&url, &folder.join("ca.pem"))
+            .args(arguments)
+            .output()
+            .unwrap();
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    fn command(&self, url: &str, ca: &Path) -> Command {
+        fs::write(ca, &self.ca_pem).unwrap();
+        let mut command = Command::new("redis-cli");
+        command.args(["-u", url, "--cacert"]).arg(ca);
+        command
     }
 
     /// Connects to one node.

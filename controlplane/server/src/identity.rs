@@ -1,0 +1,156 @@
+//! Identities of the platform's processes: the authorities in the database, and the grants that follow from them.
+//! Guarantees that the same database gives the same grant until a certificate is due, whichever control plane is asked. `enrolment` decides
+//! who gets one, and `own` keeps that of this process.
+
+mod enrolment;
+mod own;
+mod port;
+
+use std::collections::BTreeSet;
+
+use tenure_control_model::{
+    self as model, AuthorityState, Change, Event, Expect, Identity, Purpose, Revision, World, Write,
+};
+use tenure_identity::{Authority, Certificate, Fingerprint, Grant, IdentityError, Name, PublicKey, Supplied, Validity};
+use tenure_types::{NodeName, NodeRole, WallTime};
+
+#[cfg(test)]
+pub(crate) use self::enrolment::{Refusal, decide};
+pub use self::own::OwnIdentity;
+pub(crate) use self::port::{Peer, connections};
+use crate::view::View;
+
+/// Process that needs a grant.
+struct Subject<'a> {
+    name: Name,
+    key: &'a PublicKey,
+    /// IP addresses and DNS names for its public certificate.
+    hosts: &'a BTreeSet<String>,
+    /// Certificates that it has.
+    certificate: Option<Certificate>,
+    public_certificate: Option<Certificate>,
+}
+
+/// Returns the grant of a process, with those of its certificates that need no renewal.
+fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Grant, IdentityError> {
+    let Subject { name, key, hosts, .. } = subject;
+    let (for_nodes, for_clients) = (active(world, Purpose::Nodes)?, active(world, Purpose::Clients)?);
+    let is_current = |held: &Certificate, authority: &Authority| {
+        held.key == *key && held.claims_issuer(authority.certificate()) && !validity.is_due(held.not_after)
+    };
+    let kept = subject
+        .certificate
+        .filter(|held| held.name == Some(name) && is_current(held, &for_nodes));
+    let public = subject
+        .public_certificate
+        .filter(|held| kept.is_some() && held.lacks(hosts).is_none() && is_current(held, &for_clients));
+    let (revoked, live): (Vec<_>, Vec<_>) = world.identities.iter().partition(|row| row.revoked_at.is_some());
+    let first = world.authorities_for(Purpose::Nodes).min_by_key(|row| row.created_at);
+    Ok(Grant {
+        certificate: kept.map_or_else(|| for_nodes.issue(name, key, validity), Ok)?,
+        public_certificate: Some(public.map_or_else(|| for_clients.issue_for_hosts(hosts, key, validity), Ok)?),
+        authorities: trusted_for_nodes(world)?,
+        platform: Fingerprint(first.map(|row| row.sha256).unwrap_or_default()),
+        revoked: revoked.iter().map(|row| Fingerprint(row.key_sha256)).collect(),
+        log_addresses: live
+            .iter()
+            .filter_map(|row| Some((row.name.id, row.address.clone()?)))
+            .collect(),
+        introductions: Vec::new(),
+    })
+}
+
+fn trusted_for_nodes(world: &World) -> Result<Vec<Certificate>, IdentityError> {
+    world
+        .trusted(Purpose::Nodes)
+        .map(|row| Certificate::from_pem(&row.certificate_pem))
+        .collect()
+}
+
+/// Returns the authority that signs new certificates.
+pub(crate) fn active(world: &World, purpose: Purpose) -> Result<Authority, IdentityError> {
+    let row = world
+        .authority(purpose, AuthorityState::Active)
+        .ok_or(IdentityError::Missing("authority"))?;
+    Authority::from_pem(&row.certificate_pem, &row.key_pem)
+}
+
+/// Returns the write of a new authority.
+pub(crate) fn add_authority(authority: &Authority, purpose: Purpose, state: AuthorityState, now: WallTime) -> Write {
+    let row = model::Authority {
+        purpose,
+        sha256: authority.certificate().fingerprint().0,
+        state,
+        certificate_pem: authority.certificate().to_string(),
+        key_pem: authority.key().to_pem(),
+        created_at: now,
+        since: now,
+        revision: Revision::FIRST,
+    };
+    Write::PutAuthority(row, Expect::Absent)
+}
+
+/// Returns the change that gives a database its first authorities. Those that are not given are generated.
+pub fn first_authorities(
+    for_nodes: Option<Authority>,
+    for_clients: Option<Authority>,
+    now: WallTime,
+) -> Result<Change, IdentityError> {
+    let write = |(purpose, given): (Purpose, Option<Authority>)| {
+        let authority = given.map_or_else(|| Authority::generate(purpose.name()), Ok)?;
+        Ok(add_authority(&authority, purpose, AuthorityState::Active, now))
+    };
+    let writes = [(Purpose::Nodes, for_nodes), (Purpose::Clients, for_clients)]
+        .into_iter()
+        .map(write);
+    writes.collect::<Result<_, _>>().map(|writes| Change { writes })
+}
+
+/// Returns all that users of the API and Prometheus have to trust, in PEM format.
+pub fn ca_pem(world: &World, supplied: Option<&Supplied>) -> String {
+    let own = world.trusted(Purpose::Clients).map(|row| row.certificate_pem.as_str());
+    own.chain(supplied.and_then(|supplied| supplied.authorities_pem.as_deref()))
+        .collect()
+}
+
+/// Returns the writes that revoke the key of a node.
+pub(crate) fn revoke(view: &View, identity: &Identity) -> [Write; 2] {
+    let revoked = Identity {
+        revoked_at: Some(view.now),
+        ..identity.clone()
+    };
+    let message = format!("the certificate of {} was revoked", identity.name);
+    [
+        Write::PutIdentity(revoked, Expect::Revision(identity.revision)),
+        event(view, identity.name, "certificate-revoked", message),
+    ]
+}
+
+/// Returns the write of an event about a node of any role.
+pub(crate) fn event(view: &View, name: NodeName, kind: &str, message: String) -> Write {
+    Write::AddEvent(Event {
+        node: (name.role == NodeRole::Data).then_some(name.id),
+        ..view.event(kind, None, message)
+    })
+}
+
+impl View {
+    /// Returns the validity of certificates that are issued now.
+    pub(crate) fn validity(&self) -> Validity {
+        self.options.validity(self.now)
+    }
+
+    /// Returns the identities whose certificates are renewed.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Identity> {
+        self.identities
+            .iter()
+            .filter(|row| row.revoked_at.is_none() && !self.has_left_quorum(row.name))
+    }
+
+    /// Whether a node is a log node that the quorum has removed: one that has yet to join has a higher number than all members. Its key is
+    /// not revoked, because it asks the others whether it was removed before it stands for an election.
+    fn has_left_quorum(&self, NodeName { role, id }: NodeName) -> bool {
+        let mut members = self.observed.log_members.iter().map(|member| member.node);
+        role == NodeRole::Log && members.clone().all(|member| member != id) && members.any(|member| member > id)
+    }
+}

@@ -1,0 +1,172 @@
+//! Port for nodes: does the handshakes, answers enrolments, and passes the connections of nodes on to gRPC.
+//! Guarantees that a stranger keeps its seat in the lobby, has a deadline, and never reaches gRPC.
+
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::{Stream, StreamExt};
+use tenure_control_store::StoreError;
+use tenure_identity::{Credentials, Enrolling, Incoming, Name, Secured};
+use tenure_lobby::{Lobby, Seat};
+use tenure_types::NodeName;
+use tenure_wire::control_v1::enrolment_answer::Outcome;
+use tenure_wire::control_v1::{EnrolmentAnswer, EnrolmentRequest};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+use tonic::Request;
+use tonic::transport::server::Connected;
+use tracing::{debug, info, warn};
+
+use super::enrolment::{Enrolled, decide};
+use crate::shared::Shared;
+
+/// Timeout of the TLS handshake, and of each message of an enrolment.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum number of connections that are not known to come from a node.
+const STRANGERS_MAX: usize = 1024;
+
+/// Maximum time for which the answer to a node with a current grant waits for a change.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Pause after an error of `accept`, which may persist.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+/// Caller of a gRPC service.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Peer {
+    /// Name in its certificate.
+    pub(crate) name: Option<Name>,
+    pub(crate) ip: Option<IpAddr>,
+}
+
+impl Peer {
+    pub(crate) fn of<T>(request: &Request<T>) -> Self {
+        request.extensions().get().copied().unwrap_or_default()
+    }
+
+    /// Whether the caller is this node.
+    pub(crate) fn is(&self, node: NodeName) -> bool {
+        self.name == Some(node.into())
+    }
+}
+
+/// Returns the connections of nodes.
+pub(crate) fn connections(
+    listener: TcpListener,
+    shared: Shared,
+    own: Credentials,
+) -> impl Stream<Item = io::Result<Connection>> {
+    let arrivals = futures::stream::unfold((listener, <Lobby>::new(STRANGERS_MAX)), async |(listener, lobby)| {
+        loop {
+            lobby.pace().await;
+            match listener.accept().await {
+                Ok((socket, from)) => return Some(((socket, from.ip(), lobby.enter(from.ip())), (listener, lobby))),
+                Err(error) => warn!(%error, "a connection could not be accepted"),
+            }
+            sleep(ACCEPT_PAUSE).await;
+        }
+    });
+    let arrived =
+        arrivals.map(move |(socket, ip, seat)| tokio::spawn(arrive(socket, ip, seat, shared.clone(), own.clone())));
+    // The lobby limits their number.
+    arrived
+        .buffer_unordered(usize::MAX)
+        .filter_map(|done| std::future::ready(done.ok().flatten().map(Ok)))
+}
+
+async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, shared: Shared, own: Credentials) -> Option<Connection> {
+    let arriving = async {
+        socket.set_nodelay(true)?;
+        match timeout(TIMEOUT, own.accept(socket)).await?? {
+            Incoming::Secured(stream) => Ok(Some(Connection(Box::new(stream), ip.to_canonical()))),
+            Incoming::Enrolling(caller) => enrol(Box::new(caller), ip.to_canonical(), &seat, &shared, &own)
+                .await
+                .map(|()| None),
+        }
+    };
+    let arrived: io::Result<_> = seat.unless_evicted(Box::pin(arriving)).await?;
+    arrived
+        .inspect_err(|error| debug!(%ip, %error, "a caller did not authenticate"))
+        .ok()?
+}
+
+async fn enrol(
+    mut caller: Box<Enrolling<TcpStream>>,
+    ip: IpAddr,
+    seat: &Seat,
+    shared: &Shared,
+    own: &Credentials,
+) -> io::Result<()> {
+    let request = timeout(TIMEOUT, caller.request()).await??;
+    // The grant of this process changes whenever those of all nodes do.
+    let changed = own.changed();
+    let outcome = outcome(shared, &request, &caller, ip).await.unwrap_or_else(|error| {
+        debug!(%ip, error = crate::error_chain(&error), "an enrolment could not be stored");
+        Some(Outcome::Unavailable(error.to_string()))
+    });
+    if outcome.is_none() {
+        seat.leave();
+        let _ = timeout(WAIT_MAX.min(shared.options.certificate_lifetime / 10), changed).await;
+    }
+    timeout(TIMEOUT, caller.answer(&EnrolmentAnswer { outcome })).await?
+}
+
+async fn outcome(
+    shared: &Shared,
+    request: &EnrolmentRequest,
+    caller: &Enrolling<TcpStream>,
+    ip: IpAddr,
+) -> Result<Option<Outcome>, StoreError> {
+    let Enrolled { name, change, grant } = match decide(&shared.view(Duration::ZERO).await?, request, &caller.key, ip) {
+        Ok(enrolled) => enrolled,
+        Err(refusal) => {
+            // Anybody can cause this. A node logs the reason itself.
+            debug!(%ip, %refusal, "an enrolment was refused");
+            return Ok(Some(refusal.into()));
+        }
+    };
+    if !change.writes.is_empty() {
+        shared.store.apply(change).await?;
+        shared.wake.notify_one();
+    }
+    Ok(grant
+        .inspect(|_| info!(node = %name, %ip, "sent a node its new grant"))
+        .map(Outcome::Grant))
+}
+
+/// Connection of a node, with its IP address.
+pub(crate) struct Connection(Box<Secured<TcpStream>>, IpAddr);
+
+impl Connected for Connection {
+    type ConnectInfo = Peer;
+
+    fn connect_info(&self) -> Peer {
+        let (name, ip) = (Some(self.0.peer()), Some(self.1));
+        Peer { name, ip }
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}

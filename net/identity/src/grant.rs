@@ -1,0 +1,108 @@
+//! Grant: all that the control plane tells a node about identities. It contains no secret.
+//! It has one text form, for the network and for the node's disk. The same grant always gives the same text.
+//!
+//! ```text
+//!   -----BEGIN CERTIFICATE-----   its own, its public one, then the authorities. Told apart by their contents
+//!   platform 5f1c…
+//!   revoked 9a0e…
+//!   log 2 10.0.0.12:7411
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use tenure_types::{Address, NodeId};
+
+use crate::certificate::from_hex;
+use crate::{Certificate, Fingerprint, IdentityError};
+
+/// Certificates of a process, and whom it trusts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grant {
+    /// Certificate for other processes, with the name of this one.
+    pub certificate: Certificate,
+    /// Certificate for people and programs outside, such as Prometheus, with the same key. Without one, they see `certificate`.
+    pub public_certificate: Option<Certificate>,
+    /// Authorities for nodes. Never empty. The first one has signed `certificate`.
+    pub authorities: Vec<Certificate>,
+    /// Id of the platform: the hash of its first authority for nodes.
+    pub platform: Fingerprint,
+    /// Keys that are refused, whatever certificate they have.
+    pub revoked: BTreeSet<Fingerprint>,
+    /// Addresses that log nodes have announced. They replace those in configurations and in the quorum.
+    pub log_addresses: BTreeMap<NodeId, Address>,
+    /// Only for a control plane, and not in the text: each authority for nodes that the platform has had, and a certificate from it for the
+    /// same key. So a node finds its control plane with whichever authority it knows.
+    pub introductions: Vec<Certificate>,
+}
+
+impl Grant {
+    /// Returns the smallest grant: a certificate and its authority.
+    pub fn new(certificate: Certificate, authority: Certificate) -> Self {
+        Self {
+            certificate,
+            public_certificate: None,
+            platform: authority.fingerprint(),
+            authorities: vec![authority],
+            revoked: BTreeSet::new(),
+            log_addresses: BTreeMap::new(),
+            introductions: Vec::new(),
+        }
+    }
+
+    /// Returns the hash of the text.
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(self.to_string().as_bytes())
+    }
+
+    /// Reads a line. Ignores one that is not known: it belongs to a certificate, to a key, or to a newer version.
+    fn read(&mut self, words: &[&str]) -> Option<()> {
+        match words {
+            ["platform", hash] => self.platform = Fingerprint(from_hex(hash)?),
+            ["revoked", hash] => drop(self.revoked.insert(Fingerprint(from_hex(hash)?))),
+            ["log", node, address] => drop(
+                self.log_addresses
+                    .insert(NodeId::new(node.parse().ok()?), address.parse().ok()?),
+            ),
+            _ => {}
+        }
+        Some(())
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let certificates = std::iter::once(&self.certificate).chain(&self.public_certificate);
+        certificates
+            .chain(&self.authorities)
+            .try_for_each(|certificate| certificate.fmt(f))?;
+        writeln!(f, "platform {}", self.platform)?;
+        self.revoked.iter().try_for_each(|key| writeln!(f, "revoked {key}"))?;
+        self.log_addresses
+            .iter()
+            .try_for_each(|(node, address)| writeln!(f, "log {} {address}", node.get()))
+    }
+}
+
+impl FromStr for Grant {
+    type Err = IdentityError;
+
+    fn from_str(text: &str) -> Result<Self, IdentityError> {
+        let (authorities, own): (Vec<_>, Vec<_>) =
+            Certificate::all_in(text)?.into_iter().partition(|one| one.is_authority);
+        let find = |is_named| own.iter().find(|one| one.name.is_some() == is_named).cloned();
+        let certificate = find(true).ok_or(IdentityError::Missing("certificate with the name of a node"))?;
+        let first = authorities
+            .first()
+            .ok_or(IdentityError::Missing("certificate of an authority"))?;
+        let mut grant = Self::new(certificate, first.clone());
+        (grant.public_certificate, grant.authorities) = (find(false), authorities);
+        for words in text.lines().map(|line| Vec::from_iter(line.split(' '))) {
+            grant
+                .read(&words)
+                .ok_or_else(|| IdentityError::Line(words.iter().copied().take(1).collect()))?;
+        }
+        Ok(grant)
+    }
+}
