@@ -17,6 +17,7 @@ use tenure_types::{NodeName, NodeRole, WallTime};
 #[cfg(test)]
 pub(crate) use self::enrolment::{Refusal, decide};
 pub use self::own::OwnIdentity;
+pub use self::port::renew_expired;
 pub(crate) use self::port::{Peer, connections};
 use crate::view::View;
 
@@ -113,16 +114,34 @@ pub fn ca_pem(world: &World, supplied: Option<&Supplied>) -> String {
         .collect()
 }
 
-/// Returns the writes that revoke the key of a node.
-pub(crate) fn revoke(view: &View, identity: &Identity) -> [Write; 2] {
+/// Returns the writes that revoke the key of a node, unless it is revoked. If none is stored, they revoke the name: no earlier certificate
+/// for it is renewed, and it may join again.
+pub(crate) fn revoke(view: &View, name: NodeName) -> Vec<Write> {
+    let (row, expect) = match view.identity(name) {
+        Some(row) => (row.clone(), Expect::Revision(row.revision)),
+        None if view.is_revoked(name) => return Vec::new(),
+        None => {
+            let without_key = Identity {
+                key_sha256: Fingerprint::of(name.to_string().as_bytes()).0,
+                name,
+                address: None,
+                expires_at: view.now,
+                confirmed: 0,
+                joined_at: view.now,
+                revoked_at: None,
+                revision: Revision::FIRST,
+            };
+            (without_key, Expect::Absent)
+        }
+    };
     let revoked = Identity {
         revoked_at: Some(view.now),
-        ..identity.clone()
+        ..row
     };
-    let message = format!("the certificate of {} was revoked", identity.name);
-    [
-        Write::PutIdentity(revoked, Expect::Revision(identity.revision)),
-        event(view, identity.name, "certificate-revoked", message),
+    let message = format!("the certificate of {name} was revoked");
+    vec![
+        Write::PutIdentity(revoked, expect),
+        event(view, name, "certificate-revoked", message),
     ]
 }
 
@@ -147,10 +166,41 @@ impl View {
             .filter(|row| row.revoked_at.is_none() && !self.has_left_quorum(row.name))
     }
 
-    /// Whether a node is a log node that the quorum has removed: one that has yet to join has a higher number than all members. Its key is
-    /// not revoked, because it asks the others whether it was removed before it stands for an election.
+    /// Whether a node was revoked, and has not joined again.
+    pub(crate) fn is_revoked(&self, name: NodeName) -> bool {
+        self.identity(name).is_none() && self.identities_of(name).next().is_some()
+    }
+
+    /// Returns the nodes of this role that take part in the platform, whether or not their keys are stored.
+    pub(crate) fn serving(&self, role: NodeRole) -> Vec<NodeName> {
+        match role {
+            NodeRole::Log => self
+                .observed
+                .log_members
+                .iter()
+                .map(|member| role.node(member.node))
+                .collect(),
+            NodeRole::Data => self.nodes.iter().map(|node| role.node(node.id)).collect(),
+            NodeRole::Snapshot => self
+                .snapshotters
+                .iter()
+                .map(|snapshotter| role.node(snapshotter.id))
+                .collect(),
+        }
+    }
+
+    /// Returns the serving nodes that have never asked for a grant: their certificates are made by hand, or the database is older.
+    pub(crate) fn without_identity(&self) -> impl Iterator<Item = NodeName> {
+        let serving = [NodeRole::Log, NodeRole::Data, NodeRole::Snapshot]
+            .into_iter()
+            .flat_map(|role| self.serving(role));
+        serving.filter(|name| self.identities_of(*name).next().is_none())
+    }
+
+    /// Whether a node is a log node that the quorum has removed. Its key is not revoked, because it asks the others whether it was removed
+    /// before it stands for an election.
     fn has_left_quorum(&self, NodeName { role, id }: NodeName) -> bool {
-        let mut members = self.observed.log_members.iter().map(|member| member.node);
-        role == NodeRole::Log && members.clone().all(|member| member != id) && members.any(|member| member > id)
+        let is_member = self.observed.log_members.iter().any(|member| member.node == id);
+        role == NodeRole::Log && !is_member && Some(id) <= self.observed.newest_log_member
     }
 }

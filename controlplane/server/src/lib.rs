@@ -40,7 +40,7 @@ mod view;
 mod workflow;
 
 pub use clients::Clients;
-pub use identity::{OwnIdentity, ca_pem, first_authorities};
+pub use identity::{OwnIdentity, ca_pem, first_authorities, renew_expired};
 pub use metrics::Metrics;
 pub use observed::{Observed, Unsaved};
 pub use options::Options;

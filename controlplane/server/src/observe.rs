@@ -37,7 +37,7 @@ pub(crate) async fn observe(
 ) -> Timeline {
     let mut streams = BTreeMap::new();
     let mut unsaved = BTreeMap::new();
-    let mut log_members = Vec::new();
+    let (mut log_members, mut newest_log_member) = (Vec::new(), None);
     loop {
         let newest = world.borrow_and_update().clone();
         let shards = newest.iter().flat_map(|world| &world.shards);
@@ -69,11 +69,13 @@ pub(crate) async fn observe(
         }
         if let Some(status) = &status {
             log_members = known_members(&log_members, &status.members);
+            newest_log_member = status.newest_member;
         }
         sender.send_replace(Arc::new(Observed {
             streams: streams.clone(),
             log: status,
             log_members: log_members.clone(),
+            newest_log_member,
             unsaved: unsaved.clone(),
         }));
         if changed || !is_idle {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_control_model::{SavedPoint, StreamSeen};
 use tenure_log::{LogMember, LogStatus};
-use tenure_types::{StreamId, WallTime};
+use tenure_types::{NodeId, StreamId, WallTime};
 
 /// Newest known state of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -16,6 +16,8 @@ pub struct Observed {
     pub log: Option<LogStatus>,
     /// Newest known list of log nodes. Retained while the log does not answer.
     pub log_members: Vec<LogMember>,
+    /// Highest number that a log node has had as a member. Retained, too.
+    pub newest_log_member: Option<NodeId>,
     /// Streams with records that their newest snapshots lack.
     pub unsaved: BTreeMap<StreamId, Unsaved>,
 }

@@ -68,15 +68,15 @@ impl Nodes for Sessions {
                 ));
             }
         };
-        let registration =
-            convert::registration(hello).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-        let expected = NodeRole::Data.node(registration.node);
+        let expected = NodeRole::Data.node(NodeId::new(hello.node));
         if !peer.is(expected) {
-            warn!(node = %registration.node, "a caller claims to be a data node that its certificate does not name");
+            warn!(node = %expected, "a caller claims to be a data node that its certificate does not name");
             return Err(Status::permission_denied(format!(
                 "the certificate does not name {expected}"
             )));
         }
+        let registration =
+            convert::registration(hello).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         self.register(&registration).await.map_err(|error| {
             warn!(node = %registration.node, error = crate::error_chain(&error), "a node could not be registered");
             match error {

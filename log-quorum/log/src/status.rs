@@ -29,6 +29,8 @@ pub struct LogStatus {
     pub groups: Vec<GroupStatus>,
     /// Voters of all groups. Empty for an in-memory log.
     pub members: Vec<LogMember>,
+    /// Highest number that a member has ever had. A node up to it that is no member was removed. `None` for an in-memory log.
+    pub newest_member: Option<NodeId>,
 }
 
 /// Log node that is a voter.

@@ -10,6 +10,7 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ impl Transport {
     }
 
     /// Returns a separate connection to the log node `node`. It connects on first use, and reconnects after a failure: to the address that
-    /// the node has announced last, or else to this one.
+    /// the node has announced last and to this one in turn, because either may be outdated.
     pub fn channel(&self, node: NodeId, address: &str) -> Result<Channel, TransportError> {
         self.open(NodeRole::Log.node(node).into(), address, None)
     }
@@ -148,16 +149,21 @@ impl Transport {
             .keep_alive_while_idle(name == Name::Control)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let this = self.clone();
+        let (this, has_failed) = (self.clone(), Arc::new(AtomicBool::new(false)));
         let connector = tower::service_fn(move |_| {
-            let dialled = this.dial.dial(this.announced(name).as_ref().unwrap_or(&address));
-            let credentials = this.credentials.clone();
+            // Set in advance, because a timeout drops the future.
+            let announced = this
+                .announced(name)
+                .filter(|_| !has_failed.fetch_not(Ordering::Relaxed));
+            let dialled = this.dial.dial(announced.as_ref().unwrap_or(&address));
+            let (credentials, has_failed) = (this.credentials.clone(), Arc::clone(&has_failed));
             async move {
-                let stream = dialled.await?;
-                io::Result::Ok(TokioIo::new(match credentials {
-                    Some(credentials) => Box::new(credentials.connect(name, purpose, stream).await?),
-                    None => stream,
-                }))
+                let mut stream = dialled.await?;
+                if let Some(credentials) = credentials {
+                    stream = Box::new(credentials.connect(name, purpose, stream).await?);
+                }
+                has_failed.store(false, Ordering::Relaxed);
+                io::Result::Ok(TokioIo::new(stream))
             }
         });
         Ok(endpoint.connect_with_connector_lazy(connector))
@@ -348,7 +354,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_channel_follows_its_log_node_to_the_address_that_it_announces() {
+    async fn a_channel_tries_the_announced_and_the_configured_address_in_turn() {
         struct Refusing(Mutex<String>);
         impl Dial for Refusing {
             fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>> {
@@ -362,7 +368,7 @@ pub(crate) mod tests {
                 .channel(NODE, "old:1")
                 .unwrap(),
         );
-        for (announcing, expected) in [(2, "old:1"), (1, "new:2")] {
+        for (announcing, expected) in [(2, "old:1"), (1, "new:2"), (1, "old:1"), (1, "new:2")] {
             let mut grant = Grant::clone(&credentials.grant());
             grant
                 .log_addresses

@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use crate::{Certificate, Credentials, Grant, IdentityError, Key, Name, PublicKey};
 
 /// Allowed clock skew: certificates are valid from this time before they are issued.
-const CLOCK_SKEW: Duration = Duration::from_secs(3600);
+pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 /// Maximum length of a common name (RFC 5280, appendix A).
 const COMMON_NAME_CHARS_MAX: usize = 64;
@@ -59,6 +59,20 @@ impl Authority {
         (certificate.key == key.public())
             .then_some(Self { certificate, key })
             .ok_or(IdentityError::OtherKey)
+    }
+
+    /// Reads an authority of the operator, and checks that what it issues is accepted.
+    pub fn import(certificate_pem: &str, key_pem: &str, now: WallTime) -> Result<Self, IdentityError> {
+        let authority = Self::from_pem(certificate_pem, key_pem)?;
+        let validity = Validity {
+            now,
+            lifetime: CLOCK_SKEW,
+        };
+        let trial = authority.issue(Name::Control, &authority.key.public(), validity)?;
+        trial
+            .was_issued_by(&authority.certificate)
+            .then_some(authority)
+            .ok_or(IdentityError::UnfitAuthority)
     }
 
     /// Returns the certificate, which others have to trust.

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 use tenure_types::WallTime;
 use webpki::{EndEntityCert, KeyUsage};
 
+use crate::authority::CLOCK_SKEW;
 use crate::{IdentityError, Name, PublicKey};
 
 /// Number of bytes in a line of PEM (RFC 7468).
@@ -78,6 +79,20 @@ impl Certificate {
         Fingerprint::of(&self.der)
     }
 
+    /// Returns the time at which it was issued, if an [`Authority`](crate::Authority) has done that.
+    pub fn issued_at(&self) -> WallTime {
+        WallTime::from_unix_millis(
+            self.not_before
+                .as_unix_millis()
+                .saturating_add(CLOCK_SKEW.as_secs() * 1000),
+        )
+    }
+
+    /// Whether it is valid at this time.
+    pub fn is_valid_at(&self, now: WallTime) -> bool {
+        (self.not_before..=self.not_after).contains(&now)
+    }
+
     /// Whether the certificate names this authority as its issuer. Checks no signature.
     pub fn claims_issuer(&self, authority: &Self) -> bool {
         self.issuer == authority.subject
@@ -85,18 +100,26 @@ impl Certificate {
 
     /// Whether an authority has signed the certificate for a process, even if it has expired.
     pub fn was_issued_by(&self, authority: &Self) -> bool {
-        let at = UnixTime::since_unix_epoch(Duration::from_millis(self.not_before.as_unix_millis()));
-        self.verify(authority, at, KeyUsage::client_auth()).is_ok()
+        self.verify(authority, &[], self.not_before, KeyUsage::client_auth())
+            .is_ok()
     }
 
-    pub(crate) fn verify(&self, authority: &Self, at: UnixTime, usage: KeyUsage) -> Result<(), webpki::Error> {
+    pub(crate) fn verify(
+        &self,
+        authority: &Self,
+        intermediates: &[Self],
+        at: WallTime,
+        usage: KeyUsage,
+    ) -> Result<(), webpki::Error> {
+        let at = UnixTime::since_unix_epoch(Duration::from_millis(at.as_unix_millis()));
+        let intermediates = Vec::from_iter(intermediates.iter().map(|one| one.der.clone()));
         let (anchor, entity) = (
             webpki::anchor_from_trusted_cert(&authority.der)?,
             EndEntityCert::try_from(&self.der)?,
         );
         let algorithms = crate::tls::provider().signature_verification_algorithms.all;
         entity
-            .verify_for_usage(algorithms, &[anchor], &[], at, usage, None, None)
+            .verify_for_usage(algorithms, &[anchor], &intermediates, at, usage, None, None)
             .map(drop)
     }
 

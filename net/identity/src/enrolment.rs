@@ -14,6 +14,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tenure_types::WallTime;
 use tenure_wire::control_v1::{EnrolmentAnswer, EnrolmentRequest};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{TlsConnector, TlsStream};
@@ -39,7 +40,7 @@ pub enum EnrolmentError {
     #[error(transparent)]
     Key(#[from] IdentityError),
     /// The connection has failed.
-    #[error(transparent)]
+    #[error("{0}; is that listen_nodes of a running control plane?")]
     Connection(#[from] io::Error),
 }
 
@@ -175,7 +176,8 @@ impl ServerCertVerifier for Possession {
             .iter()
             .find(is_introduction)
             .ok_or(CertificateError::UnknownIssuer)?;
-        match introduction.verify(authority, now, KeyUsage::server_auth()) {
+        let now = WallTime::from_unix_millis(now.as_secs().saturating_mul(1000));
+        match introduction.verify(authority, &[], now, KeyUsage::server_auth()) {
             Ok(()) => Ok(ServerCertVerified::assertion()),
             Err(webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }) => Err(Error::General(
                 "the certificate of the control plane is not valid at this time: check the clocks of both machines"

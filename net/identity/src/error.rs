@@ -18,6 +18,14 @@ pub enum IdentityError {
     /// Key of another certificate.
     #[error("the key does not belong to the certificate")]
     OtherKey,
+    /// Authority whose certificates would be refused.
+    #[error(
+        "its certificates would be refused: its subject must have no attribute twice, such as DC, and it must allow tenure.internal"
+    )]
+    UnfitAuthority,
+    /// Certificate that does not lead to its authority.
+    #[error("the certificate is not from the given authority, or lacks the usage {0}")]
+    Untrusted(&'static str),
     /// Line of a grant that cannot be parsed.
     #[error("a line that begins with {0:?} is invalid")]
     Line(String),

@@ -92,10 +92,15 @@ impl FromStr for Grant {
         let (authorities, own): (Vec<_>, Vec<_>) =
             Certificate::all_in(text)?.into_iter().partition(|one| one.is_authority);
         let find = |is_named| own.iter().find(|one| one.name.is_some() == is_named).cloned();
-        let certificate = find(true).ok_or(IdentityError::Missing("certificate with the name of a node"))?;
+        let certificate = find(true).ok_or(IdentityError::Missing(
+            "certificate with a DNS name like node-1.data.tenure.internal",
+        ))?;
         let first = authorities
             .first()
             .ok_or(IdentityError::Missing("certificate of an authority"))?;
+        if !authorities.iter().any(|authority| certificate.was_issued_by(authority)) {
+            return Err(IdentityError::Untrusted("clientAuth"));
+        }
         let mut grant = Self::new(certificate, first.clone());
         (grant.public_certificate, grant.authorities) = (find(false), authorities);
         for words in text.lines().map(|line| Vec::from_iter(line.split(' '))) {

@@ -49,6 +49,11 @@ impl<S> Secured<S> {
         self.name
     }
 
+    /// Returns the hash of the peer's key.
+    pub const fn peer_key(&self) -> Fingerprint {
+        self.key
+    }
+
     fn check(&mut self) -> io::Result<()> {
         // Also if the credentials were dropped.
         if self.own.has_changed().unwrap_or(true) {

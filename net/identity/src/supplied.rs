@@ -8,6 +8,7 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
 use tokio::sync::watch;
+use webpki::KeyUsage;
 
 use crate::tls::certified;
 use crate::{Certificate, Credentials, Fingerprint, IdentityError};
@@ -34,6 +35,18 @@ impl Supplied {
         let text = |certificates: &[Certificate]| String::from_iter(certificates.iter().map(ToString::to_string));
         let (certificate, chain) = (Certificate::from_pem(chain)?, Certificate::all_in(chain)?);
         let authorities = authorities.map(|text| Certificate::from_pem(text).and_then(|_| Certificate::all_in(text)));
+        let authorities = authorities.transpose()?;
+        let leads_to = |authority| {
+            certificate
+                .verify(authority, &chain[1..], certificate.not_before, KeyUsage::server_auth())
+                .is_ok()
+        };
+        if authorities.as_ref().is_some_and(|all| {
+            !all.iter()
+                .any(|authority| *authority == certificate || leads_to(authority))
+        }) {
+            return Err(IdentityError::Untrusted("serverAuth"));
+        }
         let der = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| IdentityError::Missing("private key without a password"))?;
         Ok(Self {
@@ -41,7 +54,7 @@ impl Supplied {
             fingerprint: Fingerprint::of(text(&chain).as_bytes()),
             chain_pem: text(&chain),
             key_pem: key.to_owned(),
-            authorities_pem: authorities.transpose()?.as_deref().map(text),
+            authorities_pem: authorities.as_deref().map(text),
             certified: certified(&chain, der)?,
         })
     }

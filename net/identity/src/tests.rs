@@ -192,6 +192,9 @@ async fn the_supplied_certificate_is_shown_only_for_its_names() {
         Supplied::from_pem(&chain, &own.key().to_pem(), None),
         Err(IdentityError::OtherKey)
     ));
+    let from =
+        |authority: &Authority| Supplied::from_pem(&chain, &key.to_pem(), Some(&authority.certificate().to_string()));
+    assert!(from(&public).is_ok() && matches!(from(&own), Err(IdentityError::Untrusted(_))));
     let supplied = Supplied::from_pem(&(chain.clone() + &key.to_pem()), &key.to_pem(), None).unwrap();
     assert_eq!(supplied.chain_pem, chain);
     let credentials = of(&own, Name::Control);
@@ -212,4 +215,20 @@ async fn the_supplied_certificate_is_shown_only_for_its_names() {
         );
         assert!(connected.is_ok(), "{host}");
     }
+}
+
+#[test]
+fn an_authority_whose_certificates_would_be_refused_is_not_imported() {
+    let (key, mut params) = (Key::generate().unwrap(), rcgen::CertificateParams::default());
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let import = |params: &rcgen::CertificateParams| {
+        let certificate = Certificate::from_der(params.self_signed(&*key.0).unwrap().der()).unwrap();
+        Authority::import(&certificate.to_string(), &key.to_pem(), days_ago(0).now)
+    };
+    import(&params).unwrap();
+    // A second common name.
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "twice");
+    assert!(matches!(import(&params), Err(IdentityError::UnfitAuthority)));
 }

@@ -18,10 +18,11 @@ mod stop_signals;
 mod timestamp;
 mod wrap;
 
+use std::io::IsTerminal;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 use rustix::fs::Mode;
 
 use crate::commands::{Cli, Command};
@@ -31,8 +32,17 @@ use crate::wrap::wrapped;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// Parses the command line. Help that goes to a file gets the full width, so that its examples stay valid.
+fn parse() -> Result<Cli, clap::Error> {
+    let command = match std::io::stdout().is_terminal() {
+        true => Cli::command(),
+        false => Cli::command().term_width(wrap::WIDTH),
+    };
+    Cli::from_arg_matches(&command.try_get_matches()?)
+}
+
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match parse() {
         Ok(cli) => cli,
         Err(error) => return refuse(&error),
     };
@@ -83,6 +93,8 @@ fn with_hint(text: &str, words: impl Iterator<Item = String>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use clap::CommandFactory;
 
     use super::*;

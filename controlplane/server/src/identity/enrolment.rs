@@ -61,6 +61,10 @@ pub(crate) enum Refusal {
         "{0} exists already, with another key. Choose another number, or leave it out. If that key is lost: tenure certificate revoke {0}"
     )]
     Taken(NodeName),
+    #[error(
+        "{0} exists already, with another key. Mount its disk. If that is lost, it must not vote again: see tenure log replace"
+    )]
+    VoterTaken(NodeName),
     #[error("the key of this node belongs to {0}")]
     OtherNode(NodeName),
     #[error("{0} was removed, or its certificate was revoked, at {1}")]
@@ -69,7 +73,7 @@ pub(crate) enum Refusal {
     LeftQuorum(NodeName),
     #[error("the platform has {NODES_MAX} nodes: revoke the certificates of those that are gone")]
     Full,
-    #[error("no node can join while the database of the control plane is an older copy, or is being recovered")]
+    #[error("the database of the control plane is an older copy, or is being recovered")]
     Behind,
     #[error("{}", crate::error_chain(.0))]
     Certificate(#[from] IdentityError),
@@ -161,7 +165,10 @@ fn certified(view: &View, held: &Certificate, key: &PublicKey) -> Result<NodeNam
             .any(|authority| held.was_issued_by(authority));
     match held.name.filter(|_| is_trusted) {
         Some(Name::Node(name)) if view.identity(name).is_some() => Err(Refusal::Taken(name)),
-        Some(Name::Node(name)) => Ok(name),
+        Some(Name::Node(name)) => match view.identities_of(name).filter_map(|row| row.revoked_at).max() {
+            Some(at) if held.issued_at() <= at => Err(Refusal::Revoked(name, time(at))),
+            Some(_) | None => Ok(name),
+        },
         Some(Name::Control) | None => Err(Refusal::UnknownKey),
     }
 }
@@ -184,11 +191,8 @@ fn join(view: &View, request: &EnrolmentRequest, role: NodeRole, from: IpAddr) -
         _ => {}
     }
     // Not all of these have a stored key: a database may have been recovered.
-    let mut used: BTreeSet<NodeId> = match role {
-        NodeRole::Log => view.observed.log_members.iter().map(|member| member.node).collect(),
-        NodeRole::Data => view.nodes.iter().map(|node| node.id).collect(),
-        NodeRole::Snapshot => view.snapshotters.iter().map(|snapshotter| snapshotter.id).collect(),
-    };
+    let mut used: BTreeSet<NodeId> = view.serving(role).iter().map(|name| name.id).collect();
+    used.extend(view.observed.newest_log_member.filter(|_| role == NodeRole::Log));
     used.extend(
         view.identities
             .iter()
@@ -207,9 +211,13 @@ fn join(view: &View, request: &EnrolmentRequest, role: NodeRole, from: IpAddr) -
             )));
         }
     }));
-    let was_revoked = view.identity(name).is_none() && view.identities_of(name).next().is_some();
-    if used.contains(&name.id) && !was_revoked {
-        return Err(Refusal::Taken(name));
+    if used.contains(&name.id) && !view.is_revoked(name) {
+        let is_voter = role == NodeRole::Log && view.serving(role).contains(&name);
+        return Err(if is_voter {
+            Refusal::VoterTaken(name)
+        } else {
+            Refusal::Taken(name)
+        });
     }
     let message = format!("{name} has joined from {from} with the token {}", token.id);
     Ok((name, event(view, name, "node-joined", message)))

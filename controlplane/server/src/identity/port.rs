@@ -1,17 +1,20 @@
 //! Port for nodes: does the handshakes, answers enrolments, and passes the connections of nodes on to gRPC.
 //! Guarantees that a stranger keeps its seat in the lobby, has a deadline, and never reaches gRPC.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use tenure_control_model::World;
 use tenure_control_store::StoreError;
-use tenure_identity::{Credentials, Enrolling, Incoming, Name, Secured};
+use tenure_identity::{Certificate, Credentials, Enrolling, Incoming, Name, Secured};
 use tenure_lobby::{Lobby, Seat};
-use tenure_types::NodeName;
+use tenure_types::{BootTime, NodeName, WallTime};
 use tenure_wire::control_v1::enrolment_answer::Outcome;
 use tenure_wire::control_v1::{EnrolmentAnswer, EnrolmentRequest};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -21,8 +24,10 @@ use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, info, warn};
 
-use super::enrolment::{Enrolled, decide};
+use super::enrolment::{Enrolled, Refusal, decide};
+use crate::options::Options;
 use crate::shared::Shared;
+use crate::view::View;
 
 /// Timeout of the TLS handshake, and of each message of an enrolment.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,7 +66,16 @@ pub(crate) fn connections(
     shared: Shared,
     own: Credentials,
 ) -> impl Stream<Item = io::Result<Connection>> {
-    let arrivals = futures::stream::unfold((listener, <Lobby>::new(STRANGERS_MAX)), async |(listener, lobby)| {
+    let arrived = arrivals(listener)
+        .map(move |(socket, ip, seat)| tokio::spawn(arrive(socket, ip, seat, shared.clone(), own.clone())));
+    // The lobby limits their number.
+    arrived
+        .buffer_unordered(usize::MAX)
+        .filter_map(|done| std::future::ready(done.ok().flatten().map(Ok)))
+}
+
+fn arrivals(listener: TcpListener) -> impl Stream<Item = (TcpStream, IpAddr, Seat)> {
+    futures::stream::unfold((listener, <Lobby>::new(STRANGERS_MAX)), async |(listener, lobby)| {
         loop {
             lobby.pace().await;
             match listener.accept().await {
@@ -70,20 +84,19 @@ pub(crate) fn connections(
             }
             sleep(ACCEPT_PAUSE).await;
         }
-    });
-    let arrived =
-        arrivals.map(move |(socket, ip, seat)| tokio::spawn(arrive(socket, ip, seat, shared.clone(), own.clone())));
-    // The lobby limits their number.
-    arrived
-        .buffer_unordered(usize::MAX)
-        .filter_map(|done| std::future::ready(done.ok().flatten().map(Ok)))
+    })
 }
 
 async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, shared: Shared, own: Credentials) -> Option<Connection> {
     let arriving = async {
         socket.set_nodelay(true)?;
         match timeout(TIMEOUT, own.accept(socket)).await?? {
-            Incoming::Secured(stream) => Ok(Some(Connection(Box::new(stream), ip.to_canonical()))),
+            Incoming::Secured(stream) => {
+                let world = timeout(TIMEOUT, shared.store.world())
+                    .await?
+                    .map_err(io::Error::other)?;
+                Ok(has_its_key(&world, &stream).then(|| Connection(Box::new(stream), ip.to_canonical())))
+            }
             Incoming::Enrolling(caller) => enrol(Box::new(caller), ip.to_canonical(), &seat, &shared, &own)
                 .await
                 .map(|()| None),
@@ -93,6 +106,16 @@ async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, shared: Shared, own: 
     arrived
         .inspect_err(|error| debug!(%ip, %error, "a caller did not authenticate"))
         .ok()?
+}
+
+/// Whether a caller has the stored key of its name, if there is one. The operator may have signed a second certificate for that name.
+fn has_its_key(world: &World, caller: &Secured<TcpStream>) -> bool {
+    let Name::Node(name) = caller.peer() else { return false };
+    let is_unknown = world.identities_of(name).next().is_none();
+    is_unknown
+        || world
+            .identity(name)
+            .is_some_and(|row| row.key_sha256 == caller.peer_key().0)
 }
 
 async fn enrol(
@@ -137,6 +160,38 @@ async fn outcome(
     Ok(grant
         .inspect(|_| info!(node = %name, %ip, "sent a node its new grant"))
         .map(Outcome::Grant))
+}
+
+/// Renews expired certificates from a database that does not serve yet, and never ends. A recovery needs the log, whose nodes may have
+/// been without a control plane for too long. Stores nothing.
+pub async fn renew_expired(listener: TcpListener, world: World, options: Options, own: Credentials, now: WallTime) {
+    let view = View {
+        world,
+        observed: Arc::default(),
+        options: Arc::new(options),
+        supplied: None,
+        backed_up_at: None,
+        now,
+        boot: BootTime::from_nanos(0),
+        watching_for: Duration::ZERO,
+        silences: BTreeMap::new(),
+    };
+    let renew = async |socket: TcpStream, ip: IpAddr| {
+        let Incoming::Enrolling(mut caller) = own.accept(socket).await? else {
+            return Ok(());
+        };
+        let request = caller.request().await?;
+        let has_expired = Certificate::from_pem(&request.certificate).is_ok_and(|held| held.not_after < now);
+        let grant = has_expired
+            .then(|| decide(&view, &request, &caller.key, ip).ok()?.grant)
+            .flatten();
+        let outcome = Some(grant.map_or_else(|| Refusal::Behind.into(), Outcome::Grant));
+        caller.answer(&EnrolmentAnswer { outcome }).await
+    };
+    let arrivals = arrivals(listener).for_each_concurrent(None, |(socket, ip, seat)| async move {
+        seat.unless_evicted(Box::pin(timeout(TIMEOUT, renew(socket, ip)))).await;
+    });
+    arrivals.await;
 }
 
 /// Connection of a node, with its IP address.

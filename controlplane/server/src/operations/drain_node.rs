@@ -390,10 +390,8 @@ impl Workflow for RemoveNode {
         view.node(id)
             .into_iter()
             .for_each(|node| run.write(Write::DeleteNode(id, node.revision)));
-        let identity = view.identity(NodeRole::Data.node(id));
-        identity
+        revoke(view, NodeRole::Data.node(id))
             .into_iter()
-            .flat_map(|identity| revoke(view, identity))
             .for_each(|write| run.write(write));
         run.write(event(view, id, "node-removed", "was removed"));
         Progress::Done(format!("{name} was removed"))

@@ -212,7 +212,11 @@ impl RotateAuthority {
     /// Names the nodes that have not confirmed the current authorities, unless they are skipped.
     fn silent(&self, view: &View, waited: Duration) -> Option<String> {
         let behind = view.members().filter(|row| row.confirmed < view.authorities_version());
-        let mut names = Vec::from_iter(behind.map(|row| row.name));
+        let mut names = Vec::from_iter(
+            behind
+                .map(|row| row.name)
+                .chain(view.without_identity().filter(|_| self.purpose == Purpose::Nodes)),
+        );
         if names.is_empty() || self.skips_silent && waited >= SKIP_AFTER {
             return None;
         }

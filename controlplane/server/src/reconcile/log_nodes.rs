@@ -105,6 +105,7 @@ mod tests {
             observed.log = Some(LogStatus {
                 groups: vec![group],
                 members: Vec::new(),
+                newest_member: None,
             });
             let mut view = View::of(&world, &observed, &options);
             view.boot = BootTime::from_nanos(seconds * 1_000_000_000);

@@ -8,7 +8,7 @@ use tenure_control_model::{
     AuthorityState, Change, Expect, Identity, JoinToken, JoinTokenId, Purpose, Revision, Role, Write,
 };
 use tenure_identity::Fingerprint;
-use tenure_types::{NodeRole, WallTime};
+use tenure_types::{NodeName, NodeRole, WallTime};
 
 use crate::identity::revoke;
 use crate::service::body::{Field, is_whole, read_or_default};
@@ -171,13 +171,9 @@ fn revoke_certificate(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let name = text
         .parse()
         .ok()
-        .filter(|name| view.identities_of(*name).next().is_some());
+        .filter(|name: &NodeName| view.identities_of(*name).next().is_some() || view.serving(name.role).contains(name));
     let name = name.ok_or_else(|| ApiError::not_found("node with a certificate", text))?;
-    let writes = Vec::from_iter(
-        view.identity(name)
-            .into_iter()
-            .flat_map(|identity| revoke(view, identity)),
-    );
+    let writes = revoke(view, name);
     Ok(Decision::new(Change { writes }, Answer::no_content()))
 }
 

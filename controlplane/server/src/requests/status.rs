@@ -216,7 +216,11 @@ fn data_nodes(view: &View) -> Component {
         let name = &data_node(node.id);
         if !view.is_alive(node.id) {
             let message = format!("silent since {}", show::time(node.seen_at));
+            let is_revoked = view.is_revoked(tenure_types::NodeRole::Data.node(node.id));
             let hint = match alive > 0 && view.watching_for > view.options.node_lease {
+                true if is_revoked => {
+                    format!("its certificate is revoked: let it join again, or tenure node remove {name}")
+                }
                 true => format!("start it; if it is lost for good: tenure node remove {name}"),
                 false => "ask again in a few seconds, then check the nodes and their network".to_owned(),
             };

@@ -200,6 +200,7 @@ impl State {
         LogStatus {
             groups: vec![group],
             members: Vec::new(),
+            newest_member: None,
         }
     }
 

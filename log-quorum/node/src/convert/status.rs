@@ -9,6 +9,7 @@ pub(crate) fn log_status_from_wire(response: &wire::StatusResponse) -> LogStatus
     LogStatus {
         groups: response.groups.iter().map(group_status_from_wire).collect(),
         members: members_from_wire(response),
+        newest_member: Some(NodeId::new(response.newest_member)),
     }
 }
 
@@ -74,9 +75,17 @@ mod tests {
         let groups = vec![led, alone];
         let response = wire::StatusResponse {
             groups: groups.iter().map(group_status_to_wire).collect(),
+            newest_member: 4,
             ..wire::StatusResponse::default()
         };
-        let members = Vec::new();
-        assert_eq!(log_status_from_wire(&response), LogStatus { groups, members });
+        let (members, newest_member) = (Vec::new(), Some(NodeId::new(4)));
+        assert_eq!(
+            log_status_from_wire(&response),
+            LogStatus {
+                groups,
+                members,
+                newest_member
+            }
+        );
     }
 }

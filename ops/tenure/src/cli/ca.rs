@@ -32,7 +32,7 @@ pub(crate) enum Ca {
         /// Authority to replace.
         #[arg(value_name = "NAME")]
         name: Name,
-        /// Go on without nodes that do not answer within 30 s. They are cut off until they reach the control plane.
+        /// Go on without nodes that do not answer within 30 s, at each step. They are cut off until they reach the control plane.
         #[arg(long)]
         skip_silent: bool,
         #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) enum Ca {
 /// Authorities, as values of the command line.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum Name {
-    /// The one that the processes of the platform trust. No client notices.
+    /// The one that the processes of the platform trust. No client notices. Also replaces one of your own.
     Nodes,
     /// The one that applications, users of the API and Prometheus trust. Run tenure ca prepare first.
     Clients,

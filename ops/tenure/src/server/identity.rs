@@ -10,11 +10,11 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use serde::Deserialize;
 use tenure_devcluster::{PRIVATE, replace};
 use tenure_identity::{Certificate, Credentials, EnrolmentError, Fingerprint, Grant, JoinToken, Key, Name, enrol};
-use tenure_types::{Address, Host, NodeId, NodeRole};
+use tenure_types::{Address, Clock, Host, NodeId, NodeRole};
 use tenure_wire::control_v1::EnrolmentRequest;
 use tenure_wire::control_v1::enrolment_answer::Outcome;
 use tokio::net::TcpStream;
@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::failure::{DEFECT, Failure, OrHint};
+use crate::machine_clock::MachineClock;
 use crate::stop_signals::StopSignals;
 use crate::timestamp;
 
@@ -287,7 +288,13 @@ impl Member {
 
     /// Uses a grant at once, also if the disk is full.
     async fn apply(&self, credentials: &Credentials, text: &str) -> anyhow::Result<()> {
-        let grant: Grant = text.parse()?;
+        let (grant, now) = (text.parse::<Grant>()?, MachineClock.wall());
+        if credentials.grant().certificate.is_valid_at(now) && !grant.certificate.is_valid_at(now) {
+            let issued = timestamp::text(grant.certificate.issued_at());
+            bail!(
+                "the new certificate of {issued} is not valid now: check the clocks of this machine and of the control plane"
+            );
+        }
         let renewed = (grant.certificate != credentials.grant().certificate).then_some(grant.certificate.not_after);
         credentials.replace(grant)?;
         self.identity.save(credentials.key().to_pem() + text).await?;
@@ -363,5 +370,43 @@ impl Attempts {
         }
         (self.failures, self.last_reason) = (self.failures.wrapping_add(1), reason);
         self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_devcluster::Authority;
+    use tenure_identity::Validity;
+    use tenure_types::WallTime;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_valid_certificate_is_not_exchanged_for_one_from_a_wrong_clock() {
+        let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new().unwrap());
+        let name = NodeRole::Data.node(NodeId::new(1));
+        let mut member = Member {
+            role: name.role,
+            number: None,
+            identity: IdentityText::default(),
+            control: Vec::new(),
+            host: None,
+            address: None,
+            metrics: None,
+        };
+        member.identity.start_at(folder.path(), folder.path());
+        let (credentials, validity) = (authority.issue(name).unwrap(), Authority::validity().unwrap());
+        for (ahead_hours, is_used) in [(2, false), (0, true)] {
+            let now = WallTime::from_unix_millis(validity.now.as_unix_millis() + ahead_hours * 3_600_000);
+            let certificate = authority
+                .0
+                .issue(name.into(), &credentials.key().public(), Validity { now, ..validity });
+            let grant = Grant::new(certificate.unwrap(), authority.0.certificate().clone());
+            assert_eq!(member.apply(&credentials, &grant.to_string()).await.is_ok(), is_used);
+            assert_eq!(
+                (*credentials.grant() == grant, member.identity.file.exists()),
+                (is_used, is_used)
+            );
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ async fn certificates_of_a_minute_renew_under_load_without_an_error_at_a_client(
 }
 
 /// Starts a node with a token. Returns why it has ended, if it has.
-async fn join(plane: &mut Plane, node: NodeId, token: &str) -> Result<(), String> {
+pub(crate) async fn join(plane: &mut Plane, node: NodeId, token: &str) -> Result<(), String> {
     fs::write(plane.data.folder(node).unwrap().join("join.token"), token).unwrap();
     let started = plane.data.restart(node).await;
     started.map_err(|error| Vec::from_iter(error.to_string().split_whitespace()).join(" "))
@@ -203,12 +204,14 @@ async fn nodes_come_back_with_other_addresses_and_expired_certificates() {
         until_true("each node serves the URL", get).await;
     }
     // Unlike redis-cli, this client compares the certificate with the host.
-    let url = plane.show("shop").cluster.url.unwrap();
-    let address = url
-        .trim_start_matches("rediss://")
-        .trim_end_matches("/0")
-        .parse()
+    let replicas = plane.shard("shop").replicas;
+    let address: SocketAddr = replicas
+        .iter()
+        .find_map(|replica| replica.address.parse().ok())
         .unwrap();
-    until_true(&url, async || shop.connection_to(address).await.is_ok()).await;
-    assert!(url.contains("127.0.0.2"), "{url}");
+    assert_ne!(address.ip(), Ipv4Addr::LOCALHOST);
+    until_true("the certificate has the new address", async || {
+        shop.connection_to(address).await.is_ok()
+    })
+    .await;
 }

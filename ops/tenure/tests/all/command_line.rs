@@ -108,6 +108,9 @@ fn the_help_of_every_command_has_at_most_120_columns() {
             .filter_map(|line| line[2..].split(' ').next());
         let names = names.filter(|name| !["", "help"].contains(name));
         paths.extend(names.map(|name| [&path[..], &[name.to_owned()]].concat()));
+        if let Some((_, example)) = help.out.split_once("start at the folder of the file):") {
+            assert_eq!(example.parse::<toml::Table>().err(), None, "{path:?}");
+        }
         count += 1;
     }
     assert!(count > 70, "{count}");

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use tenure_admin::{ClusterChange, ClusterState, NewApiKey, Replica, ReplicaRole};
 use tenure_devcluster::{Direction, Flow, Profile};
-use tenure_types::NodeId;
+use tenure_types::{NodeId, NodeRole};
+use tenure_wire::control_v1::{Down, Hello, Up, up};
 
+use crate::external_clients::transport;
 use crate::stable_url::address_of;
 use crate::support::control_plane::cluster::{BATCH, check_keys, is_closed, read_only, slot, write_keys};
 use crate::support::control_plane::command_line::CommandLine;
@@ -270,35 +272,43 @@ async fn a_deleted_cluster_is_closed_and_a_new_one_with_its_name_is_empty() {
 async fn a_node_whose_certificate_is_for_another_node_is_refused() {
     let mut plane = Plane::without_data_nodes("liar", Shape::default()).await;
     let liar = NodeId::new(3);
-    for node in [1, 2].map(NodeId::new) {
-        plane.data.restart(node).await.unwrap();
-    }
-    // An unknown node number, then the number of another node.
-    for (times, claimed) in [9, 1].into_iter().enumerate() {
-        let lie = |config: &mut toml::Table| _ = config.insert("node".to_owned(), claimed.into());
-        let honest = plane.edit_config(liar, lie);
-        plane.data.launch(liar).unwrap();
-        until_true("it is refused", async || {
-            let message = plane.control_output();
-            let refused =
-                format!("a caller claims to be a data node that its certificate does not name node=node-{claimed}");
-            message.contains(&refused)
-        })
-        .await;
-        plane.data.kill(liar).await.unwrap();
-        plane.edit_config(liar, |config| *config = honest);
-        let nodes = plane.nodes();
-        let listed: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
-        assert_eq!(listed, ["data-1", "data-2"], "after lie {times}");
-        let begun = format!("a session began node=node-{claimed} ");
-        assert_eq!(
-            plane.control_output().matches(&begun).count(),
-            times,
-            "only who it is has a session"
+    plane.edit_config(liar, |config| config["node"] = 1.into());
+    let refused = plane.data.restart(liar).await.unwrap_err().to_string();
+    assert!(refused.contains("belongs to data-3"), "{refused}");
+
+    // A program without that check.
+    let first = NodeId::new(1);
+    plane.data.restart(first).await.unwrap();
+    until_true("its key is stored", async || {
+        plane.shell.succeeds(&["certificate", "list"]).contains("data-1")
+    })
+    .await;
+    for (name, is_handled) in [
+        (NodeRole::Data.node(liar), true),
+        (NodeRole::Snapshot.node(first), true),
+        (NodeRole::Data.node(first), false),
+    ] {
+        let transport = transport(plane.log.authority().issue(name).unwrap());
+        let channel = transport.channel_to_control(&plane.control.nodes_port().to_string());
+        let mut client = tonic::client::Grpc::new(channel.unwrap());
+        client.ready().await.unwrap();
+        let message = Some(up::Message::Hello(Hello {
+            node: 1,
+            ..Hello::default()
+        }));
+        let request = tonic::Request::new(futures::stream::iter([Up { message }]));
+        let (path, codec) = (
+            "/tenure.control.v1.Nodes/Session",
+            tonic_prost::ProstCodec::<Up, Down>::default(),
         );
+        let refused = client
+            .streaming(request, path.parse().unwrap(), codec)
+            .await
+            .unwrap_err();
+        assert_eq!(refused.code() == tonic::Code::PermissionDenied, is_handled, "{refused}");
+        // Only a caller that is believed learns that its Hello is incomplete.
+        assert_ne!(refused.code(), tonic::Code::InvalidArgument, "{name}");
     }
-    plane.data.restart(liar).await.unwrap();
-    assert_eq!(plane.nodes().len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

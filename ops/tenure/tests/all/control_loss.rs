@@ -10,6 +10,7 @@ use tenure_admin::{ClusterChange, Event, List, NewApiKey};
 use tenure_control_store::testing::TestServer;
 use tenure_devcluster::{Fleet, Port, Process, Profile};
 
+use crate::certificates::{DAY, reissue};
 use crate::support::control_plane::cluster::{check_keys, write_keys};
 use crate::support::control_plane::command_line::{CommandLine, CommandOutput};
 use crate::support::control_plane::load::Load;
@@ -24,7 +25,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// Takes the configuration of the platform's control plane, and gives the address to all nodes, which must not run yet.
+    /// Takes the configuration of the platform's control plane, and gives the address to all nodes, from their next start on.
     fn beside(plane: &Plane, name: &str, edit: impl FnOnce(&mut toml::Table)) -> Self {
         let (api, nodes) = (Port::claim().unwrap(), Port::claim().unwrap());
         let folder = plane.snapshots().with_file_name(name);
@@ -41,7 +42,7 @@ impl Machine {
         edit(&mut config);
         fs::create_dir(&folder).unwrap();
         fs::write(folder.join("config.toml"), config.to_string()).unwrap();
-        let fleets: [&Fleet; 2] = [&plane.data, plane.snapshot.as_ref().unwrap()];
+        let fleets: [&Fleet; 3] = [&plane.log, &plane.data, plane.snapshot.as_ref().unwrap()];
         for (fleet, node) in fleets
             .iter()
             .flat_map(|fleet| fleet.nodes().into_iter().map(move |node| (fleet, node)))
@@ -192,6 +193,43 @@ async fn without_a_control_plane_a_cluster_writes_five_times_the_cap_of_the_log_
         .await
         .unwrap();
     assert!(last == format!("{}{value}", writes - 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_platform_is_recovered_after_all_its_certificates_have_expired() {
+    let mut plane = Plane::start(
+        "expired",
+        Shape {
+            data_nodes: 1,
+            ..shape()
+        },
+    )
+    .await;
+    let (other, key) = (
+        Machine::beside(&plane, "other", |_| {}),
+        data_dir(&plane).join("recovery.key"),
+    );
+    let shop = plane.create("shop", 0);
+    write_keys(&shop.client().await, 0..1).await;
+    backed_up(&other, &key, "1 cluster and 1 data node").await;
+    plane.kill_control().await;
+    let fleets: [&Fleet; 3] = [&plane.log, &plane.data, plane.snapshot.as_ref().unwrap()];
+    for fleet in fleets {
+        fleet.kill_all().await.unwrap();
+        reissue(
+            plane.log.authority(),
+            fleet.folder(fleet.nodes()[0]).unwrap(),
+            100 * DAY,
+            90 * DAY,
+        );
+    }
+    plane.log.launch_all().unwrap();
+    plane.data.launch_all().unwrap();
+    let recovered = other.recover(&key, &[]);
+    assert_eq!(recovered.code, Some(0), "{recovered:?}");
+    let _control = other.start().await;
+    plane.data.wait_all_ready().await.unwrap();
+    check_keys(&shop.client().await, 0..1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

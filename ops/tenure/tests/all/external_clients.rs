@@ -16,7 +16,7 @@ use tonic::Code;
 use crate::support::quorum::{Quorum, leader};
 use crate::support::wait::until;
 
-fn transport(credentials: Credentials) -> Transport {
+pub(crate) fn transport(credentials: Credentials) -> Transport {
     let patience = Timeouts {
         connect: Duration::from_secs(1),
         silence: Duration::from_secs(5),

@@ -20,6 +20,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
+use crate::certificates::join;
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, node_of};
@@ -270,7 +271,11 @@ async fn nodes_are_drained_rebalanced_and_removed_without_an_error_or_a_lost_wri
     run(&plane, &format!("node remove {next} --yes --wait")).await;
     assert_eq!(plane.shell.run(&["node", "show", &next]).code, Some(3));
     run(&plane, "cluster create many --shards 4 --wait").await;
-    plane.data.restart(node_of(&next)).await.unwrap();
+    plane.edit_config(node_of(&next), |config| {
+        config["identity"] = toml::toml!(token_file = "join.token").into()
+    });
+    let token = plane.shell.succeeds(&["join-token", "create"]);
+    join(&mut plane, node_of(&next), &token).await.unwrap();
     until_true("it has joined again", async || plane.is_connected(node_of(&next))).await;
     run(&plane, "node rebalance --wait").await;
     assert!(!show(&plane, &next).replicas.is_empty());

@@ -190,10 +190,26 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "forwarded-clients",
         file: "dataplane/server/src/listener.rs",
-        text: "None if self.forwarders.has(address.ip()) => {",
-        without: "None if address.port() > 0 => {",
+        text: "let node = self.forwarders.sender_of(&header);",
+        without: "let node = self.forwarders.sender_of(&header).or(Some(tenure_types::NodeId::new(1)));",
         target: "--package tenure-server --lib",
         test: "listener::tests::nobody_else_can_pretend_to_be_another_client",
+    },
+    Mutation {
+        name: "revoked-keys",
+        file: "net/identity/src/secured.rs",
+        text: "self.is_revoked |= ",
+        without: "self.is_revoked &= ",
+        target: "--package tenure-identity --lib",
+        test: "tests::a_new_authority_closes_no_connection_and_a_revocation_does",
+    },
+    Mutation {
+        name: "trust-before-rotation",
+        file: "controlplane/server/src/operations/rotate_authority.rs",
+        text: "row.confirmed < view.authorities_version()",
+        without: "row.confirmed + 1 < view.authorities_version()",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::identities::all_nodes_trust_each_other_at_every_moment_while_their_authority_is_replaced",
     },
     Mutation {
         name: "seat-by-client-address",

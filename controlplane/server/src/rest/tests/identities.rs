@@ -207,16 +207,17 @@ async fn a_node_renews_with_its_key_however_late_unless_it_was_removed() {
         address: "log-2.test:7411".to_owned(),
         announced: None,
     };
-    fleet
-        .observed
-        .send_modify(|observed| Arc::make_mut(observed).log_members = vec![member]);
+    fleet.observed.send_modify(|observed| {
+        let observed = Arc::make_mut(observed);
+        (observed.log_members, observed.newest_log_member) = (vec![member], Some(NodeId::new(3)));
+    });
     assert!(matches!(other.enrol(&fleet).await, Err(Refusal::LeftQuorum(_))));
     let mut newcomer = joined(&fleet, "log", 0).await;
-    newcomer.request.address = "log-3.test:7411".to_owned();
+    newcomer.request.address = "log-4.test:7411".to_owned();
     newcomer.enrol(&fleet).await.unwrap();
     assert_eq!(
-        joined(&fleet, "snapshot", 0).await.grant().log_addresses[&NodeId::new(3)].to_string(),
-        "log-3.test:7411"
+        joined(&fleet, "snapshot", 0).await.grant().log_addresses[&NodeId::new(4)].to_string(),
+        "log-4.test:7411"
     );
 }
 
@@ -261,6 +262,27 @@ async fn all_nodes_trust_each_other_at_every_moment_while_their_authority_is_rep
         "waiting for a backup of the control plane"
     );
     fleet.backups.send_modify(|state| state.complete_at = None);
+    // The control plane knows no keys of these. They would be cut off.
+    assert!(fleet.detail_after(3, &rotation).await.contains("data-1"));
+    let (mut by_hand, name) = (
+        Node::new("data", 0, &token(&fleet, json!({})).await.0),
+        NodeRole::Data.node(NodeId::new(1)),
+    );
+    let (authority, validity) = (
+        active(&fleet.world().await, Purpose::Nodes).unwrap(),
+        fleet.shared.options.validity(fleet.clock.wall()),
+    );
+    by_hand.request.certificate = authority
+        .issue(name.into(), &by_hand.key.public(), validity)
+        .unwrap()
+        .to_string();
+    for name in ["data-1", "data-2", "data-3", "snapshot-1"] {
+        assert_eq!(
+            fleet.delete(&format!("/v1/admin/certificates/{name}")).await.is(),
+            (204, "")
+        );
+    }
+    assert!(matches!(by_hand.enrol(&fleet).await, Err(Refusal::Revoked(..))));
     assert!(
         fleet
             .detail_after(40, &rotation)

@@ -415,5 +415,6 @@ pub(super) fn log_status(leader: Option<NodeId>) -> LogStatus {
     LogStatus {
         groups,
         members: Vec::new(),
+        newest_member: None,
     }
 }

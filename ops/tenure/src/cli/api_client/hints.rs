@@ -127,6 +127,7 @@ fn hint(problem: &Problem) -> String {
         }
         (_, 404) if problem.detail.contains("no shard") => "tenure cluster show NAME lists the shards",
         (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
+        (_, 404) if problem.detail.contains("with a certificate") => "tenure certificate list shows the nodes",
         (_, 400) => "correct it; --help of this command describes each flag",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
         (_, 403) => "use another API key; tenure whoami shows the one in use, and its role",

@@ -34,7 +34,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # ca_file = "ca.pem"                  # is written: what users of the API have to trust. Default: in data_dir
   # recovery_key_file = "recovery.key"  # encrypts the backups. Default: created in data_dir
 
-  [snapshots]                           # the object store of the snapshotters, for backups of SQLite. Default: no backups
+  [snapshots]                           # that of the snapshotters, for backups of SQLite. Default: no backups
   folder = "/var/lib/tenure/snapshots"  # or a bucket: see tenure server snapshot --help
 
   # [authority]                         # your own authority for nodes, read at the first start. Default: a new one

@@ -58,10 +58,10 @@ fn read_authority(files: &AuthorityFiles) -> Result<Authority, Failure> {
         let text = fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()));
         text.or_hint("check the paths under [authority], and that this user may read the files")
     };
-    Authority::from_pem(&read(&files.certificate)?, &read(&files.key)?)
+    Authority::import(&read(&files.certificate)?, &read(&files.key)?, MachineClock.wall())
         .with_context(|| format!("{} and its key cannot be used", files.certificate.display()))
         .or_hint(
-            "both must be PEM files: a CA certificate, and its private key, such as from openssl pkcs8 -topk8 -nocrypt",
+            "name a valid CA certificate and its private key, as PEM files, such as from openssl pkcs8 -topk8 -nocrypt",
         )
 }
 

@@ -4,13 +4,14 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
 use tenure_control_model::{Recovery, World, Write};
-use tenure_control_server::{TimelineError, begin_recovery};
+use tenure_control_server::{TimelineError, begin_recovery, renew_expired};
 use tenure_control_store::{SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_snapshots::{BackupError, BackupName, Backups, RecoveryKey};
@@ -24,6 +25,9 @@ use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::server::private_folder::close_to_others;
 use crate::timestamp;
+
+/// Number of requests to the log: enough for its nodes to renew their certificates and elect leaders.
+const LOG_ATTEMPTS: usize = 8;
 
 const CHECK_STORE: &str = "check [snapshots] in the configuration: it must be the object store of the snapshotters";
 
@@ -67,7 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         make_folder(&config.data_dir).or_hint(CHECK_DISK)?;
         close_to_others(&config.data_dir)?;
         if arguments.dry_run {
-            return from_backup(&config, arguments).await;
+            return from_backup(&config, arguments, None).await;
         }
         let running = |_| {
             Failure::new(
@@ -75,11 +79,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 "stop the control plane, or correct listen_nodes",
             )
         };
-        let _port = bind(config.listen_nodes).map_err(running)?;
+        let port = bind(config.listen_nodes).map_err(running)?;
         if arguments.existing_database {
-            in_place(&config).await?;
+            in_place(&config, &port).await?;
         } else {
-            from_backup(&config, arguments).await?;
+            from_backup(&config, arguments, Some(&port)).await?;
         }
         say!("Earlier control planes can change nothing any more. Next:");
         say!("  tenure server control --config {}", arguments.config.display());
@@ -90,7 +94,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     outcome
 }
 
-async fn from_backup(config: &Config, arguments: &Arguments) -> Result<(), Failure> {
+/// `port` is that for nodes. Without it, this is a dry run.
+async fn from_backup(config: &Config, arguments: &Arguments, port: Option<&TcpListener>) -> Result<(), Failure> {
     let snapshots = config
         .snapshots
         .as_ref()
@@ -115,15 +120,13 @@ async fn from_backup(config: &Config, arguments: &Arguments) -> Result<(), Failu
         timestamp::text(name.at),
         contents(&world)
     );
-    if arguments.dry_run {
-        return Ok(());
-    }
+    let Some(port) = port else { return Ok(()) };
     check_unused(config).await?;
     // 1. Write the recovery key. 2. Begin the timeline. 3. Put the database in place. Until then, no control plane starts here.
     if config.database.is_none() {
         restore_key(config, &key)?;
     }
-    begin(config, &store, &world).await?;
+    begin(config, &store, &world, port).await?;
     first_start::new_operator_key(&store, &config.data_dir, MachineClock.wall()).await?;
     if let Some(url) = &config.database {
         open_postgres(url).await?.import(&store).await.or_hint(CHECK_DATABASE)?;
@@ -139,7 +142,7 @@ async fn from_backup(config: &Config, arguments: &Arguments) -> Result<(), Failu
     Ok(())
 }
 
-async fn in_place(config: &Config) -> Result<(), Failure> {
+async fn in_place(config: &Config, port: &TcpListener) -> Result<(), Failure> {
     let (store, _) = open_database(config).await?;
     let world = store.world().await.or_hint(CHECK_DATABASE)?;
     if is_unused(&world) {
@@ -149,7 +152,7 @@ async fn in_place(config: &Config) -> Result<(), Failure> {
         ));
     }
     let world = first_start::authorities(config, &*store, world).await?;
-    begin(config, &*store, &world).await?;
+    begin(config, &*store, &world, port).await?;
     say!("The database has {}.", contents(&world));
     Ok(())
 }
@@ -243,9 +246,27 @@ fn restore_key(config: &Config, key: &RecoveryKey) -> Result<(), Failure> {
     ))
 }
 
-async fn begin(config: &Config, store: &dyn Store, world: &World) -> Result<(), Failure> {
-    let log = log_client(config, identity(config, world)?.credentials().clone())?;
-    let begun = begin_recovery(store, &log, MachineClock.wall()).await;
+async fn begin(config: &Config, store: &dyn Store, world: &World, port: &TcpListener) -> Result<(), Failure> {
+    let (own, now) = (identity(config, world)?.credentials().clone(), MachineClock.wall());
+    let log = log_client(config, own.clone())?;
+    let port = port
+        .set_nonblocking(true)
+        .and_then(|()| tokio::net::TcpListener::from_std(port.try_clone()?));
+    let renewing = tokio::spawn(renew_expired(
+        port.or_hint(DEFECT)?,
+        world.clone(),
+        config.options(),
+        own,
+        now,
+    ));
+    let mut attempts = 1..LOG_ATTEMPTS;
+    let begun = loop {
+        match begin_recovery(store, &log, now).await {
+            Err(TimelineError::Log(_)) if attempts.next().is_some() => {}
+            done => break done,
+        }
+    };
+    renewing.abort();
     begun.map(drop).map_err(|error| match error {
         TimelineError::Log(_) => Failure::new(
             error,

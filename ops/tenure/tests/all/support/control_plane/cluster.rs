@@ -73,7 +73,7 @@ impl Cluster {
 
     /// Runs redis-cli at the stable port of a host, with its files in `folder`. Returns its output.
     pub(crate) fn redis_cli(&self, host: &str, arguments: &[&str], folder: &Path) -> String {
-        let url = self.stable_url.replace("@127.0.0.1", &format!("@{host}"));
+        let url = self.stable_url.replace("@localhost", &format!("@{host}"));
         let output = self
             .command(&url, &folder.join("ca.pem"))
             .args(arguments)
