@@ -1,6 +1,6 @@
 //! Checks licences, sources and banned crates with cargo-deny, as configured in `deny.toml`. Leaves out security
 //! advisories, because they need access to other servers than crates.io, and change without a change of the repository.
-//! Skipped if cargo-deny is not installed, because building it takes minutes.
+//! Skipped if cargo-deny is not installed, because building it takes minutes. `.ci/run` takes it from conda-forge.
 
 use anyhow::Result;
 
@@ -14,6 +14,9 @@ pub(super) fn run(repo: &Repo) -> Result<Outcome> {
             reason: "cargo-deny is not on the PATH (cargo install cargo-deny --locked)".into(),
         });
     }
-    command::run(cargo(repo, "deny --locked --all-features check bans licenses sources"))?;
+    command::run(cargo(
+        repo,
+        "deny --locked --all-features check --hide-inclusion-graph bans licenses sources",
+    ))?;
     Ok(Outcome::Passed)
 }
