@@ -30,6 +30,8 @@ RELATIONS = [
     ("/restore/at", "must not be in the future"),
     ("/restore/at", "can be restored to any time from"),
     ("/shards", "as the cluster"),
+    ("/shards", "cannot be changed"),
+    ("/tls", "cannot be changed"),
     ("/memory_bytes", "as the cluster"),
     ("/restore/lsns", "only with cluster"),
     ("/restore/lsns", "the LSN of each shard"),
@@ -47,6 +49,9 @@ def filter_failure(context, failure, case, response):
     if kind == "IgnoredAuth":
         # The response is that of the request with the key, not that of the probe without one.
         return "429 Too Many Requests" not in failure.message
+    if kind == "EnsureResourceAvailability":
+        # Schemathesis guesses which field names a resource. Paths have the names of tenants and clusters, not their ids.
+        return not case.formatted_path.rsplit("/", 1)[-1].startswith(("ten_", "clu_"))
     if kind not in BY_STATUS or response.headers.get("content-type") != ["application/problem+json"]:
         return True
     problem = response.json()
