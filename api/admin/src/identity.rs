@@ -81,7 +81,7 @@ pub struct NodeCertificate {
     pub revoked_at: Option<String>,
 }
 
-/// Those who trust a certificate authority.
+/// Purpose of a certificate authority: for nodes or for clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
@@ -106,7 +106,7 @@ pub enum AuthorityState {
 /// A trusted certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Authority {
-    /// Those who trust it.
+    /// Whether it is for nodes or for clients.
     pub purpose: Purpose,
     /// Current state.
     pub state: AuthorityState,

@@ -11,7 +11,7 @@ use crate::{JoinTokenId, Revision, World};
 /// Certificate authority with its private key. Its row is never deleted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// Those who trust it.
+    /// Whether it is for nodes or for clients.
     pub purpose: Purpose,
     /// SHA-256 of the certificate.
     pub sha256: [u8; 32],
@@ -29,7 +29,7 @@ pub struct Authority {
     pub revision: Revision,
 }
 
-/// Those who trust an authority.
+/// Purpose of an authority: for nodes or for clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {

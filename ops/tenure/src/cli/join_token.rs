@@ -59,7 +59,7 @@ impl JoinToken {
                 }
                 client.output.show(&list, || table.to_string())
             }
-            // It would end up in the audit log.
+            // A secret in the path of the request would be written to the audit log.
             Self::Revoke { id, .. } if id.starts_with("tnj_") => Err(Failure::usage(
                 anyhow!("this is the token itself, not its id"),
                 "tenure join-token list shows the ids",

@@ -251,7 +251,7 @@ impl Member {
             );
             return std::future::pending().await;
         }
-        // Of the text as it came: a newer control plane may write lines that this version ignores.
+        // Hash the text as it was received: a newer control plane may write lines that this version ignores.
         let mut hash = Fingerprint::of(text.strip_prefix(&key.to_pem()).unwrap_or(text).as_bytes());
         loop {
             let request = EnrolmentRequest {

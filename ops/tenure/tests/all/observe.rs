@@ -115,7 +115,7 @@ async fn prometheus_finds_every_process_and_each_fault_fires_its_alert() {
     let log = dev.pid("log-2");
     let down = "alertname=\"TenureLogNodeDown\", instance=\"log-2\"";
     kill(log);
-    // It comes back with a certificate for a day, and without a control plane that renews it.
+    // Restart log-2 with a certificate that is valid for a day, and without a control plane to renew it.
     let file = dev.folder().join("log-2/config.toml");
     let config = fs::read_to_string(&file).unwrap();
     let mut without_control: toml::Table = config.parse().unwrap();

@@ -28,7 +28,7 @@ pub(crate) struct Cluster {
     /// URL for clients that know nothing of clusters.
     pub(crate) stable_url: String,
     password: String,
-    /// What its clients trust.
+    /// CA certificates that its clients trust, in PEM format.
     pub(crate) ca_pem: String,
 }
 
