@@ -11,6 +11,7 @@
 //!   v1/snapshotter/orders                                                                        latest orders
 //!                  heartbeat.json                                                                who works without a control plane
 //!   v1/control/<timeline, 4 digits>-<milliseconds since 1970, 13 digits>.backup                  backups of the control plane
+//!   v1/probes/<16 hex digits>                                                                    removed at once
 //!   imports/<anything>                                                                           RDB files of users
 //! ```
 
@@ -30,7 +31,10 @@ pub(crate) const HEARTBEAT: &str = "v1/snapshotter/heartbeat.json";
 pub(crate) const BACKUPS: &str = "v1/control";
 
 /// Folder for RDB files that users want to import.
-const IMPORTS: &str = "imports/";
+pub(crate) const IMPORTS: &str = "imports/";
+
+/// Folder for probes, by which processes find out whether they use the same store.
+pub(crate) const PROBES: &str = "v1/probes";
 
 /// Name of a snapshot, for both its manifest and its RDB file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -101,7 +101,7 @@ impl ObjectError {
         ) {
             return Self::Exists { object };
         }
-        let source = error.into();
+        let source = summary(&error).into();
         Self::Failed { object, source }
     }
 
@@ -142,7 +142,7 @@ pub(crate) struct Objects {
     /// empty store.
     folder: Option<PathBuf>,
     retry_policy: RetryPolicy,
-    counts: Arc<Counts>,
+    pub(crate) counts: Arc<Counts>,
     /// Cache of manifests, maintained by `store`. All handles to the store share it.
     pub(crate) manifests: Arc<Mutex<CachedManifests>>,
 }
@@ -407,6 +407,20 @@ impl Objects {
     }
 }
 
+/// Returns the error of a client in one short line. Its causes repeat each other, and a response of S3 may name the access key.
+fn summary(error: &dyn std::error::Error) -> String {
+    let root = std::iter::successors(Some(error), |error| error.source())
+        .last()
+        .unwrap_or(error)
+        .to_string();
+    let element = |name: &str| Some(root.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    match (element("Code"), error.to_string()) {
+        (Some(code), _) => format!("{code}: {}", element("Message").unwrap_or("no details")),
+        (None, whole) if whole.contains(&root) => whole,
+        (None, whole) => format!("{whole}: {root}"),
+    }
+}
+
 fn folder_failed(error: io::Error) -> object_store::Error {
     object_store::Error::Generic {
         store: "folder",
@@ -489,6 +503,16 @@ mod tests {
                 "{name}"
             );
         }
+    }
+
+    #[test]
+    fn of_a_response_of_s3_only_code_and_message_are_shown() {
+        let body = "403: <Error><Code>Denied</Code><Message>No.</Message><AWSAccessKeyId>AKIA</AWSAccessKeyId></Error>";
+        assert_eq!(summary(&folder_failed(io::Error::other(body))), "Denied: No.");
+        assert_eq!(
+            summary(&folder_failed(io::Error::other("full"))),
+            "Generic folder error: full"
+        );
     }
 
     #[test]

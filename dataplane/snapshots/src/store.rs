@@ -8,9 +8,11 @@
 //! `round` and `retention` decide when a snapshot is created and which ones are removed.
 
 mod bucket;
+mod copy;
 mod list;
 mod load;
 mod name;
+mod probe;
 mod put;
 
 use std::path::{Component, Path as FilePath, PathBuf};
@@ -24,6 +26,7 @@ use prometheus::Registry;
 use tokio::sync::Semaphore;
 
 pub use self::bucket::Bucket;
+pub use self::copy::{Copied, Copier, CopyError};
 pub(crate) use self::list::{Snapshot, StreamContents};
 pub use self::load::{Damage, LoadError, Loaded};
 
@@ -98,6 +101,13 @@ impl Store {
     /// Registers the metrics of this store. [`Snapshotter::register_metrics`](crate::Snapshotter::register_metrics) includes them already.
     pub fn register_metrics(&self, registry: &Registry) -> Result<(), prometheus::Error> {
         STORE_FAMILIES.register(registry, self.counts())
+    }
+
+    /// Returns this store, with its requests in the metrics of another one, which it replaces.
+    #[must_use]
+    pub fn counted_with(mut self, other: &Self) -> Self {
+        self.objects.counts = Arc::clone(other.counts());
+        self
     }
 
     pub(crate) fn counts(&self) -> &Arc<Counts> {

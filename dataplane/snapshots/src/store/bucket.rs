@@ -14,7 +14,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// Unfinished uploads of killed processes use space but are in no listing. Configure a lifecycle rule of the bucket that removes them after
 /// a day (`AbortIncompleteMultipartUpload`).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Bucket {
     /// Name of the bucket.
     pub bucket: String,

@@ -21,7 +21,7 @@ struct Stored {
 
 impl Store {
     /// Returns the name, or `None` if the store has none.
-    pub(crate) async fn name(&self) -> Result<Option<String>, ObjectError> {
+    pub async fn name(&self) -> Result<Option<String>, ObjectError> {
         self.name_or(None).await
     }
 
