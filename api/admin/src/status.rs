@@ -30,7 +30,7 @@ pub enum HealthState {
 /// A part of the platform.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Component {
-    /// Name: `control plane`, `log`, `data nodes`, `snapshots`, `clusters` or `operations`.
+    /// Name: `control plane`, `log`, `data nodes`, `snapshots`, `certificates`, `machines`, `clusters` or `operations`.
     pub name: String,
     /// Worst health of its findings.
     pub health: HealthState,
@@ -43,7 +43,7 @@ pub struct Component {
 /// A problem that one or more nodes, clusters or other subjects have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
-    /// Severity.
+    /// Severity. `HEALTHY` for a note about a valid state, such as an installation with one copy.
     pub health: HealthState,
     /// Reason in CamelCase, for programs.
     pub reason: String,

@@ -33,11 +33,42 @@ pub struct EnrolmentRequest {
     /// SHA-256 of the text of the grant that the node has.
     #[prost(bytes = "bytes", tag = "8")]
     pub grant_sha256: ::prost::bytes::Bytes,
+    /// `tenure_types::ProcessReport` as JSON, or empty.
+    #[prost(string, tag = "9")]
+    pub report: ::prost::alloc::string::String,
+    /// If set, the caller only asks for a welcome, and gets no certificate. It needs the key of a node, or a token for all roles.
+    #[prost(message, optional, tag = "10")]
+    pub visit: ::core::option::Option<Visit>,
 }
+/// Question of a machine that is about to join, or that checks itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Visit {
+    /// Number of a probe that the caller has written to the object store. 0: none.
+    #[prost(uint64, tag = "1")]
+    pub probe: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Welcome {
+    /// Time of the control plane, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub now_millis: u64,
+    /// All that users of the API have to trust, in PEM format.
+    #[prost(string, tag = "2")]
+    pub ca_pem: ::prost::alloc::string::String,
+    /// Settings of the platform, as in a grant. Only for a visit without a probe.
+    #[prost(string, tag = "3")]
+    pub settings: ::prost::alloc::string::String,
+    /// Whether the control plane finds the probe in its object store.
+    #[prost(bool, tag = "4")]
+    pub has_probe: bool,
+}
+/// Order to stop cleanly, for a process that is then started again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Restart {}
 /// Without an outcome, the grant of the node is current. Such an answer is delayed until that may have changed, at most by 10 s.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnrolmentAnswer {
-    #[prost(oneof = "enrolment_answer::Outcome", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "enrolment_answer::Outcome", tags = "1, 2, 3, 4, 5, 6")]
     pub outcome: ::core::option::Option<enrolment_answer::Outcome>,
 }
 /// Nested message and enum types in `EnrolmentAnswer`.
@@ -56,6 +87,10 @@ pub mod enrolment_answer {
         /// The same, for a request that may succeed soon.
         #[prost(string, tag = "4")]
         Unavailable(::prost::alloc::string::String),
+        #[prost(message, tag = "5")]
+        Welcome(super::Welcome),
+        #[prost(message, tag = "6")]
+        Restart(super::Restart),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -92,6 +92,7 @@ impl World {
                 .put(revised!(row, expect), |row| (row.purpose, row.sha256)),
             Write::PutIdentity(row, expect) => self.identities.put(revised!(row, expect), |row| row.key_sha256),
             Write::PutJoinToken(row, expect) => self.join_tokens.put(revised!(row, expect), |row| row.id),
+            Write::PutProcess(row) => self.processes.put(row.clone(), |row| row.name.clone()),
             // Rows that are not part of the world.
             Write::ExpectGeneration(_)
             | Write::ExpectLeader(_)

@@ -5,9 +5,9 @@ use tenure_types::{Timeline, WallTime};
 
 use crate::{
     ApiKey, ApiKeyId, Attachment, AuditRow, Authority, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt,
-    Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, Recalled, Recovery,
-    Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure, Snapshotter,
-    Tenant, TenantKey,
+    Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, Process, Recalled,
+    Recovery, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure,
+    Snapshotter, Tenant, TenantKey,
 };
 
 /// Rows to write in one transaction.
@@ -98,6 +98,8 @@ pub enum Write {
     /// Refused if another key that is not revoked has the same name.
     PutIdentity(Identity, Expect),
     PutJoinToken(JoinToken, Expect),
+    /// Replaces the previous row of the process.
+    PutProcess(Process),
     PutApiKey(ApiKey, Expect),
     /// Revokes an API key. It stays in the list but is not accepted any more.
     RevokeApiKey(ApiKeyId, WallTime),
@@ -134,6 +136,7 @@ impl Change {
                     | Write::RenewNode(..)
                     | Write::PutReport(_)
                     | Write::PutSnapshotter(_)
+                    | Write::PutProcess(_)
                     | Write::PutSaved(..)
                     | Write::PutSavedFailure(..)
                     | Write::PutFailover(_)
@@ -206,6 +209,7 @@ impl Write {
             | Self::PutReport(..)
             | Self::PutOperation(..)
             | Self::PutSnapshotter(_)
+            | Self::PutProcess(_)
             | Self::PutObjectStore(_)
             | Self::PutSaved(..)
             | Self::PutSavedFailure(..)

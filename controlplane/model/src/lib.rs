@@ -23,6 +23,7 @@ mod node;
 mod operation;
 mod placement;
 mod plugin;
+mod process;
 mod quota;
 mod record;
 mod snapshot;
@@ -57,6 +58,7 @@ pub use plugin::{
     Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginVersion,
     PluginVersionError,
 };
+pub use process::Process;
 pub use quota::{QuotaExceeded, check_quotas, removals_over_quota};
 pub use record::{AuditRow, Event, Remembered};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};

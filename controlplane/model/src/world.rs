@@ -8,8 +8,8 @@ use tenure_types::{Address, ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner,
 use crate::table::Index::{First, Second, Third};
 use crate::{
     Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
-    Operation, OperationId, PluginId, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard, ShardId,
-    Snapshotter, Table, Tenant, TenantKey,
+    Operation, OperationId, PluginId, Process, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard,
+    ShardId, Snapshotter, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -57,6 +57,8 @@ pub struct World {
     pub identities: Table<Identity>,
     /// Join tokens that are valid or have ended within the retention time of the history, ordered by id.
     pub join_tokens: Table<JoinToken>,
+    /// Processes that have reported within the retention time of the history, ordered by name.
+    pub processes: Table<Process>,
 }
 
 impl World {

@@ -11,14 +11,16 @@ use std::collections::BTreeSet;
 use tenure_control_model::{
     self as model, AuthorityState, Change, Event, Expect, Identity, Purpose, Revision, World, Write,
 };
-use tenure_identity::{Authority, Certificate, Fingerprint, Grant, IdentityError, Name, PublicKey, Supplied, Validity};
+use tenure_identity::{
+    Authority, Certificate, Fingerprint, Grant, IdentityError, Name, PublicKey, Settings, Supplied, Validity,
+};
 use tenure_types::{NodeName, NodeRole, WallTime};
 
 #[cfg(test)]
-pub(crate) use self::enrolment::{Refusal, decide};
+pub(crate) use self::enrolment::{Refusal, decide, visit};
 pub use self::own::OwnIdentity;
 pub use self::port::renew_expired;
-pub(crate) use self::port::{Peer, connections};
+pub(crate) use self::port::{Peer, Port, connections};
 use crate::view::View;
 
 /// Process that needs a grant.
@@ -57,6 +59,7 @@ fn grant(world: &World, subject: Subject<'_>, validity: Validity) -> Result<Gran
             .iter()
             .filter_map(|row| Some((row.name.id, row.address.clone()?)))
             .collect(),
+        settings: Settings::default(),
         introductions: Vec::new(),
     })
 }
@@ -199,7 +202,7 @@ impl View {
 
     /// Whether a node is a log node that the quorum has removed. Its key is not revoked, because it asks the others whether it was removed
     /// before it stands for an election.
-    fn has_left_quorum(&self, NodeName { role, id }: NodeName) -> bool {
+    pub(crate) fn has_left_quorum(&self, NodeName { role, id }: NodeName) -> bool {
         let is_member = self.observed.log_members.iter().any(|member| member.node == id);
         role == NodeRole::Log && !is_member && Some(id) <= self.observed.newest_log_member
     }

@@ -10,6 +10,7 @@ pub(crate) mod plugins;
 pub(crate) mod rebalance;
 pub(crate) mod rotate_authority;
 pub(crate) mod update_cluster;
+pub(crate) mod upgrade;
 pub(crate) mod verify_log;
 pub(crate) mod waits;
 
@@ -29,5 +30,6 @@ pub(crate) const WORKFLOWS: &[Kind] = &[
     Kind::of::<rebalance::Rebalance>(),
     Kind::of::<rotate_authority::RotateAuthority>(),
     Kind::of::<update_cluster::UpdateCluster>(),
+    Kind::of::<upgrade::Upgrade>(),
     Kind::of::<verify_log::VerifyLog>(),
 ];

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tenure_identity::Validity;
+use tenure_identity::{Settings, Validity};
 use tenure_types::WallTime;
 
 use crate::clients::Clients;
@@ -36,6 +36,8 @@ pub struct Options {
     pub clients: Clients,
     /// Address on which this process serves metrics to Prometheus. Default none. Since 0.1.
     pub metrics: Option<SocketAddr>,
+    /// Settings for data nodes and snapshotters. Default none. Since 0.1.
+    pub settings: Settings,
 }
 
 impl Default for Options {
@@ -51,6 +53,7 @@ impl Default for Options {
             certificate_lifetime: Duration::from_secs(90 * 24 * 3600),
             clients: Clients::default(),
             metrics: None,
+            settings: Settings::default(),
         }
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod identities;
 pub(crate) mod nodes;
 pub(crate) mod operations;
 pub(crate) mod plugins;
+pub(crate) mod processes;
 pub(crate) mod records;
 pub(crate) mod status;
 pub(crate) mod tenants;

@@ -22,12 +22,13 @@ use tracing::error;
 
 use crate::generated::nodes_server::NodesServer;
 use crate::generated::snapshotters_server::SnapshottersServer;
-use crate::identity::{OwnIdentity, ca_pem, connections};
+use crate::identity::{OwnIdentity, Port, ca_pem, connections};
 use crate::metrics::Metrics;
 use crate::observe::observe;
 use crate::observed::Observed;
 use crate::options::Options;
 use crate::plugin_check::PluginCheck;
+use crate::processes::{OwnProcess, report_own};
 use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
@@ -55,6 +56,8 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// Credentials of this process, for both ports and for the log.
     pub identity: OwnIdentity,
+    /// This process and its machine.
+    pub process: Arc<dyn OwnProcess>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
     /// State of the backups of the database.
@@ -132,7 +135,14 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         engines,
         transfers: Transfers::default(),
     };
-    let sessions = serve_sessions(sessions, parts.sessions, own)?;
+    let port = Port {
+        shared: shared.clone(),
+        own,
+        process: Arc::clone(&parts.process),
+        worlds: world.clone(),
+    };
+    let sessions = serve_sessions(sessions, parts.sessions, port)?;
+    tasks.spawn(forever(report_own(shared.clone(), parts.process, world.clone())));
     tasks.spawn(forever(renew(
         parts.identity,
         shared.clone(),
@@ -200,11 +210,11 @@ async fn renew(
 fn serve_sessions(
     sessions: Sessions,
     listener: TcpListener,
-    own: Credentials,
+    port: Port,
 ) -> Result<impl Future<Output = Result<(), tonic::transport::Error>> + use<>, RunError> {
     listener.set_nonblocking(true).map_err(RunError::Port)?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(RunError::Port)?;
-    let incoming = connections(listener, sessions.shared.clone(), own);
+    let incoming = connections(listener, port);
     let mut server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE));

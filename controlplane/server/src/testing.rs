@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, GatewayNode, Moments, Node, NodePolicy,
-    NodeReport, Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen, ReplicaState, Revision,
-    SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing, StreamSeen, Tenant,
-    TenantKey, World,
+    self as model, Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Gateway, GatewayNode, Moments,
+    Node, NodePolicy, NodeReport, Operation, PluginId, PluginVersion, PortRange, Removal, Replica, ReplicaSeen,
+    ReplicaState, Revision, SavedPoint, SavedStream, Shard, ShardId, SlotRange, SnapshotFailure, Snapshotter, Standing,
+    StreamSeen, Tenant, TenantKey, World,
 };
 use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
 use tenure_plugin_abi::Manifest;
@@ -100,6 +100,7 @@ pub(crate) fn world() -> World {
         authorities: AUTHORITIES.authorities.clone(),
         identities: Vec::new().into(),
         join_tokens: Vec::new().into(),
+        processes: Vec::new().into(),
         gateway: Gateway {
             host: None,
             shared_port: None,
@@ -175,6 +176,82 @@ pub(crate) fn snapshotter(id: u64) -> Snapshotter {
         seen_at: before(200),
         memory_bytes: None,
     }
+}
+
+/// Returns the view of a healthy platform on three machines. Its processes run version 1, and version 2 is installed.
+pub(crate) fn installed() -> View {
+    let (mut world, mut change) = (world(), Change::default());
+    for name in [
+        "control",
+        "log-1",
+        "log-2",
+        "log-3",
+        "snapshot-1",
+        "snapshot-2",
+        "snapshot-3",
+        "data-1",
+        "data-2",
+        "data-3",
+    ] {
+        let node = name.parse::<tenure_types::NodeName>().ok();
+        let number = node.map_or(1, |node| node.id.get());
+        let report = tenure_types::ProcessReport {
+            started_at: before(1_000_000),
+            clock: NOW,
+            version: "1".to_owned(),
+            installed_version: Some("2".to_owned()),
+            config_error: None,
+            hostname: format!("m{number}"),
+            machine: Some(format!("10.0.0.{number}")),
+            is_ready: true,
+            disk_bytes: 100 << 30,
+            disk_free_bytes: 50 << 30,
+            store: Some(tenure_types::StoreSeen::Named {
+                name: "one".to_owned(),
+                place: String::new(),
+            }),
+        };
+        let identity = node.map(|node| model::Identity {
+            key_sha256: tenure_identity::Fingerprint::of(name.as_bytes()).0,
+            name: node,
+            address: None,
+            expires_at: WallTime::from_unix_millis(2 * NOW.as_unix_millis()),
+            confirmed: 0,
+            joined_at: NOW,
+            revoked_at: None,
+            revision: Revision::FIRST,
+        });
+        let (name, seen_at) = (name.to_owned(), NOW);
+        change
+            .writes
+            .push(model::Write::PutProcess(model::Process { name, report, seen_at }));
+        change
+            .writes
+            .extend(identity.map(|row| model::Write::PutIdentity(row, model::Expect::Absent)));
+    }
+    world.apply(&change);
+    let group = tenure_log::GroupStatus {
+        group: stream(1).group(),
+        leader: Some(NodeId::new(1)),
+        voters: [1, 2, 3].map(NodeId::new).to_vec(),
+        committed: 1,
+        silent: Vec::new(),
+    };
+    let log = Some(tenure_log::LogStatus {
+        groups: vec![group],
+        members: Vec::new(),
+        newest_member: None,
+    });
+    let mut options = Options::default();
+    options.clients.host = Some("redis.example.com".to_owned());
+    View::of(&world, &Observed { log, ..observed() }, &options)
+}
+
+/// Changes the row of a process.
+pub(crate) fn edit_process(view: &mut View, name: &str, edit: impl FnOnce(&mut model::Process)) {
+    let mut row = view.process(name).unwrap().clone();
+    edit(&mut row);
+    view.world.apply(&model::Write::PutProcess(row).into());
 }
 
 /// Returns an operation on `shop`, requested a second ago.

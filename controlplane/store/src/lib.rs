@@ -23,6 +23,7 @@ mod open;
 mod operations;
 mod plugins;
 mod postgres;
+mod processes;
 mod recovery;
 mod remembered;
 mod removals;

@@ -38,11 +38,16 @@ const MIGRATIONS: Migrations = &[
         "identities",
         include_str!("../migrations/postgres/0020_identities.sql"),
     ),
+    (
+        21,
+        "processes",
+        include_str!("../migrations/postgres/0021_processes.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports shards replicas plugins plugin_modules attachments snapshotters \
-    object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes recovery recalled authorities identities join_tokens counters";
+    object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes recovery recalled authorities identities join_tokens processes counters";
 
 /// Parameters that a URL may have.
 const PARAMETERS: &str = "sslmode, sslrootcert, sslcert, sslkey, host, hostaddr, port, dbname, user, password, options";

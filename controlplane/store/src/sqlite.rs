@@ -73,6 +73,7 @@ const MIGRATIONS: Migrations = &[
         "identities",
         include_str!("../migrations/sqlite/0020_identities.sql"),
     ),
+    (21, "processes", include_str!("../migrations/sqlite/0021_processes.sql")),
 ];
 
 impl SqliteStore {

@@ -15,8 +15,8 @@ use crate::counters::Versions;
 use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, api_keys, attachments, audit_log, clusters, control_planes, counters, events,
-    failovers, gateway, identities, nodes, object_store, operations, plugins, recovery, remembered, removals, replicas,
-    reports, saved, shards, snapshotters, tenants,
+    failovers, gateway, identities, nodes, object_store, operations, plugins, processes, recovery, remembered,
+    removals, replicas, reports, saved, shards, snapshotters, tenants,
 };
 
 /// Store of the control plane in an SQL database.
@@ -200,6 +200,7 @@ impl<E: Engine> Store for SqlStore<E> {
         audit_log::forget(sql, before).await?;
         snapshotters::forget(sql, before).await?;
         control_planes::forget(sql, before).await?;
+        processes::forget(sql, before).await?;
         identities::forget(sql, before).await?;
         api_keys::forget(sql, before).await?;
         Ok(transaction.commit().await?)
@@ -252,6 +253,7 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::PutAuthority(row, expect) => identities::put_authority(sql, row, *expect).await,
         Write::PutIdentity(row, expect) => identities::put_identity(sql, row, *expect).await,
         Write::PutJoinToken(row, expect) => identities::put_token(sql, row, *expect).await,
+        Write::PutProcess(row) => processes::put(sql, row).await,
         Write::PutApiKey(key, expect) => api_keys::put(sql, key, *expect).await,
         Write::RevokeApiKey(id, at) => api_keys::revoke(sql, *id, *at).await,
         Write::PutFailover(attempt) => failovers::put(sql, attempt).await,
@@ -299,4 +301,5 @@ world_tables! {
     "authorities": authorities = identities::authorities,
     "identities": identities = identities::all,
     "join_tokens": join_tokens = identities::tokens,
+    "processes": processes = processes::all,
 }

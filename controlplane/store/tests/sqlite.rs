@@ -96,7 +96,7 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
         let sentence =
-            "control.db has schema version 999, but this program supports only up to 20: start a newer version";
+            "control.db has schema version 999, but this program supports only up to 21: start a newer version";
         assert!(error.to_string().ends_with(sentence), "{error}");
     });
 }

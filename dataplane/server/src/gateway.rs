@@ -24,13 +24,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ipnet::IpNet;
 use tenure_lobby::{Lobby, Seat};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -64,6 +67,8 @@ pub(crate) struct Gateway {
     forwarding: Arc<Forwarding>,
     /// Ports by number. `None`: the port could not be opened.
     ports: Mutex<BTreeMap<u16, Option<OpenPort>>>,
+    /// Whether it knows the stable addresses, and is neither drained nor stopping.
+    is_open: AtomicBool,
 }
 
 /// State that all ports share.
@@ -75,6 +80,8 @@ struct Forwarding {
     destinations: Destinations,
     /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
+    /// Networks whose PROXY headers are believed.
+    load_balancers: watch::Sender<Vec<IpNet>>,
     counters: Arc<Counters>,
 }
 
@@ -95,13 +102,23 @@ impl Gateway {
             arriving: Arc::default(),
             destinations: Destinations::new(watchers, pools),
             lobby: pools.lobby.clone(),
+            load_balancers: watch::Sender::default(),
             counters: Arc::default(),
         };
         Self {
             runtime,
             forwarding: Arc::new(forwarding),
             ports: Mutex::default(),
+            is_open: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_load_balancers(&self, networks: Vec<IpNet>) {
+        self.forwarding.load_balancers.send_replace(networks);
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {
@@ -134,6 +151,7 @@ impl Gateway {
             is_news |= opened.is_err() && known.is_none();
             ports.insert(port, opened.ok());
         }
+        self.is_open.store(!is_closed, Ordering::Relaxed);
         let count = closed.len();
         let Some((first, source)) = closed.into_iter().next() else {
             return Ok(());
@@ -162,6 +180,7 @@ impl Gateway {
 
     /// Closes all ports. New clients reach other nodes from now on.
     pub(crate) async fn close_ports(&self) {
+        self.is_open.store(false, Ordering::Relaxed);
         let ports = std::mem::take(&mut *self.ports.lock().unwrap_or_else(PoisonError::into_inner));
         for mut port in ports.into_values().flatten() {
             port.0.abort();
@@ -241,12 +260,24 @@ impl Forwarding {
     }
 
     /// Finds out where a client wants to go.
-    async fn arrive(&self, mut socket: TcpStream, seat: &Seat, addresses: Forwarded) -> Result<Arrived, Refusal> {
+    async fn arrive(&self, mut socket: TcpStream, seat: &Seat, mut addresses: Forwarded) -> Result<Arrived, Refusal> {
         if let Err(error) = set_options(&socket) {
             // The client has already disconnected. The first read will report that.
             debug!(client = %addresses.client, %error, "cannot set the options of a socket");
         }
-        let Some(Ok(Ok(hello))) = seat.unless_evicted(timeout(HELLO_TIMEOUT, hello::read(&socket))).await else {
+        let is_balanced = self
+            .load_balancers
+            .borrow()
+            .iter()
+            .any(|network| network.contains(&addresses.client.ip()));
+        let reading = async {
+            if is_balanced && let Some(client) = hello::read_balanced(&mut socket).await? {
+                addresses.client = canonical(client);
+                self.lobby.reseat(seat, addresses.client.ip());
+            }
+            hello::read(&socket).await
+        };
+        let Some(Ok(Ok(hello))) = seat.unless_evicted(timeout(HELLO_TIMEOUT, reading)).await else {
             return Err(Refusal::NoHello);
         };
         match self

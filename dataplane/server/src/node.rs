@@ -18,7 +18,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -73,8 +73,9 @@ pub struct DataNodeOptions {
     pub workers: NonZeroUsize,
     /// Lease length (L) of the epochs that the node requests. Default 3 s; 1.2 s in the fast profile. Since 0.1.
     pub lease: LeaseLength,
-    /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAIT. Default 2. Since 0.1.
-    pub durable_copies: usize,
+    /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAIT. The caller keeps it
+    /// current. Default 2. Since 0.1.
+    pub durable_copies: Arc<AtomicUsize>,
     /// IP address on which all ports listen. May be a wildcard. Default 127.0.0.1.
     pub listen: IpAddr,
     /// Availability zone of the node. Reported by INFO, for clients that read in their own zone. Default none. Since 0.1.
@@ -106,7 +107,7 @@ impl DataNodeOptions {
             node,
             workers: NonZeroUsize::MIN,
             lease: LEASE,
-            durable_copies: 2,
+            durable_copies: Arc::new(AtomicUsize::new(2)),
             listen: IpAddr::V4(Ipv4Addr::LOCALHOST),
             zone: Arc::default(),
             connections_max: 10_000,
@@ -279,6 +280,18 @@ impl DataNode {
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
         metrics::register_lobby(registry, self.shared.pools.lobby.clone())?;
         Measurer::register(self.workers.subscribe(), registry)
+    }
+
+    /// Returns a function that tells whether the node accepts clients at the stable addresses: it knows them, and is neither drained nor
+    /// stopping.
+    pub fn accepts_clients(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let gateway = Arc::downgrade(&self.gateway);
+        move || gateway.upgrade().is_some_and(|gateway| gateway.is_open())
+    }
+
+    /// Sets the networks from which a connection to a stable address may begin with a PROXY header. Default none.
+    pub fn set_load_balancers(&self, networks: Vec<ipnet::IpNet>) {
+        self.gateway.set_load_balancers(networks);
     }
 
     /// Returns the number of client connections that the node forwards.

@@ -58,7 +58,7 @@ const STACK_BYTES: usize = 4 << 20;
 pub(crate) struct Shared {
     pub(crate) node: NodeId,
     pub(crate) lease: LeaseLength,
-    pub(crate) durable_copies: usize,
+    pub(crate) durable_copies: Arc<std::sync::atomic::AtomicUsize>,
     pub(crate) zone: Arc<str>,
     pub(crate) reply_deadline: Duration,
     pub(crate) engine_version: EngineVersion,

@@ -1,4 +1,4 @@
-//! Grant: all that the control plane tells a node about identities. It contains no secret.
+//! Grant: all that the control plane tells a node about identities and about the platform. Only its settings may be secret.
 //! It has one text form, for the network and for the node's disk. The same grant always gives the same text.
 //!
 //! ```text
@@ -6,6 +6,7 @@
 //!   platform 5f1c…
 //!   revoked 9a0e…
 //!   log 2 10.0.0.12:7411
+//!   settings {"host":…}
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,9 +33,22 @@ pub struct Grant {
     pub revoked: BTreeSet<Fingerprint>,
     /// Addresses that log nodes have announced. They replace those in configurations and in the quorum.
     pub log_addresses: BTreeMap<NodeId, Address>,
+    /// Settings of the platform, for data nodes and snapshotters.
+    pub settings: Settings,
     /// Only for a control plane, and not in the text: each authority for nodes that the platform has had, and a certificate from it for the
     /// same key. So a node finds its control plane with whichever authority it knows.
     pub introductions: Vec<Certificate>,
+}
+
+/// Settings that a control plane gives to nodes: one line of text, which the program defines. Empty if there are none. `Debug` omits it,
+/// because it may have the credentials of a bucket.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Settings(pub String);
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Settings")
+    }
 }
 
 impl Grant {
@@ -47,6 +61,7 @@ impl Grant {
             authorities: vec![authority],
             revoked: BTreeSet::new(),
             log_addresses: BTreeMap::new(),
+            settings: Settings::default(),
             introductions: Vec::new(),
         }
     }
@@ -65,6 +80,7 @@ impl Grant {
                 self.log_addresses
                     .insert(NodeId::new(node.parse().ok()?), address.parse().ok()?),
             ),
+            ["settings", words @ ..] => self.settings = Settings(words.join(" ")),
             _ => {}
         }
         Some(())
@@ -81,7 +97,11 @@ impl fmt::Display for Grant {
         self.revoked.iter().try_for_each(|key| writeln!(f, "revoked {key}"))?;
         self.log_addresses
             .iter()
-            .try_for_each(|(node, address)| writeln!(f, "log {} {address}", node.get()))
+            .try_for_each(|(node, address)| writeln!(f, "log {} {address}", node.get()))?;
+        match self.settings.0.as_str() {
+            "" => Ok(()),
+            settings => writeln!(f, "settings {settings}"),
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub use certificate::{Certificate, Fingerprint};
 pub use credentials::{Credentials, Incoming};
 pub use enrolment::{Enrolling, EnrolmentError, enrol};
 pub use error::IdentityError;
-pub use grant::Grant;
+pub use grant::{Grant, Settings};
 pub use key::{Key, PublicKey};
 pub use name::Name;
 pub use secured::Secured;

@@ -1,6 +1,6 @@
 //! Command line for operators and tenants: one file for each command, and one folder for each kind of resource.
-//! The commands are clients of the REST API (`api_client`) and print its answers (`output`). Only `log` uses `server`,
-//! for the configuration and the files of a log node. Nothing here uses `dev`.
+//! The commands are clients of the REST API (`api_client`) and print its answers (`output`). Only `log` and `machine` use
+//! `server`, for the configurations and the files of servers. Nothing here uses `dev`.
 
 pub(crate) mod api_client;
 pub(crate) mod api_key;
@@ -14,6 +14,7 @@ pub(crate) mod event;
 pub(crate) mod join_token;
 pub(crate) mod lease;
 pub(crate) mod log;
+pub(crate) mod machine;
 pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod output;
@@ -23,6 +24,7 @@ pub(crate) mod status;
 pub(crate) mod tenant;
 mod times;
 pub(crate) mod top;
+pub(crate) mod upgrade;
 pub(crate) mod whoami;
 
 /// Value of an option that turns something on or off.

@@ -3,17 +3,19 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
-    api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, node, operation, plugin,
-    snapshot, status, tenant, top, whoami,
+    api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, machine, node, operation,
+    plugin, snapshot, status, tenant, top, upgrade, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
 use crate::server::{Child, Server};
+use crate::version::VERSION;
 use crate::wrap::WIDTH;
 
 const EXAMPLES: &str = "\
 To begin:
   tenure dev                           # a whole platform on this machine
+  tenure init                          # or install one, as root with the package
   tenure status                        # healthy or not, and why
   tenure cluster create shop --wait    # prints the URL for your application
   tenure cluster connect shop          # a prompt for Redis commands
@@ -21,7 +23,7 @@ To begin:
 
 /// A self-hosted, multi-tenant, durable platform that speaks the Redis protocol.
 #[derive(Parser)]
-#[command(name = "tenure", version, max_term_width = WIDTH, after_help = EXAMPLES)]
+#[command(name = "tenure", version = VERSION, max_term_width = WIDTH, after_help = EXAMPLES)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -32,6 +34,21 @@ pub(crate) enum Command {
     /// Run a whole platform on this machine until SIGINT or SIGTERM: log nodes, a control plane, data nodes, a
     /// snapshotter and one cluster. Prints how to connect, then the line `ready`.
     Dev(dev::Arguments),
+    /// Make this machine the first of an installation, and print how others join. Run it again to change what a flag names.
+    Init(Box<machine::init::Arguments>),
+    /// Add this machine to an installation. With three machines, the log gets three copies. Can be repeated.
+    Join(machine::join::Arguments),
+    /// Remove a machine from its installation, with its replicas and its voter. It may be lost. Can be repeated.
+    Leave(machine::leave::Arguments),
+    /// Restart the processes of all machines one by one, with the version that is installed there. Stops at the first trouble.
+    Upgrade(upgrade::Arguments),
+    /// Check this machine and the whole platform, and say what to do. The exit code is 7 if there is a problem.
+    Doctor(machine::doctor::Arguments),
+    /// Write a file with the logs, the configuration and the state of this machine and of the platform, without secrets.
+    SupportBundle(machine::bundle::Arguments),
+    /// Show the machines of an installation.
+    #[command(subcommand)]
+    Machine(machine::Machine),
     /// Show whether the platform is healthy, and why not. The exit code is 7 if it is not.
     Status(status::Arguments),
     /// Manage clusters.
@@ -92,6 +109,13 @@ impl Command {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Dev(arguments) => dev::run(&arguments),
+            Self::Init(arguments) => machine::init::run(&arguments),
+            Self::Join(arguments) => machine::join::run(&arguments),
+            Self::Leave(arguments) => machine::leave::run(&arguments),
+            Self::Upgrade(arguments) => upgrade::run(&arguments),
+            Self::Doctor(arguments) => machine::doctor::run(&arguments),
+            Self::SupportBundle(arguments) => machine::bundle::run(&arguments),
+            Self::Machine(command) => command.run(),
             Self::Server(server) => server.run(),
             Self::Cluster(command) => command.run(),
             Self::Snapshot(command) => command.run(),

@@ -38,6 +38,8 @@ pub(crate) enum Exit {
     TimedOut = 6,
     /// `tenure status` has found a problem.
     Unhealthy = 7,
+    /// The process no longer belongs to its platform, so starting it again is of no use.
+    Removed = 8,
 }
 
 impl Failure {
@@ -86,6 +88,11 @@ impl Failure {
     /// Returns the error with all causes, without hint and notes, for use within another message.
     pub(crate) fn message(&self) -> String {
         format!("{:#}", self.error)
+    }
+
+    /// Returns the hint.
+    pub(crate) fn hint(&self) -> &str {
+        &self.hint
     }
 
     /// Returns the whole text with line breaks for a terminal. A document stays as it is.

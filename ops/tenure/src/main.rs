@@ -16,6 +16,7 @@ mod server;
 mod settings;
 mod stop_signals;
 mod timestamp;
+mod version;
 mod wrap;
 
 use std::io::IsTerminal;

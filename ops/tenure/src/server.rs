@@ -6,23 +6,33 @@ mod confine;
 mod control;
 mod control_channels;
 mod data;
-mod identity;
+pub(crate) mod identity;
 pub(crate) mod log;
 mod log_client;
 mod logging;
 mod memory;
 mod metrics_port;
 mod open_files;
+pub(crate) mod platform_settings;
 mod ports;
 mod private_folder;
+pub(crate) mod process;
 mod snapshot;
-mod snapshot_store;
+pub(crate) mod snapshot_store;
+
+use std::net::SocketAddr;
+use std::path::Path;
 
 use clap::Subcommand;
+use tenure_types::NodeRole;
 
+pub(crate) use self::control::clients::NetworkText;
+pub(crate) use self::control::config::Config as ControlConfig;
 use self::control::plugin_check;
 pub(crate) use self::data::LEASE_FAST;
+pub(crate) use self::data::health::check as check_health;
 use self::data::{fault_handler, script_compiler};
+use self::identity::Member;
 pub(crate) use self::log_client::TIMEOUTS;
 use crate::failure::{Failure, OrHint};
 use crate::parent::DieWithParent;
@@ -54,6 +64,15 @@ impl Server {
     }
 }
 
+/// Reads the configuration of a node, and returns what it needs to get its credentials.
+pub(crate) fn member(role: NodeRole, config: &Path) -> Result<Member, Failure> {
+    Ok(match role {
+        NodeRole::Log => log::config::Config::read(config)?.member(),
+        NodeRole::Data => data::config::Config::read(config)?.member(),
+        NodeRole::Snapshot => snapshot::config::Config::read(config)?.member(),
+    })
+}
+
 // Child processes of servers. Not a doc comment, because clap would show it in the help.
 #[derive(Subcommand)]
 pub(crate) enum Child {
@@ -66,12 +85,16 @@ pub(crate) enum Child {
     /// Help a data node to install its handler of faults. Run by data nodes.
     #[command(hide = true)]
     FaultHelper(DieWithParent),
+    /// Succeed if the data node with this health port should get clients. Run by keepalived.
+    #[command(hide = true)]
+    HealthCheck { address: SocketAddr },
 }
 
 impl Child {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
+            Self::HealthCheck { address } => check_health(address).or_hint("tenure doctor says why"),
             Self::ScriptCompiler => script_compiler::run(),
             Self::FaultHelper(parent) => parent
                 .apply()

@@ -7,8 +7,8 @@ use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
     CreateJoinToken, CreateTenant, DeletedCluster, DrainNode, Event, Failover, JoinToken, Lease, List, LogGroups,
-    Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin, Rebalance, RotateAuthority, ScrapeTarget,
-    Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, WhoAmI,
+    Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin, Process, Rebalance, Restarts,
+    RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, Upgrade, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -307,6 +307,18 @@ pub fn undrain_node(name: &str) -> Call<Node> {
 #[must_use]
 pub fn rebalance_nodes(body: &Rebalance, dry_run: bool) -> Call<Moves> {
     post(Target::path(&["admin", "rebalance"]).with_flag("dry_run", dry_run)).with_body(body)
+}
+
+/// `GET /v1/admin/processes`
+#[must_use]
+pub fn list_processes(page: &Page) -> Call<List<Process>> {
+    list(Target::path(&["admin", "processes"]), page)
+}
+
+/// `POST /v1/admin/upgrade`
+#[must_use]
+pub fn upgrade(body: &Upgrade, dry_run: bool) -> Call<Restarts> {
+    post(Target::path(&["admin", "upgrade"]).with_flag("dry_run", dry_run)).with_body(body)
 }
 
 /// `GET /v1/admin/log-groups`

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use tenure_control_model::{Change, Expect, Identity, Revision, Write};
+use tenure_control_model::{Change, Expect, Identity, JoinToken, Revision, Write};
 use tenure_identity::{Certificate, Fingerprint, IdentityError, Name, PublicKey};
 use tenure_types::{Address, Host, NodeId, NodeName, NodeRole};
 use tenure_wire::control_v1::EnrolmentRequest;
@@ -131,7 +131,10 @@ pub(crate) fn decide(
     };
     let has_address = role == NodeRole::Log && !request.address.is_empty();
     let address: Option<Address> = has_address.then(|| parse(&request.address)).transpose()?;
-    let grant = grant(view, subject, view.validity())?;
+    let mut grant = grant(view, subject, view.validity())?;
+    if role != NodeRole::Log {
+        grant.settings = view.options.settings.clone();
+    }
     let is_current = grant.fingerprint().0[..] == request.grant_sha256[..];
     let row = Identity {
         key_sha256,
@@ -173,8 +176,29 @@ fn certified(view: &View, held: &Certificate, key: &PublicKey) -> Result<NodeNam
     }
 }
 
-/// Checks a token. Returns the name of the new node, and its event.
-fn join(view: &View, request: &EnrolmentRequest, role: NodeRole, from: IpAddr) -> Result<(NodeName, Write), Refusal> {
+/// Decides whether a caller at `from` is welcome who asks for no certificate. Returns the event of a stranger who learns the settings.
+pub(crate) fn visit(view: &View, request: &EnrolmentRequest, key: &PublicKey, from: IpAddr) -> Result<Change, Refusal> {
+    if let Some(known) = view.identity_of_key(key.fingerprint().0) {
+        return match (known.revoked_at, known.name.role) {
+            (Some(at), _) => Err(Refusal::Revoked(known.name, time(at))),
+            (None, NodeRole::Log) => Err(Refusal::OtherNode(known.name)),
+            (None, NodeRole::Data | NodeRole::Snapshot) => Ok(Change::default()),
+        };
+    }
+    let token = token(view, request, &NodeRole::ALL)?;
+    let message = format!(
+        "{from} has read the settings of the platform with the token {}",
+        token.id
+    );
+    let learns_settings = request.visit.is_some_and(|visit| visit.probe == 0);
+    let event = learns_settings.then(|| Write::AddEvent(view.event("join-begun", None, message)));
+    Ok(Change {
+        writes: Vec::from_iter(event),
+    })
+}
+
+/// Returns the token of a request, if nodes of these roles may join with it now.
+fn token<'v>(view: &'v View, request: &EnrolmentRequest, roles: &[NodeRole]) -> Result<&'v JoinToken, Refusal> {
     // The time of comparing hashes reveals nothing about the secret.
     let secret_sha256 = Fingerprint::of(&request.token_secret).0;
     let token = view
@@ -182,14 +206,23 @@ fn join(view: &View, request: &EnrolmentRequest, role: NodeRole, from: IpAddr) -
         .iter()
         .find(|token| token.secret_sha256 == secret_sha256);
     let token = token.ok_or(Refusal::UnknownToken)?;
-    match (token.revoked_at, token.expires_at) {
-        (Some(at), _) => return Err(Refusal::TokenRevoked(time(at))),
-        (None, Some(at)) if !token.is_valid(view.now) => return Err(Refusal::TokenExpired(time(at))),
-        _ if !token.roles.contains(&role) => return Err(Refusal::Role(role)),
-        _ if view.is_behind() => return Err(Refusal::Behind),
-        _ if view.members().count() >= NODES_MAX => return Err(Refusal::Full),
-        _ => {}
+    match (
+        token.revoked_at,
+        token.expires_at,
+        roles.iter().find(|role| !token.roles.contains(role)),
+    ) {
+        (Some(at), ..) => Err(Refusal::TokenRevoked(time(at))),
+        (None, Some(at), _) if !token.is_valid(view.now) => Err(Refusal::TokenExpired(time(at))),
+        (None, _, Some(role)) => Err(Refusal::Role(*role)),
+        _ if view.is_behind() => Err(Refusal::Behind),
+        _ if view.members().count() >= NODES_MAX => Err(Refusal::Full),
+        _ => Ok(token),
     }
+}
+
+/// Checks a token. Returns the name of the new node, and its event.
+fn join(view: &View, request: &EnrolmentRequest, role: NodeRole, from: IpAddr) -> Result<(NodeName, Write), Refusal> {
+    let token = token(view, request, &[role])?;
     // Not all of these have a stored key: a database may have been recovered.
     let mut used: BTreeSet<NodeId> = view.serving(role).iter().map(|name| name.id).collect();
     used.extend(view.observed.newest_log_member.filter(|_| role == NodeRole::Log));

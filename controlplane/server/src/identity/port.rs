@@ -10,13 +10,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use tenure_control_model::World;
+use tenure_control_model::{Process, World};
 use tenure_control_store::StoreError;
-use tenure_identity::{Certificate, Credentials, Enrolling, Incoming, Name, Secured};
+use tenure_identity::{Certificate, Credentials, Enrolling, Incoming, Name, PublicKey, Secured};
 use tenure_lobby::{Lobby, Seat};
 use tenure_types::{BootTime, NodeName, WallTime};
 use tenure_wire::control_v1::enrolment_answer::Outcome;
-use tenure_wire::control_v1::{EnrolmentAnswer, EnrolmentRequest};
+use tenure_wire::control_v1::{EnrolmentAnswer, EnrolmentRequest, Restart, Visit, Welcome};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -24,8 +24,11 @@ use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, info, warn};
 
-use super::enrolment::{Enrolled, Refusal, decide};
+use super::ca_pem;
+use super::enrolment::{Enrolled, Refusal, decide, visit};
+use crate::operations::upgrade::restart_ordered;
 use crate::options::Options;
+use crate::processes::{self, OwnProcess, REPORT_INTERVAL, Worlds};
 use crate::shared::Shared;
 use crate::view::View;
 
@@ -35,11 +38,17 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of connections that are not known to come from a node.
 const STRANGERS_MAX: usize = 1024;
 
-/// Maximum time for which the answer to a node with a current grant waits for a change.
-const WAIT_MAX: Duration = Duration::from_secs(10);
-
 /// Pause after an error of `accept`, which may persist.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+/// Dependencies of the port.
+#[derive(Clone)]
+pub(crate) struct Port {
+    pub(crate) shared: Shared,
+    pub(crate) own: Credentials,
+    pub(crate) process: Arc<dyn OwnProcess>,
+    pub(crate) worlds: Worlds,
+}
 
 /// Caller of a gRPC service.
 #[derive(Debug, Clone, Copy, Default)]
@@ -61,13 +70,9 @@ impl Peer {
 }
 
 /// Returns the connections of nodes.
-pub(crate) fn connections(
-    listener: TcpListener,
-    shared: Shared,
-    own: Credentials,
-) -> impl Stream<Item = io::Result<Connection>> {
-    let arrived = arrivals(listener)
-        .map(move |(socket, ip, seat)| tokio::spawn(arrive(socket, ip, seat, shared.clone(), own.clone())));
+pub(crate) fn connections(listener: TcpListener, port: Port) -> impl Stream<Item = io::Result<Connection>> {
+    let arrived =
+        arrivals(listener).map(move |(socket, ip, seat)| tokio::spawn(arrive(socket, ip, seat, port.clone())));
     // The lobby limits their number.
     arrived
         .buffer_unordered(usize::MAX)
@@ -87,7 +92,8 @@ fn arrivals(listener: TcpListener) -> impl Stream<Item = (TcpStream, IpAddr, Sea
     })
 }
 
-async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, shared: Shared, own: Credentials) -> Option<Connection> {
+async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, port: Port) -> Option<Connection> {
+    let Port { shared, own, .. } = &port;
     let arriving = async {
         socket.set_nodelay(true)?;
         match timeout(TIMEOUT, own.accept(socket)).await?? {
@@ -97,7 +103,7 @@ async fn arrive(socket: TcpStream, ip: IpAddr, seat: Seat, shared: Shared, own: 
                     .map_err(io::Error::other)?;
                 Ok(has_its_key(&world, &stream).then(|| Connection(Box::new(stream), ip.to_canonical())))
             }
-            Incoming::Enrolling(caller) => enrol(Box::new(caller), ip.to_canonical(), &seat, &shared, &own)
+            Incoming::Enrolling(caller) => enrol(Box::new(caller), ip.to_canonical(), &seat, &port)
                 .await
                 .map(|()| None),
         }
@@ -118,34 +124,32 @@ fn has_its_key(world: &World, caller: &Secured<TcpStream>) -> bool {
             .is_some_and(|row| row.key_sha256 == caller.peer_key().0)
 }
 
-async fn enrol(
-    mut caller: Box<Enrolling<TcpStream>>,
-    ip: IpAddr,
-    seat: &Seat,
-    shared: &Shared,
-    own: &Credentials,
-) -> io::Result<()> {
+async fn enrol(mut caller: Box<Enrolling<TcpStream>>, ip: IpAddr, seat: &Seat, port: &Port) -> io::Result<()> {
     let request = timeout(TIMEOUT, caller.request()).await??;
-    // The grant of this process changes whenever those of all nodes do.
-    let changed = own.changed();
-    let outcome = outcome(shared, &request, &caller, ip).await.unwrap_or_else(|error| {
+    let outcome = match request.visit {
+        Some(Visit { probe }) => welcome(port, &request, &caller.key, ip, probe).await.map(Some),
+        None => outcome(port, &request, &caller.key, ip, seat).await,
+    };
+    let outcome = outcome.unwrap_or_else(|error| {
         debug!(%ip, error = crate::error_chain(&error), "an enrolment could not be stored");
         Some(Outcome::Unavailable(error.to_string()))
     });
-    if outcome.is_none() {
-        seat.leave();
-        let _ = timeout(WAIT_MAX.min(shared.options.certificate_lifetime / 10), changed).await;
-    }
     timeout(TIMEOUT, caller.answer(&EnrolmentAnswer { outcome })).await?
 }
 
+/// Answers a request for a grant. If that of the node is current, waits for news first.
 async fn outcome(
-    shared: &Shared,
+    Port {
+        shared, own, worlds, ..
+    }: &Port,
     request: &EnrolmentRequest,
-    caller: &Enrolling<TcpStream>,
+    key: &PublicKey,
     ip: IpAddr,
+    seat: &Seat,
 ) -> Result<Option<Outcome>, StoreError> {
-    let Enrolled { name, change, grant } = match decide(&shared.view(Duration::ZERO).await?, request, &caller.key, ip) {
+    // The grant of this process changes whenever those of all nodes do.
+    let (changed, seen_at) = (own.changed(), shared.now());
+    let Enrolled { name, change, grant } = match decide(&shared.view(Duration::ZERO).await?, request, key, ip) {
         Ok(enrolled) => enrolled,
         Err(refusal) => {
             // Anybody can cause this. A node logs the reason itself.
@@ -157,9 +161,50 @@ async fn outcome(
         shared.store.apply(change).await?;
         shared.wake.notify_one();
     }
-    Ok(grant
-        .inspect(|_| info!(node = %name, %ip, "sent a node its new grant"))
-        .map(Outcome::Grant))
+    let process = serde_json::from_str(&request.report).ok().map(|report| Process {
+        name: name.to_string(),
+        report,
+        seen_at,
+    });
+    if let Some(process) = &process {
+        processes::store(shared, process.clone()).await;
+    }
+    if let Some(grant) = grant {
+        info!(node = %name, %ip, "sent a node its new grant");
+        return Ok(Some(Outcome::Grant(grant)));
+    }
+    seat.leave();
+    let ordered = async {
+        restart_ordered(&mut worlds.clone(), process.as_ref()?).await;
+        Some(Outcome::Restart(Restart {}))
+    };
+    Ok(tokio::select! {
+        Some(order) = ordered => Some(order),
+        _ = timeout(REPORT_INTERVAL.min(shared.options.certificate_lifetime / 10), changed) => None,
+    })
+}
+
+/// Answers a machine that is about to join, or that checks itself.
+async fn welcome(
+    Port { shared, process, .. }: &Port,
+    request: &EnrolmentRequest,
+    key: &PublicKey,
+    ip: IpAddr,
+    probe: u64,
+) -> Result<Outcome, StoreError> {
+    let view = shared.view(Duration::ZERO).await?;
+    match visit(&view, request, key, ip) {
+        Ok(change) if change.writes.is_empty() => {}
+        Ok(change) => drop(shared.store.apply(change).await?),
+        Err(refusal) => return Ok(refusal.into()),
+    }
+    let settings = (probe == 0).then(|| view.options.settings.0.clone());
+    Ok(Outcome::Welcome(Welcome {
+        has_probe: probe != 0 && timeout(TIMEOUT, process.has_probe(probe)).await == Ok(true),
+        now_millis: shared.now().as_unix_millis(),
+        ca_pem: ca_pem(&view, view.supplied.as_deref()),
+        settings: settings.unwrap_or_default(),
+    }))
 }
 
 /// Renews expired certificates from a database that does not serve yet, and never ends. A recovery needs the log, whose nodes may have

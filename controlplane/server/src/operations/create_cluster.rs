@@ -82,7 +82,10 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         revision: Revision::FIRST,
         held_memory_bytes: None,
     };
-    let cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
+    let mut cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
+    if requested.replicas.is_none() && view.nodes.len() == 1 {
+        cluster.spec.replicas = 0;
+    }
     let (source, spec) = (source.as_ref(), cluster.spec);
     let mut new = New {
         plugins: plugins(call, &requested, source, &cluster).await?,

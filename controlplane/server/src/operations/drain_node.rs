@@ -170,7 +170,7 @@ fn event(view: &View, node: NodeId, kind: &str, message: &str) -> Write {
     })
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DrainNode {
     node: NodeId,
     policy_before: NodePolicy,
@@ -195,7 +195,7 @@ impl Workflow for DrainNode {
     }
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
-        self.empty(run).unwrap_or_else(|| {
+        self.empty(run, run.has_step(CLIENTS)).unwrap_or_else(|| {
             run.write(event(run.view, self.node, "node-drained", "is drained"));
             let done = match run.has_step(CLIENTS) {
                 true => "can be stopped",
@@ -216,10 +216,29 @@ impl Workflow for DrainNode {
 }
 
 impl DrainNode {
+    /// Plans a drain before a restart, as a part of another workflow. `None` if the node is not in service, or if a shard has nowhere to go.
+    pub(super) fn for_restart(view: &View, node: NodeId) -> Option<(Self, Change)> {
+        let node = view.node(node).filter(|node| node.policy == NodePolicy::Active)?;
+        let policy = check_forwarders(view, node).map_or(NodePolicy::Cordoned, |()| NodePolicy::Drained);
+        let change = with_policy(view, node, policy, "node-draining", "is being drained for a restart");
+        let after = view.after(&change);
+        let work = Work::of(&after, node.id, true);
+        work.planned(&after, node.id).ok()?;
+        let drain = Self {
+            node: node.id,
+            policy_before: node.policy,
+            generation: view.generation + 1,
+            keeps_replicas: true,
+            parallel: PARALLEL_DEFAULT,
+            shards: work.left(),
+        };
+        Some((drain, change))
+    }
+
     /// Begins the next moves. Returns the progress, or `None` when the node is drained.
-    fn empty(&self, run: &mut Run<'_>) -> Option<Progress> {
+    pub(super) fn empty(&self, run: &mut Run<'_>, sends_clients_away: bool) -> Option<Progress> {
         let (view, name) = (run.view, data_node(self.node));
-        if run.has_step(CLIENTS) && !is_lost(view, self.node) {
+        if sends_clients_away && !is_lost(view, self.node) {
             let report = view
                 .report_of(self.node)
                 .filter(|report| report.generation >= self.generation);
@@ -363,7 +382,7 @@ impl Workflow for RemoveNode {
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let (view, id, name) = (run.view, self.0.node, data_node(self.0.node));
-        if let Some(progress) = self.0.empty(run) {
+        if let Some(progress) = self.0.empty(run, true) {
             return progress;
         }
         if !view.is_dead(id) {

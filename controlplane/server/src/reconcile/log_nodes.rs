@@ -65,7 +65,9 @@ impl LogNodes {
         let problems = Problem::all(log);
         self.0.retain(|problem, (_, is_announced)| {
             let is_present = problems.contains(problem);
-            if !is_present && *is_announced {
+            let is_voter = |node: &NodeId| log.groups.iter().any(|group| group.voters.contains(node));
+            let was_removed = matches!(problem, Problem::Silent(node) if !is_voter(node));
+            if !is_present && *is_announced && !was_removed {
                 events.push(problem.end_event());
             }
             is_present

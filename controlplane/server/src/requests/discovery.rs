@@ -15,7 +15,7 @@ use crate::show;
 
 /// Time without contact after which a control plane, a snapshotter, or a data node without replicas, is no longer listed. Others do its
 /// work by then, and its alerts have been active for a day.
-pub(super) const UNLIST_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const UNLIST_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) const DISCOVER: Request = Request {
     name: "discover_targets",

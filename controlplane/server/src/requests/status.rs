@@ -2,6 +2,8 @@
 //! The size of the response does not depend on the number of clusters. A tenant learns nothing that its clusters' conditions do not say.
 //! Planned states are no problems: a drained node that is off, or a cluster without replicas.
 
+mod machines;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,13 +49,7 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
     let mut components = Vec::new();
     if tenant.is_none() {
         let backup_problem = call.service.shared.backups.borrow().problem.clone();
-        components.extend([
-            control_plane(view, backup_problem),
-            log(view),
-            data_nodes(view),
-            snapshots(view),
-            certificates(view),
-        ]);
+        components.extend(of_platform(view, backup_problem));
     }
     components.extend([clusters(view, tenant), operations(view, tenant)]);
     Answer::ok(&Status {
@@ -64,6 +60,24 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
         tenant: tenant.map(|id| view.tenant_name(id)),
         components,
     })
+}
+
+fn of_platform(view: &View, backup_problem: Option<String>) -> impl Iterator<Item = Component> {
+    let always = [
+        control_plane(view, backup_problem),
+        log(view),
+        data_nodes(view),
+        snapshots(view),
+        certificates(view),
+    ];
+    always.into_iter().chain(machines::component(view))
+}
+
+/// Returns all problems of the platform and its clusters, without notes.
+pub(crate) fn problems(view: &View) -> impl Iterator<Item = Finding> {
+    let components = of_platform(view, None).chain([clusters(view, None)]);
+    let findings = components.flat_map(|component| component.findings);
+    findings.filter(|finding| finding.health != Healthy)
 }
 
 /// Findings of a component. Those with the same reason are merged.
@@ -184,8 +198,12 @@ fn log(view: &View) -> Component {
     let silent = BTreeSet::from_iter(log.groups.iter().flat_map(|group| &group.silent));
     for node in &silent {
         let message = "does not answer the other log nodes; without a majority, writes stop";
-        let hint = "start it, or replace it: tenure log replace --help";
-        found.add(Degraded, "LogNodeSilent", &log_node(**node), message, hint);
+        let name = log_node(**node);
+        let hint = machines::how_to_start(view, &name);
+        let hint = hint
+            .as_deref()
+            .unwrap_or("start it, or replace it: tenure log replace --help");
+        found.add(Degraded, "LogNodeSilent", &name, message, hint);
     }
     let (answering, led) = (
         voters.difference(&silent).count(),
@@ -221,7 +239,8 @@ fn data_nodes(view: &View) -> Component {
                 true if is_revoked => {
                     format!("its certificate is revoked: let it join again, or tenure node remove {name}")
                 }
-                true => format!("start it; if it is lost for good: tenure node remove {name}"),
+                true => machines::how_to_start(view, name)
+                    .unwrap_or_else(|| format!("start it; if it is lost for good: tenure node remove {name}")),
                 false => "ask again in a few seconds, then check the nodes and their network".to_owned(),
             };
             let health = if alive > 0 || view.shards.iter().any(|shard| view.may_be_heard(shard)) {

@@ -4,10 +4,10 @@ use axum::http::Method;
 
 use crate::operations::{
     change_password, create_cluster, create_snapshots, delete_cluster, drain_node, failover, rebalance,
-    rotate_authority, update_cluster, verify_log,
+    rotate_authority, update_cluster, upgrade, verify_log,
 };
 use crate::requests::{
-    api_keys, clusters, discovery, identities, nodes, operations, plugins, records, status, tenants,
+    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants,
 };
 use crate::service::Request;
 
@@ -82,6 +82,8 @@ pub(super) const ROUTES: &[Route] = routes! {
         POST   "/v1/admin/nodes/{name}/drain"                                    => drain_node::DRAIN,
         DELETE "/v1/admin/nodes/{name}/drain"                                    => drain_node::UNDRAIN,
         POST   "/v1/admin/rebalance"                                             => rebalance::REQUEST,
+        GET    "/v1/admin/processes"                                             => processes::LIST,
+        POST   "/v1/admin/upgrade"                                               => upgrade::REQUEST,
         GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
         POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
         GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,

@@ -65,6 +65,8 @@ codes! {
     SlotsCrossed = "slots-crossed", 409, "the application does not fit cluster mode";
     RotationInProgress = "rotation-in-progress", 409, "the cluster has two passwords already";
     NotPrepared = "not-prepared", 409, "there is no next authority for clients";
+    NotInstalled = "not-installed", 409, "the machines do not have the same version installed";
+    Unhealthy = "unhealthy", 409, "the platform has a problem";
     NotAReplica = "not-a-replica", 409, "the node has no live replica";
     AlreadyPrimary = "already-primary", 409, "the node is already the primary";
     NewerEngine = "newer-engine", 409, "another replica has an older engine";

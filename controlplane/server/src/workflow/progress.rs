@@ -26,14 +26,15 @@ impl Progress {
         let mut next = operation.clone();
         let last = operation.steps.len().saturating_sub(1);
         let number_of = |name| operation.steps.iter().position(|step| step.name == name).unwrap_or(0);
+        let current = operation.steps.iter().position(|step| step.state != StepState::Done);
         for (number, step) in next.steps.iter_mut().enumerate() {
             let (state, detail) = match self {
                 Self::At(name, _) if number < number_of(*name) => (StepState::Done, None),
                 Self::At(name, detail) if number == number_of(*name) => (StepState::Running, Some(detail)),
                 Self::At(..) => (StepState::Pending, None),
                 Self::Done(detail) => (StepState::Done, Some(detail).filter(|_| number == last)),
-                Self::Failed(error) if step.state != StepState::Done => (StepState::Failed, Some(&error.detail)),
-                Self::Failed(_) => (StepState::Done, None),
+                Self::Failed(error) if Some(number) == current => (StepState::Failed, Some(&error.detail)),
+                Self::Failed(_) => (step.state, None),
             };
             if state == StepState::Done && step.state != StepState::Done && detail.is_none() {
                 // The detail said what the step was waiting for.

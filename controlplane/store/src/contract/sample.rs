@@ -248,6 +248,24 @@ pub(super) fn report(node: u64) -> NodeReport {
     }
 }
 
+pub(super) fn process(name: &str, second: u64) -> tenure_control_model::Process {
+    let report = tenure_types::ProcessReport {
+        started_at: at(1),
+        clock: at(second),
+        version: "0.1.0".to_owned(),
+        installed_version: None,
+        config_error: None,
+        hostname: "m\0ü".to_owned(),
+        machine: Some("10.0.0.1".to_owned()),
+        is_ready: true,
+        disk_bytes: u64::MAX,
+        disk_free_bytes: 0,
+        store: Some(tenure_types::StoreSeen::Unnamed),
+    };
+    let (name, seen_at) = (name.to_owned(), at(second));
+    tenure_control_model::Process { name, report, seen_at }
+}
+
 pub(super) fn snapshotter(number: u64) -> Snapshotter {
     Snapshotter {
         id: NodeId::new(number),

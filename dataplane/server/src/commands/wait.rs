@@ -6,6 +6,8 @@
 //! the disk of the primary, the others as replicas. There are never more copies, whatever number is requested, so the
 //! timeout has no effect.
 
+use std::sync::atomic::Ordering;
+
 use tenure_engine::command::{Flags, specs};
 
 use super::argument::{integer, timeout};
@@ -49,7 +51,12 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn replica_copies(call: &SessionCall<'_, '_>) -> i64 {
-    let copies = call.replica.config.durable_copies.saturating_sub(1);
+    let copies = call
+        .replica
+        .config
+        .durable_copies
+        .load(Ordering::Relaxed)
+        .saturating_sub(1);
     i64::try_from(copies).unwrap_or(i64::MAX)
 }
 

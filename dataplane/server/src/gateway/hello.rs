@@ -1,12 +1,32 @@
 //! Reads the first bytes of a client from its socket. Leaves to the caller the deadline.
 
 use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
 
-use tenure_preface::{Hello, HelloParser};
+use tenure_preface::{Balanced, Hello, HelloParser};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::client::STUCK_AFTER;
+
+/// Interval between two looks at an incomplete header. Load balancers send theirs in one piece.
+const PEEK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Reads the PROXY header of a load balancer, and no byte more. Returns the client, if there is a header that names one.
+pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
+    let mut first = vec![0; Balanced::BYTES_MAX];
+    while let Ok(Ok(arrived @ 1..)) = timeout(STUCK_AFTER, socket.peek(&mut first)).await {
+        match Balanced::parse(&first[..arrived]) {
+            Balanced::Absent => break,
+            Balanced::Incomplete => sleep(PEEK_INTERVAL).await,
+            Balanced::Invalid => return Err(io::ErrorKind::InvalidData.into()),
+            Balanced::Header { bytes, client } => return socket.read_exact(&mut first[..bytes]).await.map(|_| client),
+        }
+    }
+    Ok(None)
+}
 
 /// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that may be
 /// [stuck](STUCK_AFTER), which only the primary can help.

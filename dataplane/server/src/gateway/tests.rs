@@ -361,3 +361,35 @@ fn client_hello() -> Vec<u8> {
 fn future_bytes<F>(_: fn(client::Connected, Arc<Counters>) -> F) -> usize {
     size_of::<F>()
 }
+
+#[tokio::test]
+async fn only_a_configured_load_balancer_may_name_the_client() {
+    const HEADER: &str = "PROXY TCP4 192.0.2.7 10.0.0.1 50000 6379\r\n";
+    let world = World::new().await;
+    world.fence_for(1, 0).await;
+    for (network, header, client, first) in [
+        ("127.0.0.0/8", HEADER, "192.0.2.7", "PING"),
+        ("127.0.0.0/8", "", "127.0.0.1", "PING"),
+        ("10.0.0.0/8", HEADER, "127.0.0.1", HEADER),
+    ] {
+        world.gateway.set_load_balancers(vec![network.parse().unwrap()]);
+        let mut balancer = world.connect().await;
+        balancer.send(format!("{header}PING")).await;
+        let (mut primary, forwarded) = loop {
+            let (mut socket, _) = world.replicas[0].accept().await.unwrap();
+            if let Some(forwarded) = read_header(&mut socket)
+                .await
+                .unwrap()
+                .and_then(|header| header.forwarded)
+            {
+                break (Peer(socket), forwarded);
+            }
+        };
+        assert_eq!(
+            (forwarded.client.ip().to_string().as_str(), forwarded.to),
+            (client, world.address)
+        );
+        primary.send([ACCEPTED]).await;
+        primary.expect(first).await;
+    }
+}

@@ -33,7 +33,7 @@ pub(crate) struct ReplicaConfig {
     /// Lease length of the epochs that the replica requests.
     pub(crate) lease: LeaseLength,
     /// Number of disks that hold a write when it is acknowledged.
-    pub(crate) durable_copies: usize,
+    pub(crate) durable_copies: Arc<std::sync::atomic::AtomicUsize>,
 }
 
 /// Services of the node and the worker, which a replica shares with others.

@@ -37,7 +37,7 @@ impl ReplicaParts {
                 engine_version: ENGINE_VERSION,
                 slice_bytes_max: SLICE_BYTES_MAX,
                 lease: LeaseLength::from_millis(1200).unwrap(),
-                durable_copies: 2,
+                durable_copies: Arc::new(2.into()),
             },
             plugins: Plugins::of(&cluster, Rc::clone(&budget)),
             services: Services {

@@ -206,7 +206,7 @@ impl Hosting {
                 engine_version: shared.engine_version,
                 slice_bytes_max: SLICE_BYTES_MAX,
                 lease: shared.lease,
-                durable_copies: shared.durable_copies,
+                durable_copies: Arc::clone(&shared.durable_copies),
             },
             services: Services {
                 clock: Arc::clone(&shared.clock),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
-use tenure_preface::{Forwarded, ForwarderId, Header, Hello, HelloParser};
+use tenure_preface::{Balanced, Forwarded, ForwarderId, Header, Hello, HelloParser};
 use tenure_types::{NodeId, StreamId};
 
 use crate::{Target, pieces};
@@ -15,10 +15,13 @@ pub(crate) const TARGET: Target = Target {
     name: "preface",
     run,
     seeds,
-    words: "\x16\x03\x01 \x16\x03\x03 \x14\x03\x03\0\x01\x01 \x15\x03\x03\0\x02 127.0.0.1 ::1 xn--",
+    words: "\x16\x03\x01 \x16\x03\x03 \x14\x03\x03\0\x01\x01 \x15\x03\x03\0\x02 127.0.0.1 ::1 xn-- PROXY TCP4 TCP6 UNKNOWN \r\n",
 };
 
 fn run(input: &[u8]) -> bool {
+    if let whole @ Balanced::Header { bytes, .. } = Balanced::parse(input) {
+        assert_eq!(Balanced::parse(&input[..bytes]), whole);
+    }
     if let Some(header) = input.first_chunk()
         && let Some(parsed) = Header::parse(header)
     {

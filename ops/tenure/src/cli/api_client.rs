@@ -3,7 +3,7 @@
 //! it belongs to, and never appears in a message. `tenure_admin` defines requests and responses.
 
 mod arguments;
-mod context_file;
+pub(crate) mod context_file;
 mod hints;
 mod retry;
 mod tenant;

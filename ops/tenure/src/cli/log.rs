@@ -3,9 +3,9 @@
 //! log node instead of the REST API.
 
 mod add;
-mod bootstrap;
+pub(super) mod bootstrap;
 mod invite;
-mod quorum;
+pub(super) mod quorum;
 mod recover;
 mod remove;
 mod replace;

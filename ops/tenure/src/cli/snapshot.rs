@@ -6,6 +6,7 @@ mod list;
 
 use clap::Subcommand;
 
+use crate::cli::machine::move_store;
 use crate::failure::Failure;
 
 #[derive(Subcommand)]
@@ -16,6 +17,8 @@ pub(crate) enum Snapshot {
     List(list::Arguments),
     /// Rewrite an RDB file so that Redis or Valkey loads it. Their formats differ for some hashes and streams.
     Convert(convert::Arguments),
+    /// Move all snapshots to a bucket while clusters serve. Run it where tenure init has run. Can be repeated.
+    Move(move_store::Arguments),
 }
 
 impl Snapshot {
@@ -23,6 +26,7 @@ impl Snapshot {
         match self {
             Self::Create(arguments) => create::run(&arguments),
             Self::List(arguments) => list::run(&arguments),
+            Self::Move(arguments) => move_store::run(&arguments),
             Self::Convert(arguments) => convert::run(&arguments),
         }
     }

@@ -37,19 +37,30 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-fn text(status: &Status) -> String {
-    let (mut components, mut problems) = (Table::bare(), Table::bare());
+/// Formats the components with their problems, and then the notes.
+pub(super) fn components(status: &Status) -> String {
+    let (mut components, mut findings) = (Table::bare(), Table::bare());
     for component in &status.components {
         let health = match component.health {
             HealthState::Healthy => "ok".to_owned(),
             HealthState::Degraded | HealthState::Down => word(&component.health),
         };
         components.push(&[&component.name, &health, &component.summary]);
-        for finding in &component.findings {
-            problems.push(&["problem:", &problem(finding)]);
-            problems.push(&["   hint:", &finding.hint]);
-        }
     }
+    let all = status.components.iter().flat_map(|component| &component.findings);
+    let (notes, problems): (Vec<_>, Vec<_>) = all.partition(|finding| finding.health == HealthState::Healthy);
+    for (label, finding) in problems
+        .iter()
+        .map(|one| ("problem:", one))
+        .chain(notes.iter().map(|one| ("   note:", one)))
+    {
+        findings.push(&[label, &problem(finding)]);
+        findings.push(&["   hint:", &finding.hint]);
+    }
+    format!("{components}\n{findings}").trim_end().to_owned() + "\n"
+}
+
+fn text(status: &Status) -> String {
     let scope = status.tenant.as_ref().map_or("the platform".to_owned(), |tenant| {
         format!("tenant {}", printable(tenant))
     });
@@ -58,10 +69,7 @@ fn text(status: &Status) -> String {
         HealthState::Degraded => "is DEGRADED: clusters serve, but something needs attention",
         HealthState::Down => "is DOWN, in part or in whole",
     };
-    format!("{scope} {verdict}\n\n{components}\n{problems}")
-        .trim_end()
-        .to_owned()
-        + "\n"
+    format!("{scope} {verdict}\n\n{}", components(status))
 }
 
 fn problem(finding: &Finding) -> String {

@@ -6,8 +6,8 @@
 mod backup;
 mod check;
 mod client_trust;
-mod clients;
-mod config;
+pub(super) mod clients;
+pub(super) mod config;
 mod first_start;
 pub(super) mod plugin_check;
 pub(super) mod recover;
@@ -19,15 +19,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use async_trait::async_trait;
 use clap::Args;
 use tenure_control_model::World;
-use tenure_control_server::{BackupState, OwnIdentity, Parts, RunError, is_superseded};
+use tenure_control_server::{BackupState, Options, OwnIdentity, OwnProcess, Parts, RunError, is_superseded};
 use tenure_control_store::{OpenError, PostgresStore, SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
-use tenure_types::Clock;
+use tenure_types::{Clock, ProcessReport};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -36,13 +37,14 @@ use self::backup::Backup;
 use self::check::CheckInChild;
 use self::client_trust::ClientTrust;
 use self::config::Config;
-use crate::failure::{DEFECT, Failure, OrHint};
+use crate::failure::{DEFECT, Exit, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::ready_line;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::private_folder::close_to_others;
+use crate::server::process::Process;
+use crate::server::snapshot_store::Location;
 use crate::server::{logging, open_files};
 use crate::stop_signals::StopSignals;
 
@@ -72,13 +74,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(run_control(config));
+    let process = Process::new(&config.data_dir, &arguments.config, |path| {
+        Config::read(path)?.settings()
+    });
+    let outcome = runtime.block_on(run_control(config, process));
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the control plane, and runs it.
-async fn run_control(config: Config) -> Result<(), Failure> {
+async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     make_folder(&config.data_dir).or_hint(CHECK_DISK)?;
     close_to_others(&config.data_dir)?;
@@ -102,7 +107,12 @@ async fn run_control(config: Config) -> Result<(), Failure> {
     let trust = ClientTrust::open(&config, &world)?;
     let (backup_state, backups) = tokio::sync::watch::channel(BackupState::default());
     let backup = Backup::of(&config, sqlite, metrics_port.registry(), backup_state)?;
-    let options = config.options();
+    let settings = config.settings()?;
+    let options = Options {
+        settings: settings.text(),
+        ..config.options()
+    };
+    let shared_store = settings.snapshots.as_ref().map(Location::open_optional).transpose()?;
     if let Some(cluster) = options.clients.cluster_on_shared_port(&world) {
         let error = anyhow!("shared_port under [clients] is the port of the cluster {cluster}");
         return Err(Failure::new(
@@ -116,6 +126,7 @@ async fn run_control(config: Config) -> Result<(), Failure> {
         log: Arc::new(log),
         clock: Arc::new(MachineClock),
         identity,
+        process: Arc::new(Own(process.clone(), shared_store)),
         backups,
         supplied: trust.supplied.subscribe(),
         ca_pem: trust.ca_pem.clone(),
@@ -127,7 +138,7 @@ async fn run_control(config: Config) -> Result<(), Failure> {
     };
     tokio::spawn(trust.follow());
     metrics_port.ready();
-    ready_line::print();
+    process.ready();
     let (tell_stop, stopped) = oneshot::channel();
     let stopped = async move {
         // A dropped sender also stops the control plane.
@@ -156,6 +167,25 @@ async fn run_control(config: Config) -> Result<(), Failure> {
     Ok(())
 }
 
+/// This process, and the object store that it names to nodes.
+struct Own(Process, Option<tenure_snapshots::Store>);
+
+#[async_trait]
+impl OwnProcess for Own {
+    async fn report(&self) -> Option<ProcessReport> {
+        self.0.report().await
+    }
+
+    fn stop(&self) {
+        self.0.stop();
+    }
+
+    async fn has_probe(&self, probe: u64) -> bool {
+        let Some(store) = &self.1 else { return false };
+        store.has_probe(probe).await.unwrap_or(false)
+    }
+}
+
 /// Opens the database. Returns it a second time if it is SQLite.
 async fn open_database(config: &Config) -> Result<(Arc<dyn Store>, Option<Arc<SqliteStore>>), Failure> {
     if let Some(url) = &config.database {
@@ -179,12 +209,13 @@ fn identity(config: &Config, world: &World) -> Result<OwnIdentity, Failure> {
 }
 
 fn log_client(config: &Config, credentials: Credentials) -> Result<QuorumLog, Failure> {
+    let nodes = addresses(&config.log, &credentials);
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let options = ClientOptions {
         call_deadline: LOG_TIMEOUT,
         ..ClientOptions::default()
     };
-    QuorumLog::new(transport, addresses(&config.log), options, &Handle::current()).map_err(no_client)
+    QuorumLog::new(transport, nodes, options, &Handle::current()).map_err(no_client)
 }
 
 fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
@@ -209,7 +240,8 @@ fn ended(error: RunError) -> Failure {
             "check the limit for open files of this machine, and start the control plane again"
         }
         RunError::Superseded(_) => {
-            "use the recovered control plane. To go back to this database, stop that one and run tenure server recover --existing-database"
+            let hint = "use the recovered control plane. To go back to this database, stop that one and run tenure server recover --existing-database";
+            return Failure::new(error, hint).with_exit(Exit::Removed);
         }
         RunError::Certificate(_) | RunError::Defect(_) | RunError::Metrics(_) => DEFECT,
     };

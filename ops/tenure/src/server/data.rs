@@ -4,15 +4,18 @@
 //! signal stops it at once. Everything else is done by `tenure_server` and the log's client.
 
 mod compilers;
-mod config;
+pub(super) mod config;
 mod control;
 pub(super) mod fault_handler;
+pub(super) mod health;
 pub(super) mod script_compiler;
 mod snapshot_source;
+mod surroundings;
 
 use std::future;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
@@ -26,17 +29,20 @@ use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
 use tenure_types::{LeaseLength, NodeId};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tracing::info;
 
 use self::compilers::Compilers;
 use self::config::{Config, Profile};
 use self::snapshot_source::StoredSnapshots;
+use self::surroundings::{LogContact, follow_settings};
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::ready_line;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
+use crate::server::platform_settings::PlatformSettings;
+use crate::server::process::Process;
 use crate::server::{control_channels, logging, memory, open_files};
 use crate::stop_signals::StopSignals;
 
@@ -68,8 +74,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
     make_folder(&config.data_dir).or_hint(control::CHECK_DATA_DIR)?;
-    let serve = async |node, credentials| run_node(&config, node, credentials, open_files_max).await;
-    let outcome = runtime.block_on(config.member().run(serve));
+    let process = Process::new(&config.data_dir, &arguments.config, Config::read);
+    let serve = async |node, credentials| run_node(&config, node, credentials, &process, open_files_max).await;
+    let outcome = runtime.block_on(config.member().run(&process, serve));
     runtime.shutdown_background();
     outcome
 }
@@ -79,9 +86,16 @@ async fn run_node(
     config: &Config,
     node: NodeId,
     credentials: Credentials,
+    process: &Process,
     open_files_max: usize,
 ) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
+    if config.snapshots.is_none() {
+        tokio::select! {
+            () = PlatformSettings::wait_for_store(&credentials) => {}
+            () = stop.next() => return Ok(()),
+        }
+    }
     let metrics_port = MetricsPort::open(
         config.metrics.as_ref(),
         "data",
@@ -92,44 +106,50 @@ async fn run_node(
     let channels = control_channels::open(&plane.addresses, &credentials)?;
     let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
     let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
-    let zone: Arc<str> = Arc::from(plane.zone.as_str());
-    let offered_bytes = usize::try_from(plane.memory_bytes).unwrap_or(usize::MAX);
-    let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
-    let log = log_factory(config, credentials, Arc::clone(&zone))?;
-    let defaults = DataNodeOptions::new(node, rand::random());
-    let options = DataNodeOptions {
-        workers: config.workers,
-        lease: lease(config.profile),
-        durable_copies: config.log.len() / 2 + 1,
-        connections_max: open_files_max
-            - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
-        clients_memory_bytes_max: usable_bytes / 8,
-        // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
-        tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
-        listen: plane.listen,
-        zone,
-        reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
-        engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
-        ..defaults
-    };
+    let (log, made_log) = log_factory(config, &credentials)?;
+    let contact = LogContact::default();
+    contact
+        .durable_copies
+        .store(config.log.len() / 2 + 1, Ordering::Relaxed);
     info!(%node, profile = ?config.profile, "starting");
-    let store = config.snapshots.open_optional()?;
+    let store = match &config.snapshots {
+        Some(own) => own.location()?.open_optional()?,
+        None => PlatformSettings::of(&credentials).location()?.open_optional()?,
+    };
     store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
-    let snapshots = Arc::new(StoredSnapshots(store));
+    let store = watch::Sender::new(store);
+    let snapshots = Arc::new(StoredSnapshots(store.subscribe()));
+    let options = options(config, node, &contact, open_files_max);
     let compiler = Arc::new(Compilers::new(metrics_port.registry()).or_hint(DEFECT)?);
     let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), compiler);
     let data_node = data_node.map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
+    if let Some(address) = config.listen_health {
+        let (accepts_clients, contact) = (data_node.accepts_clients(), contact.clone());
+        let problem = move || match (accepts_clients(), contact.is_recent()) {
+            (false, _) => Some("the node is starting, drained or stopping"),
+            (true, false) => Some("the node reaches no leader of the log"),
+            (true, true) => None,
+        };
+        health::open(address, problem).await?;
+    }
+    let log = made_log
+        .get()
+        .context("the node has no client of the log")
+        .or_hint(DEFECT)?;
+    let shared_store = config.snapshots.is_none().then_some(&store);
     let report_ready = async {
         control.ready(&data_node).await;
         info!(%node, "serving");
         metrics_port.ready();
-        ready_line::print();
+        process.ready();
         future::pending().await
     };
     tokio::select! {
         () = stop.next() => metrics_port.stopping(),
         never = control.run(&data_node, channels) => match never {},
+        never = contact.follow(&**log) => match never {},
+        never = follow_settings(&credentials, &data_node, shared_store, process) => match never {},
         () = report_ready => {}
     }
     info!(%node, "stopping");
@@ -147,6 +167,27 @@ async fn run_node(
     Ok(())
 }
 
+fn options(config: &Config, node: NodeId, contact: &LogContact, open_files_max: usize) -> DataNodeOptions {
+    let offered_bytes = usize::try_from(config.control.memory_bytes).unwrap_or(usize::MAX);
+    let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
+    let defaults = DataNodeOptions::new(node, rand::random());
+    DataNodeOptions {
+        workers: config.workers,
+        lease: lease(config.profile),
+        durable_copies: Arc::clone(&contact.durable_copies),
+        connections_max: open_files_max
+            - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
+        clients_memory_bytes_max: usable_bytes / 8,
+        // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
+        tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
+        listen: config.control.listen,
+        zone: Arc::from(config.control.zone.as_str()),
+        reply_deadline: Duration::from_millis(config.reply_deadline_millis.get()),
+        engine_version: config.pretended_engine().unwrap_or(defaults.engine_version),
+        ..defaults
+    }
+}
+
 /// Registers the metrics of the node.
 fn register_metrics(
     metrics_port: &MetricsPort,
@@ -161,23 +202,29 @@ fn register_metrics(
     control.register_metrics(metrics_port.registry())
 }
 
-/// Returns a factory for clients of the log. One client is created at once, so that an invalid configuration is
+/// Client of the log, once the node has made it.
+type MadeLog = Arc<OnceLock<Arc<dyn Log>>>;
+
+/// Returns a factory for the client of the log. Another client is created at once, so that an invalid configuration is
 /// reported before anything is started.
-fn log_factory(config: &Config, credentials: Credentials, zone: Arc<str>) -> Result<LogFactory, Failure> {
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
-    let nodes = addresses(&config.log);
+fn log_factory(config: &Config, credentials: &Credentials) -> Result<(LogFactory, MadeLog), Failure> {
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
+    let nodes = addresses(&config.log, credentials);
     let options = ClientOptions {
-        zone,
+        zone: Arc::from(config.control.zone.as_str()),
         ..client_options(config.profile)
     };
     let client = move |runtime: &Handle, leases: &Handle| {
         QuorumLog::on(transport.clone(), nodes.clone(), options.clone(), runtime, leases)
     };
     client(&Handle::current(), &Handle::current()).map_err(no_client)?;
-    Ok(Arc::new(move |runtime, leases| {
+    let made = MadeLog::default();
+    let kept = Arc::clone(&made);
+    let factory: LogFactory = Arc::new(move |runtime, leases| {
         let log: Arc<dyn Log> = Arc::new(client(runtime, leases)?);
-        Ok(log)
-    }))
+        Ok(Arc::clone(kept.get_or_init(|| log)))
+    });
+    Ok((factory, made))
 }
 
 fn lease(profile: Profile) -> LeaseLength {

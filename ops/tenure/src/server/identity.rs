@@ -1,7 +1,8 @@
 //! Identity of a node: joins with a token at the first start, and then keeps its credentials current. The comments here are the manual of
 //! `[identity]`.
 //! Guarantees that a node with credentials starts without a control plane, and that its key is on its disk before anybody learns of it. The
-//! control plane is told of a grant only once that is on the disk, too. A node whose key is revoked ends.
+//! control plane is told of a grant only once that is on the disk, too. A node whose key is revoked ends. Each request carries the
+//! report of the process, and its answer may be an order to restart.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -15,14 +16,15 @@ use serde::Deserialize;
 use tenure_devcluster::{PRIVATE, replace};
 use tenure_identity::{Certificate, Credentials, EnrolmentError, Fingerprint, Grant, JoinToken, Key, Name, enrol};
 use tenure_types::{Address, Clock, Host, NodeId, NodeRole};
-use tenure_wire::control_v1::EnrolmentRequest;
 use tenure_wire::control_v1::enrolment_answer::Outcome;
-use tokio::net::TcpStream;
+use tenure_wire::control_v1::{EnrolmentRequest, Visit, Welcome};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::failure::{DEFECT, Failure, OrHint};
+use super::control_channels::connect;
+use super::process::Process;
+use crate::failure::{DEFECT, Exit, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::stop_signals::StopSignals;
 use crate::timestamp;
@@ -39,7 +41,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 const CHECK_FILE: &str =
     "check that data_dir, or the folder of file under [identity], exists and that this user may read and write there";
-const NEW_TOKEN: &str = "write a token of this platform to token_file: tenure join-token create";
+const NEW_TOKEN: &str = "use a new token of this platform: tenure join-token create";
+
+/// Hint for an installed machine that was removed.
+pub(crate) const REJOIN: &str = "to use this machine again, run tenure leave, and then tenure join with a token";
 
 /// Section of an example configuration.
 pub(super) const EXAMPLE: &str = r#"  [identity]                          # key and certificates, which are renewed by themselves
@@ -69,6 +74,13 @@ impl IdentityText {
         };
     }
 
+    /// Returns the section of a node that has the defaults.
+    pub(crate) fn default_in(data_dir: &Path) -> Self {
+        let mut default = Self::default();
+        default.start_at(data_dir, data_dir);
+        default
+    }
+
     /// Returns the number and the credentials of a node that has joined, for commands that act in its name.
     pub(crate) fn read(&self, role: NodeRole) -> Result<(NodeId, Credentials), Failure> {
         let text = self
@@ -79,6 +91,11 @@ impl IdentityText {
             role,
             None,
         )
+    }
+
+    /// Whether the file has more than a key.
+    pub(crate) fn has_joined(&self) -> Result<bool, Failure> {
+        Ok(self.text()?.as_deref().is_some_and(has_certificate))
     }
 
     fn text(&self) -> Result<Option<String>, Failure> {
@@ -142,13 +159,13 @@ impl IdentityText {
 }
 
 /// Node, as its configuration describes it.
-pub(super) struct Member {
+pub(crate) struct Member {
     pub(super) role: NodeRole,
     /// `None`: the control plane chooses the number.
     pub(super) number: Option<NonZeroU64>,
-    pub(super) identity: IdentityText,
+    pub(crate) identity: IdentityText,
     /// Addresses of the control planes. Without any, the credentials are never renewed.
-    pub(super) control: Vec<Address>,
+    pub(crate) control: Vec<Address>,
     /// Host that the node announces.
     pub(super) host: Option<Host>,
     /// Address that a log node announces.
@@ -168,27 +185,28 @@ impl Member {
     /// Gets the number and the credentials of the node, and renews them while `serve` runs.
     pub(super) async fn run(
         self,
+        process: &Process,
         serve: impl AsyncFnOnce(NodeId, Credentials) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (mut stop, stored) = (StopSignals::listen()?, self.identity.text()?);
-        let has_certificate = |text: &String| !Certificate::all_in(text).is_ok_and(|all| all.is_empty());
-        let text = match stored {
-            Some(text) if has_certificate(&text) => text,
-            only_key => tokio::select! {
-                joined = Box::pin(self.join(only_key)) => joined?,
-                () = stop.next() => return Ok(()),
-            },
+        let mut stop = StopSignals::listen()?;
+        let text = tokio::select! {
+            joined = Box::pin(self.join(|| self.identity.token())) => joined?,
+            () = stop.next() => return Ok(()),
         };
         let (node, credentials) = self.identity.parse(&text, self.role, self.number)?;
         tokio::select! {
             served = Box::pin(serve(node, credentials.clone())) => served,
-            revoked = Box::pin(self.renew(&credentials, &text)) => Err(revoked),
+            revoked = Box::pin(self.renew(&credentials, &text, process)) => Err(revoked),
         }
     }
 
-    /// Waits for a control plane, and returns the text of the first credentials.
-    async fn join(&self, stored_key: Option<String>) -> Result<String, Failure> {
-        let token = self.identity.token()?;
+    /// Returns the text of the stored credentials. A node that has none waits for a control plane, and joins with the token.
+    pub(crate) async fn join(&self, token: impl FnOnce() -> Result<JoinToken, Failure>) -> Result<String, Failure> {
+        let stored_key = match self.identity.text()? {
+            Some(text) if has_certificate(&text) => return Ok(text),
+            only_key => only_key,
+        };
+        let token = token()?;
         if self.control.is_empty() {
             return Err(Failure::new(
                 anyhow!("this node knows no control plane to join"),
@@ -207,10 +225,8 @@ impl Member {
         };
         let mut attempts = Attempts::default();
         loop {
-            let (address, answer) = self.ask(&mut attempts, &key, token.authority, request.clone()).await;
-            let refused = |reason: String| {
-                anyhow!(reason).context(format!("the control plane at {address} has refused this node"))
-            };
+            let address = self.next(&attempts).await;
+            let answer = ask(address, None, &key, token.authority, request.clone()).await;
             match answer {
                 Ok(Some(Outcome::Grant(grant))) => {
                     let text = key.to_pem() + &grant;
@@ -219,30 +235,20 @@ impl Member {
                     info!(node = %self.role.node(node), "joined the platform");
                     return Ok(text);
                 }
-                Ok(Some(Outcome::Refused(reason))) if reason.contains("join token") => {
-                    return Err(Failure::new(refused(reason), NEW_TOKEN));
-                }
-                Ok(Some(Outcome::Refused(reason))) => {
-                    return Err(Failure::new(refused(reason), "tenure certificate list shows all nodes"));
-                }
+                Ok(Some(Outcome::Refused(reason))) => return Err(refused(address, reason)),
                 Ok(Some(Outcome::Revoked(reason))) => return Err(self.revoked(reason)),
-                Err(error @ EnrolmentError::OtherAuthority(_)) => {
-                    let error =
-                        anyhow!(error).context(format!("the join token is for another platform than {address}"));
-                    return Err(Failure::new(
-                        error,
-                        format!("check addresses under [control], or {NEW_TOKEN}"),
-                    ));
-                }
+                Err(error @ EnrolmentError::OtherAuthority(_)) => return Err(other_platform(address, error)),
                 Ok(Some(Outcome::Unavailable(reason))) => attempts.fail("waiting to join", address, reason),
-                Ok(None) => attempts.fail("waiting to join", address, "its answer is not understood"),
+                Ok(Some(Outcome::Welcome(_) | Outcome::Restart(_)) | None) => {
+                    attempts.fail("waiting to join", address, "its answer is not understood")
+                }
                 Err(error) => attempts.fail("waiting to join", address, error),
             }
         }
     }
 
     /// Keeps the credentials and their file current, until the key is revoked. `text` is that of the file.
-    async fn renew(&self, credentials: &Credentials, text: &str) -> Failure {
+    async fn renew(&self, credentials: &Credentials, text: &str, process: &Process) -> Failure {
         let (key, mut stored, mut attempts) = (credentials.key(), credentials.grant(), Attempts::default());
         if self.control.is_empty() {
             warn!(
@@ -254,7 +260,13 @@ impl Member {
         // Hash the text as it was received: a newer control plane may write lines that this version ignores.
         let mut hash = Fingerprint::of(text.strip_prefix(&key.to_pem()).unwrap_or(text).as_bytes());
         loop {
+            let (address, news) = (self.next(&attempts).await, process.changed());
+            let report = process
+                .report()
+                .await
+                .and_then(|report| serde_json::to_string(&report).ok());
             let request = EnrolmentRequest {
+                report: report.unwrap_or_default(),
                 certificate: stored.certificate.to_string(),
                 public_certificate: stored
                     .public_certificate
@@ -264,14 +276,17 @@ impl Member {
                 grant_sha256: hash.0.to_vec().into(),
                 ..self.request()
             };
-            let issuer = credentials
-                .grant()
-                .authorities
-                .first()
-                .map_or(stored.platform, Certificate::fingerprint);
-            let (address, answer) = self.ask(&mut attempts, key, issuer, request).await;
+            let answer = tokio::select! {
+                answer = ask(address, Some(credentials), key, issuer(credentials), request) => answer,
+                () = news => continue,
+            };
             let outcome = match answer {
-                Ok(None) => Ok(()),
+                Ok(Some(Outcome::Welcome(_)) | None) => Ok(()),
+                Ok(Some(Outcome::Restart(_))) => {
+                    info!("restarting for an upgrade");
+                    process.stop();
+                    return std::future::pending().await;
+                }
                 Ok(Some(Outcome::Grant(grant))) => self.apply(credentials, &grant).await.map(|()| {
                     (stored, hash) = (credentials.grant(), Fingerprint::of(grant.as_bytes()));
                 }),
@@ -322,27 +337,10 @@ impl Member {
         }
     }
 
-    /// Sends a request after the pause, to the next control plane if the last one failed. There must be one.
-    async fn ask(
-        &self,
-        attempts: &mut Attempts,
-        key: &Key,
-        authority: Fingerprint,
-        mut request: EnrolmentRequest,
-    ) -> (&Address, Result<Option<Outcome>, EnrolmentError>) {
+    /// Waits for the pause, and returns the control plane to ask: the next one if the last one failed. There must be one.
+    async fn next(&self, attempts: &Attempts) -> &Address {
         sleep(attempts.pause).await;
-        let address = &self.control[attempts.failures % self.control.len()];
-        let asking = async {
-            let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address.to_string()))
-                .await
-                .map_err(std::io::Error::from)??;
-            socket.set_nodelay(true)?;
-            let own: IpAddr = socket.local_addr()?.ip();
-            request.hosts.push(own.to_string());
-            let answer = timeout(ANSWER_TIMEOUT, enrol(socket, key, authority, &request)).await;
-            Ok(answer.map_err(std::io::Error::from)??.outcome)
-        };
-        (address, asking.await)
+        &self.control[attempts.failures % self.control.len()]
     }
 
     fn revoked(&self, reason: String) -> Failure {
@@ -350,8 +348,112 @@ impl Member {
             "to let this machine join again, delete {}, and start it with a join token",
             self.identity.file.display()
         );
-        Failure::new(anyhow!(reason), hint)
+        Failure::new(anyhow!(reason), hint).with_exit(Exit::Removed)
     }
+}
+
+/// Machine that asks a control plane for a welcome.
+pub(crate) enum Visitor {
+    /// It is about to join.
+    Stranger(JoinToken),
+    /// It has joined, and these are the credentials of its data node.
+    Node(Credentials),
+    /// The same, but it does not look for a control plane at other addresses.
+    NodeAt(Credentials),
+}
+
+impl Visitor {
+    /// Asks once. `probe` is the number of one that the machine has written to the object store, or 0.
+    pub(crate) async fn visit(&self, address: &Address, probe: u64) -> Result<Welcome, Failure> {
+        let mut request = EnrolmentRequest {
+            visit: Some(Visit { probe }),
+            ..EnrolmentRequest::default()
+        };
+        let answer = match self {
+            Self::Stranger(token) => {
+                request.token_secret = token.secret.to_vec().into();
+                ask(
+                    address,
+                    None,
+                    &Key::generate().or_hint(DEFECT)?,
+                    token.authority,
+                    request,
+                )
+                .await
+            }
+            Self::Node(own) => ask(address, Some(own), own.key(), issuer(own), request).await,
+            Self::NodeAt(own) => ask(address, None, own.key(), issuer(own), request).await,
+        };
+        match answer {
+            Ok(Some(Outcome::Welcome(welcome))) => Ok(welcome),
+            Ok(Some(Outcome::Refused(reason))) => Err(refused(address, reason)),
+            Ok(Some(Outcome::Unavailable(reason))) => Err(Failure::new(anyhow!(reason), "try again later")),
+            Ok(Some(Outcome::Revoked(reason))) => Err(Failure::new(anyhow!(reason), REJOIN).with_exit(Exit::Removed)),
+            Ok(Some(Outcome::Grant(_) | Outcome::Restart(_)) | None) => Err(Failure::new(
+                anyhow!("the answer of {address} is not understood"),
+                "install the version that the control plane has",
+            )),
+            Err(EnrolmentError::OtherAuthority(_)) if !matches!(self, Self::Stranger(_)) => Err(Failure::new(
+                anyhow!("this machine belongs to another installation than {address}"),
+                "check the address. To take the machine out of its installation: tenure leave",
+            )),
+            Err(error @ EnrolmentError::OtherAuthority(_)) => Err(other_platform(address, error)),
+            Err(error) => Err(Failure::new(
+                anyhow!("no control plane answers at {address}: {error}"),
+                format!(
+                    "check the address, run tenure doctor on its machine, and open port {} there. If that machine is lost: tenure init --recover",
+                    address.port
+                ),
+            )),
+        }
+    }
+}
+
+/// Sends a request to a control plane of this authority. A node with credentials also finds one that has moved.
+async fn ask(
+    address: &Address,
+    credentials: Option<&Credentials>,
+    key: &Key,
+    authority: Fingerprint,
+    mut request: EnrolmentRequest,
+) -> Result<Option<Outcome>, EnrolmentError> {
+    let socket = timeout(CONNECT_TIMEOUT, connect(address, credentials))
+        .await
+        .map_err(std::io::Error::from)??;
+    let own: IpAddr = socket.local_addr()?.ip();
+    request.hosts.push(own.to_string());
+    let answer = timeout(ANSWER_TIMEOUT, Box::pin(enrol(socket, key, authority, &request))).await;
+    Ok(answer.map_err(std::io::Error::from)??.outcome)
+}
+
+/// Whether a text has a certificate, or a damaged one.
+fn has_certificate(text: &str) -> bool {
+    !Certificate::all_in(text).is_ok_and(|all| all.is_empty())
+}
+
+/// Returns the hash of the authority by which a node knows its control plane.
+fn issuer(credentials: &Credentials) -> Fingerprint {
+    let grant = credentials.grant();
+    grant
+        .authorities
+        .first()
+        .map_or(grant.platform, Certificate::fingerprint)
+}
+
+fn refused(address: &Address, reason: String) -> Failure {
+    let hint = match reason.contains("join token") {
+        true => NEW_TOKEN,
+        false => "tenure certificate list shows all nodes",
+    };
+    Failure::new(
+        anyhow!(reason).context(format!("the control plane at {address} has refused this node")),
+        hint,
+    )
+}
+
+fn other_platform(address: &Address, error: EnrolmentError) -> Failure {
+    let error = anyhow!(error).context(format!("the join token is for another platform than {address}"));
+    Failure::new(error, format!("check the address of the control plane, or {NEW_TOKEN}"))
 }
 
 impl Attempts {

@@ -30,12 +30,12 @@ use self::bootstrap_file::random_incarnation;
 use self::config::Config;
 use self::group_threads::GroupThreads;
 use self::reroute::Reroute;
-use crate::failure::{DEFECT, Failure, OrHint};
+use crate::failure::{DEFECT, Exit, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::ready_line;
 use crate::server::metrics_port::MetricsPort;
 use crate::server::private_folder::close_to_others;
+use crate::server::process::Process;
 use crate::server::{logging, open_files};
 use crate::stop_signals::StopSignals;
 
@@ -70,18 +70,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // One thread, and more only for several groups. A log node mostly waits for its peers and its disk, which has its own thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
-    let outcome = runtime.block_on(
-        config
-            .member()
-            .run(async |node, credentials| run_node(config, node, credentials).await),
+    let (member, process) = (
+        config.member(),
+        Process::new(&config.data_dir, &arguments.config, Config::read),
     );
+    let serve = async |node, credentials| run_node(config, node, credentials, &process).await;
+    let outcome = runtime.block_on(member.run(&process, serve));
     // A blocked read of the disk must not delay the shutdown.
     runtime.shutdown_background();
     outcome
 }
 
 /// Opens the files and ports of the node, and runs it.
-async fn run_node(config: Config, node: NodeId, credentials: Credentials) -> Result<(), Failure> {
+async fn run_node(config: Config, node: NodeId, credentials: Credentials, process: &Process) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     let mut second_stop = StopSignals::listen()?;
     let format = config.format();
@@ -146,7 +147,7 @@ async fn run_node(config: Config, node: NodeId, credentials: Credentials) -> Res
     let serving = || {
         info!(%node, listen = %config.listen, "serving");
         metrics_port.ready();
-        ready_line::print();
+        process.ready();
     };
     let stopped = async {
         stop.next().await;
@@ -226,7 +227,7 @@ pub(crate) fn not_started(error: StartError) -> Failure {
         StartError::Identity(_) | StartError::Wal(_) | StartError::Restore { .. } => {
             "do not change the folder; check its disk; if the error persists, replace the voter: see tenure log replace"
         }
-        StartError::Removed { .. } => NOT_NEEDED,
+        StartError::Removed { .. } => return Failure::new(error, NOT_NEEDED).with_exit(Exit::Removed),
         StartError::Folder(_) => "check that this user may read and write the data_dir, and its disk",
         StartError::Thread(_) => "check the limits for threads and files of this user: ulimit -u -n",
         StartError::Panicked(_) | StartError::Group { .. } | StartError::Metrics(_) => DEFECT,
@@ -243,7 +244,7 @@ fn not_serving(error: ServeError) -> Failure {
         ServeError::JoinRefused(JoinRefused::Begun { .. } | JoinRefused::OtherIncarnation { .. }) => {
             "if the disk of this node was lost, replace the voter: see tenure log replace; otherwise check data_dir"
         }
-        ServeError::Removed { .. } => NOT_NEEDED,
+        ServeError::Removed { .. } => return Failure::new(error, NOT_NEEDED).with_exit(Exit::Removed),
         ServeError::Port(_) => "see the log of this node",
         ServeError::Folder(_) => "check that this user may read and write the data_dir, and its disk",
         ServeError::GroupStopped => "see the log lines above for the reason; the other nodes continue",

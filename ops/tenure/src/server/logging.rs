@@ -20,8 +20,8 @@ use tracing_subscriber::{EnvFilter, Layer};
 use crate::failure::{DEFECT, Failure, OrHint};
 
 const FILTER_VARIABLE: &str = "TENURE_LOG";
-/// Default filter. openraft logs its whole state at info level, with every vote.
-const FILTER_DEFAULT: &str = "info,openraft=warn";
+/// Default filter. openraft logs its whole state at info level, with every vote, and warns of each heartbeat to a machine that is lost.
+const FILTER_DEFAULT: &str = "info,openraft=warn,openraft::core::heartbeat=error";
 
 /// Number of lines that one statement may log on one thread within an interval: 50 each second, and all at once if it likes.
 const LINES_MAX: u32 = 3000;
@@ -91,7 +91,10 @@ mod tests {
     #[test]
     fn the_default_filter_is_info_and_only_warnings_from_openraft() {
         for text in [None, Some(""), Some(" ")] {
-            assert_eq!(filter(text).unwrap().to_string(), "openraft=warn,info");
+            assert_eq!(
+                filter(text).unwrap().to_string(),
+                "openraft::core::heartbeat=error,openraft=warn,info"
+            );
         }
     }
 

@@ -32,6 +32,7 @@ use tracing::{error, info, warn};
 
 use self::threads::Threads;
 use crate::failure::{DEFECT, Failure, OrHint};
+use crate::version::VERSION;
 
 /// Limits on connections. Two Prometheus servers and a person need less.
 const BOUNDS: Bounds = Bounds {
@@ -148,7 +149,7 @@ fn register_process_metrics(registry: &Registry, role: &str, name: &str) -> Resu
         "tenure_build_info",
         "Version, role and name of this process. The value is always 1.",
     )
-    .const_label("version", env!("CARGO_PKG_VERSION"))
+    .const_label("version", VERSION)
     .const_label("role", role)
     .const_label("node", name);
     let build = IntGauge::with_opts(build)?;

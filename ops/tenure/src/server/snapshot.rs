@@ -1,32 +1,41 @@
 //! `tenure server snapshot`: runs a snapshotter, from reading its configuration to a clean stop.
 //! The line `ready` is printed to stdout when it accepts jobs. SIGINT and SIGTERM stop it at once, and the next
-//! snapshotter repeats unfinished work. Everything else is done by `tenure_snapshots`.
+//! snapshotter repeats unfinished work. If the control plane names another object store, or pauses it, all its work ends before it
+//! begins again. Everything else is done by `tenure_snapshots`.
 
-mod config;
+pub(super) mod config;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
+use futures::FutureExt;
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
-use tenure_snapshots::Snapshotter;
-use tenure_types::{NodeId, NodeRole};
+use tenure_snapshots::{Snapshotter, Store};
+use tenure_types::{NodeId, NodeRole, StoreSeen};
 use tokio::runtime::Handle;
-use tracing::info;
+use tokio::time::sleep;
+use tracing::{info, warn};
 
 use self::config::Config;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::ready_line;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
+use crate::server::platform_settings::{NO_STORE, PlatformSettings, watch_store};
+use crate::server::process::Process;
+use crate::server::snapshot_store::SnapshotStoreText;
 use crate::server::{control_channels, logging};
 use crate::stop_signals::StopSignals;
+
+/// Time for new settings to reach the disk. If they have not, they arrive again.
+const SAVE_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Args)]
 #[command(after_long_help = config::example())]
@@ -42,44 +51,100 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.die_with_parent.apply()?;
     let config = Config::read(&arguments.config)?;
     logging::start(config.log_format)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
     make_folder(&config.data_dir).or_hint("check data_dir, and that this user may read and write there")?;
-    let serve = async |node, credentials| run_snapshotter(&config, node, credentials).await;
-    let outcome = runtime.block_on(config.member().run(serve));
-    // Encoding or loading a shard must not delay the shutdown.
-    runtime.shutdown_background();
-    outcome
+    let process = Process::new(&config.data_dir, &arguments.config, Config::read);
+    loop {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
+        let mut end = End::Stop;
+        let serve = async |node, credentials| {
+            end = run_snapshotter(&config, node, credentials, &process).await?;
+            Ok(())
+        };
+        let outcome = runtime.block_on(config.member().run(&process, serve));
+        if end == End::Stop {
+            // Encoding or loading a shard must not delay the shutdown.
+            runtime.shutdown_background();
+            return outcome;
+        }
+        // Waits for all threads. So a snapshotter that reports a pause has no write in flight.
+        drop(runtime);
+    }
 }
 
-/// Opens the files and ports of the snapshotter, and runs it.
-async fn run_snapshotter(config: &Config, node: NodeId, credentials: Credentials) -> Result<(), Failure> {
-    let mut stop = StopSignals::listen()?;
-    let metrics_port = MetricsPort::open(
-        config.metrics.as_ref(),
-        "snapshot",
-        &NodeRole::Snapshot.node(node).to_string(),
-        &credentials,
-    )?;
-    let channels = control_channels::open(&config.control.addresses, &credentials)?;
+/// Reason why a snapshotter has ended its work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Stop,
+    NewSettings,
+}
+
+/// Opens the files and ports of the snapshotter, and runs it with the settings that are on its disk.
+async fn run_snapshotter(
+    config: &Config,
+    node: NodeId,
+    credentials: Credentials,
+    process: &Process,
+) -> Result<End, Failure> {
+    let (mut stop, settings) = (StopSignals::listen()?, PlatformSettings::of(&credentials));
+    let name = NodeRole::Snapshot.node(node).to_string();
+    let metrics_port = MetricsPort::open(config.metrics.as_ref(), "snapshot", &name, &credentials)?;
+    let own_store = config.snapshots.as_ref().map(SnapshotStoreText::location).transpose()?;
+    let mut end = End::Stop;
+    let ending = async {
+        let store_of = |settings: &PlatformSettings| (settings.snapshots.clone(), settings.paused_for.clone());
+        tokio::select! {
+            () = stop.next() => {}
+            () = settings.changed(&credentials, store_of).then(|()| sleep(SAVE_TIME)), if own_store.is_none() => end = End::NewSettings,
+        }
+    };
+    let ready = || {
+        metrics_port.ready();
+        process.ready();
+    };
+    if let Some(id) = settings.paused_for.as_ref().filter(|_| own_store.is_none()) {
+        info!(%node, "pausing while the object store is moved");
+        process.set_store(Some(StoreSeen::Paused(id.clone())));
+        ready();
+        ending.await;
+    } else if own_store.is_none() && settings.snapshots.is_none() {
+        warn!("{NO_STORE}");
+        ending.await;
+    } else {
+        process.set_store(None);
+        let location = own_store.as_ref().map_or_else(|| settings.location(), Ok)?;
+        let (snapshotter, watched) = (
+            snapshotter(config, node, &credentials, location.open()?)?,
+            location.open()?,
+        );
+        snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
+        let channels = control_channels::open(&config.control.addresses, &credentials)?;
+        info!(%node, store = %location, "serving");
+        ready();
+        tokio::select! {
+            () = Box::pin(snapshotter.run(channels, ending)) => {}
+            never = watch_store(&watched, location, process), if own_store.is_none() => match never {},
+        }
+    }
+    metrics_port.close().await;
+    info!("stopped");
+    Ok(end)
+}
+
+fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: Store) -> Result<Snapshotter, Failure> {
     let mut options = config.options(node);
     options.platform = credentials.grant().platform.to_string();
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
     let log = QuorumLog::new(
         transport,
-        addresses(&config.log),
+        addresses(&config.log, credentials),
         ClientOptions::default(),
         &Handle::current(),
     );
-    let log = Arc::new(log.map_err(no_client)?);
-    let store = config.snapshots.open()?;
-    let snapshotter = Snapshotter::new(options, log, store, Arc::new(MachineClock));
-    snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
-    info!(%node, "serving");
-    metrics_port.ready();
-    ready_line::print();
-    snapshotter.run(channels, stop.next()).await;
-    metrics_port.close().await;
-    info!("stopped");
-    Ok(())
+    Ok(Snapshotter::new(
+        options,
+        Arc::new(log.map_err(no_client)?),
+        store,
+        Arc::new(MachineClock),
+    ))
 }

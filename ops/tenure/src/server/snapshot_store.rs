@@ -2,17 +2,18 @@
 //! It is either a folder or a bucket. The configuration itself contains no secret. Reading and writing snapshots is
 //! left to `tenure_snapshots`.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tenure_snapshots::{Bucket, OpenError, Store};
 
 use crate::failure::{Failure, OrHint};
 use crate::settings;
 
-pub(crate) const EXAMPLE: &str = r#"  [snapshots]                         # object store: the same for snapshotters and data nodes
-  folder = "/var/lib/tenure/snapshots"   # shared by all of them; or a bucket instead:
+pub(crate) const EXAMPLE: &str = r#"  [snapshots]                         # object store. Default: that of the control plane, if it has for_nodes
+  folder = "/var/lib/tenure/snapshots"   # shared by all nodes; or a bucket instead:
   # bucket = "tenure-snapshots"
   # prefix = "production"             # of all objects; each platform needs its own
   # region = "eu-central-1"
@@ -38,13 +39,29 @@ pub(crate) struct SnapshotStoreText {
     /// TOML file with `access_key_id` and `secret_access_key`. Other users should not be able to read it. Required with
     /// `bucket`. Since 0.1.
     credentials_file: Option<PathBuf>,
+    /// Only for a control plane: whether data nodes and snapshotters get this store, with its credentials. Those without a section
+    /// `[snapshots]` use it, and follow its changes. Default false. Since 0.1.
+    #[serde(default)]
+    pub(crate) for_nodes: bool,
+    /// Only for a control plane: makes those snapshotters pause. `tenure snapshot move` sets it to the id of its move. Since 0.1.
+    pub(crate) paused_for: Option<String>,
 }
 
+/// Object store with its credentials.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Location {
+    /// Absolute path of a folder.
+    Folder(PathBuf),
+    Bucket(Bucket),
+}
+
+/// Content of `credentials_file`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CredentialsText {
-    access_key_id: String,
-    secret_access_key: String,
+pub(crate) struct CredentialsText {
+    pub(crate) access_key_id: String,
+    pub(crate) secret_access_key: String,
 }
 
 impl SnapshotStoreText {
@@ -52,6 +69,68 @@ impl SnapshotStoreText {
     pub(crate) fn start_at(&mut self, folder: &Path) {
         for path in [&mut self.folder, &mut self.credentials_file].into_iter().flatten() {
             *path = folder.join(&*path);
+        }
+    }
+
+    /// Checks the section, and reads the credentials.
+    pub(crate) fn location(&self) -> Result<Location, Failure> {
+        let wrong = |what: &str, hint: &str| Err(Failure::usage(anyhow!("[snapshots]: {what}"), hint));
+        let is_of_bucket = [&self.region, &self.endpoint].into_iter().any(Option::is_some)
+            || self.credentials_file.is_some()
+            || !self.prefix.is_empty();
+        match (&self.folder, &self.bucket) {
+            // Two platforms in one folder would mix up their snapshots.
+            (Some(_), None) if is_of_bucket => wrong(
+                "prefix, region, endpoint and credentials_file apply to a bucket, not to a folder",
+                "remove them: each platform needs its own folder",
+            ),
+            (Some(folder), None) => std::path::absolute(folder)
+                .map(Location::Folder)
+                .or_hint("check folder under [snapshots]"),
+            (None, Some(bucket)) => self.bucket(bucket).map(Location::Bucket),
+            (Some(_), Some(_)) => wrong("folder and bucket exclude each other", "remove one of them"),
+            (None, None) => wrong("there is neither a folder nor a bucket", "add folder or bucket"),
+        }
+    }
+
+    fn bucket(&self, bucket: &str) -> Result<Bucket, Failure> {
+        let hint = "add credentials_file under [snapshots]: TOML with access_key_id and secret_access_key";
+        let file = self.credentials_file.as_ref();
+        let file = file.ok_or_else(|| Failure::usage(anyhow!("[snapshots]: a bucket needs credentials"), hint))?;
+        let credentials: CredentialsText = settings::read(file, hint)?;
+        Ok(credentials.for_bucket(bucket, &self.prefix, self.region.clone(), self.endpoint.clone()))
+    }
+}
+
+impl CredentialsText {
+    /// Returns a bucket with these credentials.
+    pub(crate) fn for_bucket(
+        self,
+        bucket: &str,
+        prefix: &str,
+        region: Option<String>,
+        endpoint: Option<String>,
+    ) -> Bucket {
+        Bucket {
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            region: region.unwrap_or_else(|| "us-east-1".to_owned()),
+            allow_http: endpoint.as_ref().is_some_and(|url| url.starts_with("http://")),
+            endpoint,
+            access_key: self.access_key_id,
+            secret_key: self.secret_access_key,
+        }
+    }
+}
+
+impl Location {
+    /// Returns the path or the URL, with the server. Has no credentials.
+    pub(crate) fn place(&self) -> String {
+        match self {
+            Self::Bucket(Bucket {
+                endpoint: Some(server), ..
+            }) => format!("{self} at {server}"),
+            Self::Bucket(_) | Self::Folder(_) => self.to_string(),
         }
     }
 
@@ -68,41 +147,26 @@ impl SnapshotStoreText {
     }
 
     fn open_by(&self, in_folder: impl FnOnce(&Path) -> Result<Store, OpenError>) -> Result<Store, Failure> {
-        let wrong = |what: &str, hint: &str| Err(Failure::usage(anyhow!("[snapshots]: {what}"), hint));
-        let is_of_bucket = [&self.region, &self.endpoint].into_iter().any(Option::is_some)
-            || self.credentials_file.is_some()
-            || !self.prefix.is_empty();
-        match (&self.folder, &self.bucket) {
-            // Two platforms in one folder would mix up their snapshots.
-            (Some(_), None) if is_of_bucket => wrong(
-                "prefix, region, endpoint and credentials_file apply to a bucket, not to a folder",
-                "remove them: each platform needs its own folder",
-            ),
-            (Some(folder), None) => {
-                let hint = "mount or create the folder under [snapshots]: it is the same for all nodes";
-                in_folder(folder).or_hint(hint)
+        match self {
+            Self::Folder(folder) => {
+                in_folder(folder).or_hint("mount or create the folder under [snapshots]: it is the same for all nodes")
             }
-            (None, Some(bucket)) => self.bucket(bucket),
-            (Some(_), Some(_)) => wrong("folder and bucket exclude each other", "remove one of them"),
-            (None, None) => wrong("there is neither a folder nor a bucket", "add folder or bucket"),
+            Self::Bucket(bucket) => {
+                Store::in_bucket(bucket).or_hint("check bucket, region and endpoint under [snapshots]")
+            }
         }
     }
+}
 
-    fn bucket(&self, bucket: &str) -> Result<Store, Failure> {
-        let hint = "add credentials_file under [snapshots]: TOML with access_key_id and secret_access_key";
-        let file = self.credentials_file.as_ref();
-        let file = file.ok_or_else(|| Failure::usage(anyhow!("[snapshots]: a bucket needs credentials"), hint))?;
-        let credentials: CredentialsText = settings::read(file, hint)?;
-        let bucket = Bucket {
-            bucket: bucket.to_owned(),
-            prefix: self.prefix.clone(),
-            region: self.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
-            endpoint: self.endpoint.clone(),
-            access_key: credentials.access_key_id,
-            secret_key: credentials.secret_access_key,
-            allow_http: self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://")),
-        };
-        Store::in_bucket(&bucket).or_hint("check bucket, region and endpoint under [snapshots]")
+impl fmt::Display for Location {
+    /// Formats the store as on the command line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder(folder) => folder.display().fmt(f),
+            Self::Bucket(bucket) => {
+                f.write_str(format!("s3://{}/{}", bucket.bucket, bucket.prefix).trim_end_matches('/'))
+            }
+        }
     }
 }
 
@@ -119,6 +183,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut here = text("folder = \"snapshots\"");
         here.start_at(folder.path());
+        let here = here.location().unwrap();
         assert!(here.open().is_err(), "a missing folder may not be mounted");
         here.open_optional().unwrap();
         std::fs::create_dir(folder.path().join("snapshots")).unwrap();
@@ -129,7 +194,7 @@ mod tests {
             ("folder = \"a\"\nbucket = \"b\"", "exclude each other"),
             ("bucket = \"b\"", "needs credentials"),
         ] {
-            let refused = text(wrong).open().err().map(|failure| failure.to_string());
+            let refused = text(wrong).location().err().map(|failure| failure.to_string());
             assert!(
                 refused.as_ref().is_some_and(|text| text.contains(message)),
                 "{refused:?}"

@@ -36,6 +36,7 @@ mod log_groups;
 mod lua;
 mod metrics;
 mod observe;
+mod platform_settings;
 mod plugins;
 mod processes;
 mod schemathesis;

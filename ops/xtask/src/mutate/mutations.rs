@@ -707,4 +707,28 @@ pub(crate) const ALL: &[Mutation] = &[
         target: "--package tenure-snapshots --lib",
         test: "tests::outages::a_new_process_follows_the_stored_orders_and_trims_but_removes_no_file",
     },
+    Mutation {
+        name: "upgrade-gate",
+        file: "controlplane/server/src/operations/upgrade.rs",
+        text: "match self.problem(view).as_ref().map(describe) {",
+        without: "match None::<String> {",
+        target: "--package tenure-control-server --lib",
+        test: "operations::upgrade::tests::nothing_more_is_restarted_after_any_trouble",
+    },
+    Mutation {
+        name: "copy-onto-itself",
+        file: "dataplane/snapshots/src/store/copy.rs",
+        text: "return Err(CopyError::Same);",
+        without: "",
+        target: "--package tenure-snapshots --lib",
+        test: "store::copy::tests::nothing_is_copied_onto_itself_or_over_another_platform",
+    },
+    Mutation {
+        name: "load-balancers",
+        file: "dataplane/server/src/gateway.rs",
+        text: "if is_balanced && let",
+        without: "if (is_balanced || true) && let",
+        target: "--package tenure-server --lib",
+        test: "gateway::tests::only_a_configured_load_balancer_may_name_the_client",
+    },
 ];

@@ -7,14 +7,16 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::json;
-use tenure_control_model::{SavedPoint, SavedStream, Write};
-use tenure_types::Clock;
+use tenure_control_model::{Expect, NodePolicy, SavedPoint, SavedStream, Write};
+use tenure_types::{Clock, NodeId, NodeRole};
 
 use super::fleet::{CLUSTERS, Fleet};
 use super::platform::{PASSWORD, Reply};
 use super::plugins::{attach, push};
 use super::store::Fate;
 use crate::operations::WORKFLOWS;
+use crate::operations::upgrade::is_ordered;
+use crate::testing::installed;
 
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const NODES: &str = "/v1/admin/nodes";
@@ -44,6 +46,7 @@ impl Dying {
         while fleet.operation(&reply).await["finished_at"].is_null() {
             let before = writes.load(Relaxed);
             make_snapshots(fleet).await;
+            report_processes(fleet).await;
             let _ = fleet.try_second().await;
             if writes.load(Relaxed) > before {
                 fleet.restart_control();
@@ -57,6 +60,18 @@ impl Dying {
         );
         self.kinds.insert(operation["kind"].to_string());
         fleet.layout().await
+    }
+}
+
+/// Lets all processes report. One that has the order to stop comes back with its installed version.
+async fn report_processes(fleet: &Fleet) {
+    let (world, now) = (fleet.world().await, fleet.clock.wall());
+    for mut row in world.processes.iter().cloned() {
+        if is_ordered(&world, &row) {
+            (row.report.started_at, row.report.version) = (now, "2".to_owned());
+        }
+        (row.seen_at, row.report.clock, row.report.store) = (now, now, None);
+        fleet.put(Write::PutProcess(row)).await;
     }
 }
 
@@ -129,6 +144,20 @@ async fn every_operation_ends_right_if_the_control_plane_dies_at_each_step() {
     );
     dying.fleet.delete(&format!("{NODES}/data-1/drain")).await;
     assert!(finish!("POST", "/v1/admin/rebalance", {}).contains('1'));
+    let installed = installed();
+    let first = installed.identity(NodeRole::Data.node(NodeId::new(1))).unwrap();
+    dying.fleet.put(Write::PutIdentity(first.clone(), Expect::Absent)).await;
+    for name in ["control", "data-1"] {
+        dying
+            .fleet
+            .put(Write::PutProcess(installed.process(name).unwrap().clone()))
+            .await;
+    }
+    report_processes(&dying.fleet).await;
+    finish!("POST", "/v1/admin/upgrade", {"ignore": ["MachineIncomplete"]});
+    let world = dying.fleet.world().await;
+    assert!(world.processes.iter().all(|row| row.report.version == "2"));
+    assert!(world.nodes.iter().all(|node| node.policy == NodePolicy::Active));
     dying.fleet.dead.insert(3);
     for _ in 0..5 {
         dying.fleet.second().await;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::Purpose;
-use tenure_identity::{Authority, Certificate, Grant, JoinToken, Key, Supplied};
+use tenure_identity::{Authority, Certificate, Grant, JoinToken, Key, Settings, Supplied};
 use tenure_log::LogMember;
 use tenure_types::{Clock, NodeId, NodeRole};
-use tenure_wire::control_v1::EnrolmentRequest;
+use tenure_wire::control_v1::{EnrolmentRequest, Visit};
 
 use super::fleet::{CLUSTERS, Fleet};
 use super::platform::{PASSWORD, TestPlatform};
-use crate::identity::{Refusal, active, decide};
+use crate::identity::{Refusal, active, decide, visit};
 
 const TOKENS: &str = "/v1/admin/join-tokens";
 const ROTATE: &str = "/v1/admin/authorities/rotate";
@@ -368,4 +368,42 @@ async fn clusters_get_each_certificate_that_the_operator_supplies() {
     fleet.supplied.send_replace(None);
     fleet.second().await;
     assert!(!cluster_certificate(&fleet).await.claims_issuer(public.certificate()));
+}
+
+#[tokio::test]
+async fn the_settings_reach_only_data_nodes_snapshotters_and_holders_of_a_token_for_all_roles() {
+    let settings = Settings(r#"{"secret": "a b"}"#.to_owned());
+    let platform = TestPlatform::with(crate::Options {
+        settings: settings.clone(),
+        ..crate::Options::default()
+    })
+    .await;
+    let events_of_visit = async |node: &Node| {
+        let request = EnrolmentRequest {
+            visit: Some(Visit::default()),
+            ..node.request.clone()
+        };
+        let view = platform.shared.view(Duration::ZERO).await.unwrap();
+        visit(&view, &request, &node.key.public(), [10, 0, 0, 1].into())
+            .ok()
+            .map(|change| change.writes.len())
+    };
+    for (role, gets_them) in [("log", false), ("data", true), ("snapshot", true)] {
+        let node = joined(&platform, role, 50).await;
+        assert_eq!(
+            (node.grant().settings == settings, events_of_visit(&node).await),
+            (gets_them, gets_them.then_some(0))
+        );
+        platform.delete(&format!("/v1/admin/certificates/{role}-50")).await;
+        assert_eq!(events_of_visit(&node).await, None);
+    }
+    let ((all, path), (some, _)) = (
+        token(&platform, json!({})).await,
+        token(&platform, json!({"roles": ["log"]})).await,
+    );
+    assert_eq!(events_of_visit(&Node::new("", 0, &all)).await, Some(1));
+    platform.delete(&path).await;
+    for refused in [all, some] {
+        assert_eq!(events_of_visit(&Node::new("", 0, &refused)).await, None);
+    }
 }

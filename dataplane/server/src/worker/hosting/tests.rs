@@ -158,7 +158,7 @@ fn shared() -> Arc<Shared> {
         node: NodeId::new(1),
         lease: LeaseLength::from_millis(3000).unwrap(),
         snapshots: None,
-        durable_copies: 2,
+        durable_copies: Arc::new(2.into()),
         zone: Arc::default(),
         reply_deadline: LONG,
         engine_version: ENGINE_VERSION,

@@ -123,7 +123,7 @@ impl ApiArguments {
 fn missing(what: &str, ways: &str) -> Failure {
     Failure::usage(
         anyhow!("{what}"),
-        format!("use {ways}; `tenure dev` writes the url, token and ca of its control plane to dev.json"),
+        format!("use {ways}; root has them where `tenure init` has run, and `tenure dev` writes them to dev.json"),
     )
 }
 

@@ -7,7 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use serde::Deserialize;
+use tenure_devcluster::{PRIVATE, make_folder, replace};
 
+use super::arguments::Target;
+use super::{ApiClient, Timeouts};
+use crate::cli::output::Output;
 use crate::failure::{Failure, OrHint};
 use crate::settings;
 
@@ -15,13 +19,67 @@ use crate::settings;
 #[derive(Clone, PartialEq, Eq, Default, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 #[serde(deny_unknown_fields)]
-pub(super) struct ContextFile {
+pub(crate) struct ContextFile {
     /// URL of the control plane. Since 0.1.
-    pub(super) api: Option<String>,
+    pub(crate) api: Option<String>,
     /// Token of an API key. It is sent only to the URL in `api`. Since 0.1.
-    pub(super) token: Option<String>,
+    pub(crate) token: Option<String>,
     /// PEM file with the CA certificate of the control plane. Relative paths start at the folder of this file. Since 0.1.
-    pub(super) ca: Option<PathBuf>,
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl ContextFile {
+    /// Creates a client with these settings alone, whatever the environment says.
+    pub(crate) fn connect(&self) -> Result<ApiClient, Failure> {
+        let target = Target {
+            url: self.api.clone().unwrap_or_default(),
+            token: self.token.clone().unwrap_or_default(),
+            token_source: "the context file".to_owned(),
+            ca: self.ca.clone().unwrap_or_default(),
+        };
+        ApiClient::new(&target, Timeouts::default(), Output::Table)
+    }
+
+    /// Writes the file of this user. `set_aside` is called before one with a token is replaced.
+    pub(crate) fn save(&self, set_aside: impl FnOnce(&Path) -> Result<(), Failure>) -> Result<(), Failure> {
+        let path = own_path().context("this user has no home folder").or_hint("set HOME")?;
+        if read(&path)?.token.is_some() {
+            set_aside(&path)?;
+        }
+        let ca = self.ca.as_ref().map(|ca| ca.display().to_string());
+        let keys = [("api", &self.api), ("token", &self.token), ("ca", &ca)].into_iter();
+        let lines = keys.filter_map(|(key, value)| Some(format!("{key} = {}\n", toml_edit::value(value.as_ref()?))));
+        let written = path
+            .parent()
+            .map_or(Ok(()), make_folder)
+            .and_then(|()| replace(&path, &String::from_iter(lines), PRIVATE));
+        written.or_hint("check the home folder")
+    }
+}
+
+/// Reads the file of this user, if there is a home folder.
+pub(crate) fn own() -> Result<Option<ContextFile>, Failure> {
+    own_path().as_deref().map(read).transpose()
+}
+
+/// Deletes the file of this user if its CA is in one of these folders. Returns whether it had a token.
+pub(crate) fn forget(folders: &[&Path]) -> Result<bool, Failure> {
+    let is_there = |known: &ContextFile| {
+        known
+            .ca
+            .as_ref()
+            .is_some_and(|ca| folders.iter().any(|folder| ca.starts_with(folder)))
+    };
+    let Some((known, path)) = own()?.filter(is_there).zip(own_path()) else {
+        return Ok(false);
+    };
+    fs::remove_file(path)
+        .map(|()| known.token.is_some())
+        .or_hint("check the home folder")
+}
+
+fn own_path() -> Option<PathBuf> {
+    path(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
 /// Returns the path of the file, or `None` if the environment names no home folder.

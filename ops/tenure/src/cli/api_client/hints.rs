@@ -113,6 +113,8 @@ fn hint(problem: &Problem) -> String {
         ("slots-crossed", _) => "add --force if the application no longer does that",
         ("rotation-in-progress", _) => "--finish keeps the new password, --abort the old one",
         ("not-prepared", _) => "tenure ca prepare prints what clients have to trust",
+        ("not-installed", _) => "install the same package on all machines; tenure machine list shows what they have",
+        ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON",
         ("own-key", _) => "revoke it with another key that has at least the same role",
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
         ("newer-engine", _) => "ops/docs/data-nodes.md describes the order of upgrades",

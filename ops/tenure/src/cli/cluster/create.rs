@@ -39,7 +39,8 @@ pub(super) struct ClusterSettings {
     /// mode of the source cluster.
     #[arg(long, value_name = "MODE")]
     mode: Option<ClusterMode>,
-    /// Replicas of each shard in addition to its primary, 0 to 5. Default 1, or the value of the source cluster.
+    /// Replicas of each shard in addition to its primary, 0 to 5. Default 1, or the value of the source cluster; 0 if the platform
+    /// has only one data node.
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u8>,
     /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is also the minimum then.

@@ -2,7 +2,7 @@
 //! The ids of the quorum and of its members' data folders are random, so they are unique.
 
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
@@ -18,8 +18,8 @@ use crate::server::log::bootstrap_file::{self, random_incarnation};
 /// Time in which the file can start a quorum: one day. It is enough to start all members, and ends before voters are replaced.
 const VALID_FOR_MILLIS: u64 = 24 * 60 * 60 * 1000;
 
-const GROUPS_DEFAULT: &str = "1";
-const LEASE_MAX_MILLIS_DEFAULT: &str = "3000";
+const GROUPS_DEFAULT: NonZeroU32 = NonZeroU32::MIN;
+const LEASE_MAX_MILLIS_DEFAULT: NonZeroU32 = NonZeroU32::new(3000).unwrap();
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -30,12 +30,12 @@ pub(crate) struct Arguments {
     #[arg(long = "node", value_name = "NODE=HOST:PORT", required = true, value_parser = parse_member)]
     members: Vec<(NodeId, String)>,
     /// Number of log groups. It cannot be changed later.
-    #[arg(long, value_name = "NUMBER", default_value = GROUPS_DEFAULT)]
+    #[arg(long, value_name = "NUMBER", default_value_t = GROUPS_DEFAULT)]
     groups: NonZeroU32,
     /// Longest lease that a shard may request, in milliseconds. It cannot be changed later. Data nodes request 1200 in
     /// the fast profile and 3000 in the conservative one. A higher value slows down failovers that happen right after a
     /// change of the log's leader.
-    #[arg(long, value_name = "MILLIS", default_value = LEASE_MAX_MILLIS_DEFAULT)]
+    #[arg(long, value_name = "MILLIS", default_value_t = LEASE_MAX_MILLIS_DEFAULT)]
     lease_max_millis: NonZeroU32,
 }
 
@@ -43,6 +43,16 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     let out = arguments.out.clone();
     let bootstrap = generate(arguments, MachineClock.wall(), &mut rand::rng())?;
     bootstrap_file::write(&bootstrap, &out)
+}
+
+/// Writes the bootstrap file of a quorum that begins with one node, and has the default settings.
+pub(crate) fn of_one(out: &Path, address: String) -> Result<(), Failure> {
+    run(Arguments {
+        out: out.to_owned(),
+        members: vec![(NodeId::new(1), address)],
+        groups: GROUPS_DEFAULT,
+        lease_max_millis: LEASE_MAX_MILLIS_DEFAULT,
+    })
 }
 
 fn generate(arguments: Arguments, now: WallTime, rng: &mut impl RngExt) -> Result<Bootstrap, Failure> {

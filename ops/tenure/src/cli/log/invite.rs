@@ -20,12 +20,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let view = arguments.quorum.open()?.view()?;
-    let invitation = Invitation {
-        quorum: view.quorum,
-        groups: view.groups,
-        lease_max: view.lease_max,
-    };
-    join_file::write(&invitation, &arguments.out)?;
+    join_file::write(&Invitation::from(&view), &arguments.out)?;
     let next = view.newest_member.get() + 1;
     say(&format!("a new log node needs an unused node number: {next} or higher"));
     Ok(())

@@ -46,6 +46,14 @@ pub(crate) struct Quorum {
 }
 
 impl QuorumArguments {
+    /// Returns the arguments for the configuration of a log node.
+    pub(crate) fn of(config: PathBuf) -> Self {
+        Self {
+            config,
+            ask: Vec::new(),
+        }
+    }
+
     /// Reads the configuration. Opens no connection yet.
     pub(crate) fn open(&self) -> Result<Quorum, Failure> {
         let config = Config::read(&self.config)?;
@@ -58,6 +66,8 @@ impl QuorumArguments {
             let members = bootstrap_file::read(path)?.members.into_iter();
             ways_in.extend(members.map(|member| (member.node, member.address)));
         }
+        let announced = credentials.grant().log_addresses.clone();
+        ways_in.extend(announced.into_iter().map(|(node, address)| (node, address.to_string())));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let dial = Arc::new(Reroute(config.dial));
         Ok(Quorum {
@@ -93,18 +103,32 @@ impl Quorum {
         self.run(self.voters.view())
     }
 
-    /// Makes the nodes in `add` voters of every group, and removes those in `remove`. Prints the progress, and finally the voters.
+    /// Does [`apply`](Self::apply), and finally prints the voters.
     pub(crate) fn change(&self, add: &[(NodeId, String)], remove: &[NodeId]) -> Result<(), Failure> {
+        let voters: Vec<_> = self.apply(add, remove, true)?.into_iter().map(name).collect();
+        say("running clients learn of the change by themselves; update their configurations before they restart");
+        output::print(&format!("voters: {}\n", voters.join(" ")))
+    }
+
+    /// Makes the nodes in `add` voters of every group, and removes those in `remove`. Returns the voters. Prints the progress, and each finished
+    /// step if `is_news`.
+    pub(crate) fn apply(
+        &self,
+        add: &[(NodeId, String)],
+        remove: &[NodeId],
+        is_news: bool,
+    ) -> Result<Vec<NodeId>, Failure> {
         let address = |(id, address): &(NodeId, String)| NodeAddress {
             id: *id,
             address: address.clone(),
         };
         let add: Vec<_> = add.iter().map(address).collect();
         let mut progress = Progress::default();
-        let voters = self.run(self.voters.change(&add, remove, |stage| progress.print(stage)))?;
-        let voters: Vec<_> = voters.into_iter().map(name).collect();
-        say("running clients learn of the change by themselves; update their configurations before they restart");
-        output::print(&format!("voters: {}\n", voters.join(" ")))
+        self.run(self.voters.change(&add, remove, |stage| {
+            if is_news || matches!(stage, Stage::CatchesUp { .. }) {
+                progress.print(stage);
+            }
+        }))
     }
 
     fn run<T>(&self, asked: impl Future<Output = Result<T, ChangeVotersError>>) -> Result<T, Failure> {

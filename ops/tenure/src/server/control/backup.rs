@@ -99,7 +99,7 @@ impl Backup {
         registry.register(Box::new(failures.clone())).or_hint(DEFECT)?;
         Ok(Some(Self {
             store,
-            backups: Backups::new(snapshots.open_optional()?, &read_key(&path)?),
+            backups: Backups::new(snapshots.location()?.open_optional()?, &read_key(&path)?),
             copy: config.data_dir.join("backup.sqlite"),
             complete_at,
             failures,
@@ -197,7 +197,7 @@ pub(super) async fn check_none_exists(config: &Config) -> Result<(), Failure> {
     let Some(snapshots) = &config.snapshots else {
         return Ok(());
     };
-    let backups = Backups::new(snapshots.open_optional()?, &RecoveryKey::new([0; 32]));
+    let backups = Backups::new(snapshots.location()?.open_optional()?, &RecoveryKey::new([0; 32]));
     match timeout(LIST_TIMEOUT, backups.list()).await {
         Ok(Ok(names)) if !names.is_empty() => Err(Failure::new(
             anyhow!("the database is empty, but the object store has backups of a control plane"),

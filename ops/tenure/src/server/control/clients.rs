@@ -3,12 +3,14 @@
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 
+use ipnet::IpNet;
 use rustls_pki_types::DnsName;
 use serde::Deserialize;
 use tenure_control_model::PortRange;
 use tenure_control_server::Clients;
 
 use super::client_trust::SuppliedFiles;
+use crate::server::platform_settings::PlatformSettings;
 use crate::server::ports::PortsText;
 
 /// Maximum length of a host name, in bytes. The names of clusters before it have up to 128, and a DNS name has up to 253.
@@ -24,11 +26,53 @@ pub(super) struct ClientsText {
     ports: Option<Vec<PortsText>>,
     /// Needs `host` to be a name. Default none. Since 0.1.
     shared_port: Option<NonZeroU16>,
+    /// Addresses or networks of load balancers, such as `10.0.1.0/24`. A connection from there to a port for clients may begin with a header
+    /// of the PROXY protocol, and data nodes believe the address in it. Default none. Since 0.1.
+    #[serde(default)]
+    load_balancers: Vec<NetworkText>,
+    /// IP address that keepalived moves between the machines. Only `tenure join` and `tenure doctor` use it. Default none. Since 0.1.
+    floating_ip: Option<IpAddr>,
     /// Default: certificates from the authority for clients. Since 0.1.
     pub(super) certificate: Option<SuppliedFiles>,
 }
 
+/// Network, or a single address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct NetworkText(pub(crate) IpNet);
+
+impl TryFrom<String> for NetworkText {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        network
+            .map(Self)
+            .map_err(|_| format!("{text:?} is neither an IP address nor a network such as 10.0.1.0/24"))
+    }
+}
+
 impl ClientsText {
+    /// Returns the part of the settings for nodes that is in this section.
+    pub(super) fn for_nodes(&self) -> PlatformSettings {
+        let Clients {
+            host,
+            ports,
+            shared_port,
+        } = self.settings();
+        PlatformSettings {
+            host,
+            ports: ports
+                .iter()
+                .map(|ports| format!("{}-{}", ports.first, ports.last))
+                .collect(),
+            shared_port,
+            floating_ip: self.floating_ip,
+            load_balancers: self.load_balancers.iter().map(|network| network.0).collect(),
+            ..PlatformSettings::default()
+        }
+    }
+
     /// Returns the settings. Checked by [`ClientsText::problem`].
     pub(super) fn settings(&self) -> Clients {
         let range = |ports: &PortsText| PortRange {

@@ -17,6 +17,8 @@ use crate::failure::Failure;
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
 use crate::server::metrics_port::MetricsPortText;
+use crate::server::platform_settings::PlatformSettings;
+use crate::server::process::hostname;
 use crate::server::snapshot_store::SnapshotStoreText;
 use crate::settings;
 
@@ -36,6 +38,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 
   [snapshots]                           # that of the snapshotters, for backups of SQLite. Default: no backups
   folder = "/var/lib/tenure/snapshots"  # or a bucket: see tenure server snapshot --help
+  # for_nodes = true                    # data nodes and snapshotters get it, and need no section of their own
 
   # [authority]                         # your own authority for nodes, read at the first start. Default: a new one
   # certificate = "nodes-ca.pem"
@@ -50,6 +53,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   ports = ["20000-29999"]               # one for each cluster. Data nodes cannot use them for anything else
   # host = "redis.example.com"          # name that leads to all data nodes. Default: IP address of the first one
   # shared_port = 6379                  # one for all clusters: clients name theirs by SNI, as CLUSTER.TENANT.HOST
+  # load_balancers = ["10.0.1.0/24"]    # may name their clients by the PROXY protocol
 
   # [clients.certificate]               # your own certificate for all clusters and the API; see certificates.md
   # chain_file = "fullchain.pem"
@@ -73,7 +77,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(Debug))] // `database` may contain a password
 #[serde(deny_unknown_fields)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// Folder of the database and the operator's token. It is created if it does not exist. No default. Since 0.1.
     pub(super) data_dir: PathBuf,
     /// Address of the REST API. No default. Since 0.1.
@@ -142,7 +146,7 @@ struct Limits {
 
 impl Config {
     /// Reads and checks the file.
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let config: Self = settings::read(path, EXAMPLE_HINT)?;
         config.checked(path)
     }
@@ -251,12 +255,22 @@ impl Config {
             .collect()
     }
 
-    /// Returns the options of the control plane.
+    /// Returns the settings for nodes. Reads the credentials of the bucket.
+    pub(crate) fn settings(&self) -> Result<PlatformSettings, Failure> {
+        let snapshots = self.snapshots.as_ref().filter(|snapshots| snapshots.for_nodes);
+        Ok(PlatformSettings {
+            snapshots: snapshots.map(SnapshotStoreText::location).transpose()?,
+            paused_for: snapshots.and_then(|snapshots| snapshots.paused_for.clone()),
+            ..self.clients.for_nodes()
+        })
+    }
+
+    /// Returns the options of the control plane, without the settings for nodes.
     pub(super) fn options(&self) -> Options {
         let default = Options::default();
         let seconds = |set: Option<NonZeroU64>, default| set.map_or(default, |set| Duration::from_secs(set.get()));
         let limits = &self.limits;
-        let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let machine = hostname();
         let shared =
             || Some(format!("control-{machine}-{}", self.listen_api.port())).filter(|_| self.database.is_some());
         let listens = Some(self.listen_nodes.ip()).filter(|ip| ip.is_ipv4() && !ip.is_unspecified());
@@ -274,6 +288,7 @@ impl Config {
                 .map_or(default.requests_per_second, NonZeroU32::get),
             certificate_lifetime: seconds(limits.certificate_seconds, default.certificate_lifetime),
             clients: self.clients.settings(),
+            settings: default.settings,
             metrics: self.metrics.as_ref().map(|metrics| metrics.listen),
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use tenure_control_model::{Recovery, World, Write};
-use tenure_control_server::{TimelineError, begin_recovery, renew_expired};
+use tenure_control_server::{Options, TimelineError, begin_recovery, renew_expired};
 use tenure_control_store::{SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_snapshots::{BackupError, BackupName, Backups, RecoveryKey};
@@ -106,7 +106,7 @@ async fn from_backup(config: &Config, arguments: &Arguments, port: Option<&TcpLi
             .clone()
             .unwrap_or_else(|| config.recovery_key_path()),
     )?;
-    let backups = Backups::new(snapshots.open()?, &key);
+    let backups = Backups::new(snapshots.location()?.open()?, &key);
     let name = choose(&backups, arguments).await?;
     let folder = tempfile::Builder::new()
         .prefix("recover-")
@@ -255,7 +255,10 @@ async fn begin(config: &Config, store: &dyn Store, world: &World, port: &TcpList
     let renewing = tokio::spawn(renew_expired(
         port.or_hint(DEFECT)?,
         world.clone(),
-        config.options(),
+        Options {
+            settings: config.settings()?.text(),
+            ..config.options()
+        },
         own,
         now,
     ));

@@ -2,10 +2,10 @@
 //! An unknown key is an error. Relative paths start at the folder of the file. `control` defines the section `[control]`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
-use anyhow::anyhow;
 use serde::Deserialize;
 use tenure_log::EngineVersion;
 use tenure_types::NodeRole;
@@ -29,6 +29,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   profile = "conservative"            # or "fast": quicker failover, for machines that never stall
   reply_deadline_millis = 10000       # a reply that waits longer for the log closes its connection
   log_format = "text"                 # or "json"
+  # listen_health = "0.0.0.0:7430"    # HTTP for load balancers: 200 while the node should get clients, else 503
 
   [control]
   addresses = ["127.0.0.1:7401"]      # all control planes
@@ -38,7 +39,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   ports = ["7501-7516", "7520"]       # ports for shards
   # memory_bytes = 1073741824         # for all shards together; default: three quarters of the machine or cgroup
 
-  [log]                               # number and address of each log node
+  [log]                               # number and address of each log node. Default: as they announce
   1 = "127.0.0.1:7411"
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
@@ -56,7 +57,7 @@ pub(super) fn example() -> String {
 /// Configuration of a data node.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// Number of this data node. Default: that of its certificate; a node that joins gets the next free one. Since 0.1.
     node: Option<NonZeroU64>,
     /// Folder in which the node stores what the control plane assigned to it. It is created if it does not exist. No default. Since 0.1.
@@ -78,17 +79,19 @@ pub(super) struct Config {
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
     pub(super) log_format: LogFormat,
-    /// Number and address of each log node. The list must be complete, because the number of copies of a write depends
-    /// on its length. No default. Since 0.1.
+    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Credentials of this node, and the token with which it joins.
     #[serde(default)]
     identity: IdentityText,
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(super) metrics: Option<MetricsPortText>,
-    /// Object store with the snapshots. No default: without it, the node cannot start a shard once the log has dropped
-    /// the shard's first records. Since 0.1.
-    pub(super) snapshots: SnapshotStoreText,
+    /// Object store with the snapshots. Default: that of the control plane, if it has `for_nodes`. The node does not start without either,
+    /// because it could load no shard whose first records the log has dropped. Since 0.1.
+    pub(super) snapshots: Option<SnapshotStoreText>,
+    /// Address of the health port for load balancers, which speaks HTTP without TLS. Default none. Since 0.1.
+    pub(super) listen_health: Option<SocketAddr>,
     /// Engine version that the node pretends to have, for tests of upgrades. The key exists only in debug builds.
     #[cfg(debug_assertions)]
     pretended_engine: Option<u16>,
@@ -116,16 +119,14 @@ fn ten_seconds() -> NonZeroU64 {
 
 impl Config {
     /// Reads and checks the file.
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
-        if config.log.is_empty() {
-            let error = anyhow!("{}: the list of log nodes is empty", path.display());
-            return Err(Failure::new(error, "list every log node under [log]"));
-        }
         let folder = path.parent().unwrap_or(Path::new(""));
         config.data_dir = folder.join(&config.data_dir);
         config.identity.start_at(folder, &config.data_dir);
-        config.snapshots.start_at(folder);
+        if let Some(snapshots) = &mut config.snapshots {
+            snapshots.start_at(folder);
+        }
         if let Some(metrics) = &mut config.metrics {
             metrics.start_at(folder);
         }
@@ -133,7 +134,7 @@ impl Config {
     }
 
     /// Returns what the node needs to get its credentials.
-    pub(super) fn member(&self) -> Member {
+    pub(crate) fn member(&self) -> Member {
         Member {
             role: NodeRole::Data,
             number: self.node,
@@ -233,17 +234,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_needs_a_control_plane_a_folder_and_snapshots() {
-        for key in ["control", "data_dir", "snapshots"] {
+    fn a_node_needs_a_control_plane_and_a_folder() {
+        for key in ["control", "data_dir"] {
             let message = parse(&SHORTEST.replace(&format!("{key} ="), "#")).unwrap_err();
             assert!(message.ends_with(&format!("\nhint: add {key}\n")), "{message}");
         }
-    }
-
-    #[test]
-    fn a_quorum_without_nodes_is_refused() {
-        let message = parse(&SHORTEST.replace("1 = \"127.0.0.1:7411\"", "")).unwrap_err();
-        assert!(message.contains("the list of log nodes is empty"), "{message}");
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::server::data::fault_handler;
 use crate::server::memory;
 use crate::server::ports::PortsText;
 use crate::server::private_folder::close_to_others;
+use crate::version::VERSION;
 
 /// Folder for plugin modules, in `data_dir`.
 const MODULES: &str = "modules";
@@ -149,7 +150,7 @@ impl ControlPlane {
         let introduction = Introduction {
             node,
             process: rand::random(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: VERSION.to_owned(),
             zone: self.zone.clone(),
             host: self.host.clone(),
             ports: self.ports.clone(),

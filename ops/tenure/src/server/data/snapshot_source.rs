@@ -7,8 +7,8 @@ use tenure_snapshots::{Loaded, Manifest, Store};
 use tenure_types::StreamId;
 use tokio::sync::watch;
 
-/// Source of snapshots that reads a store.
-pub(crate) struct StoredSnapshots(pub(crate) Store);
+/// Source of snapshots that reads the current store.
+pub(crate) struct StoredSnapshots(pub(crate) watch::Receiver<Store>);
 
 impl Snapshots for StoredSnapshots {
     fn newest(
@@ -17,7 +17,7 @@ impl Snapshots for StoredSnapshots {
         options: ImageOptions,
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {
-        let store = self.0.clone();
+        let store = self.0.borrow().clone();
         let tell = move |manifest: &Manifest, read_bytes| {
             reading.send_replace(Some(Reading {
                 bytes: manifest.bytes,

@@ -168,7 +168,7 @@ impl Config {
     }
 
     /// Returns what the node needs to get its credentials.
-    pub(super) fn member(&self) -> Member {
+    pub(crate) fn member(&self) -> Member {
         Member {
             role: NodeRole::Log,
             number: self.node,

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, ensure};
 use serde::Deserialize;
-use tenure_log_node::Join;
+use tenure_log_node::{Join, QuorumView};
 use tenure_log_storage::QuorumId;
 use tenure_types::{Incarnation, LeaseLength};
 
@@ -29,6 +29,16 @@ pub(crate) struct Invitation {
     pub(crate) groups: u32,
     /// Longest lease that a shard may request.
     pub(crate) lease_max: LeaseLength,
+}
+
+impl From<&QuorumView> for Invitation {
+    fn from(view: &QuorumView) -> Self {
+        Self {
+            quorum: view.quorum,
+            groups: view.groups,
+            lease_max: view.lease_max,
+        }
+    }
 }
 
 impl Invitation {

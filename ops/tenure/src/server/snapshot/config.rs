@@ -34,7 +34,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   [control]
   addresses = ["127.0.0.1:7401"]      # all control planes
 
-  [log]                               # number and address of each log node
+  [log]                               # number and address of each log node. Default: as they announce
   1 = "127.0.0.1:7411"
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
@@ -52,7 +52,7 @@ pub(super) fn example() -> String {
 /// Configuration of a snapshotter.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// Number of this snapshotter. If several run, the one with the lowest number works, and the others wait.
     /// Default: that of its certificate; a node that joins gets the next free one. Since 0.1.
     node: Option<NonZeroU64>,
@@ -70,32 +70,32 @@ pub(super) struct Config {
     pub(super) log_format: LogFormat,
     /// Connection to the control plane, which sends the jobs.
     pub(super) control: ControlAddresses,
-    /// Number and address of each log node. No default. Since 0.1.
+    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Credentials of this snapshotter, and the token with which it joins.
     #[serde(default)]
     identity: IdentityText,
-    /// Object store for the snapshots. No default. Since 0.1.
-    pub(super) snapshots: SnapshotStoreText,
+    /// Object store for the snapshots. Default: that of the control plane, if it has `for_nodes`. Since 0.1.
+    pub(super) snapshots: Option<SnapshotStoreText>,
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(super) metrics: Option<MetricsPortText>,
 }
 
 impl Config {
     /// Reads and checks the file.
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
         let wrong = |what: &str, hint: &str| Err(Failure::new(anyhow!("{}: {what}", path.display()), hint));
-        if config.log.is_empty() {
-            return wrong("the list of log nodes is empty", "list the log nodes under [log]");
-        }
         if config.control.addresses.is_empty() {
             return wrong("the list of control planes is empty", "list them under [control]");
         }
         let folder = path.parent().unwrap_or(Path::new(""));
         config.data_dir = folder.join(&config.data_dir);
         config.identity.start_at(folder, &config.data_dir);
-        config.snapshots.start_at(folder);
+        if let Some(snapshots) = &mut config.snapshots {
+            snapshots.start_at(folder);
+        }
         if let Some(metrics) = &mut config.metrics {
             metrics.start_at(folder);
         }
@@ -103,7 +103,7 @@ impl Config {
     }
 
     /// Returns what the node needs to get its credentials.
-    pub(super) fn member(&self) -> Member {
+    pub(crate) fn member(&self) -> Member {
         Member {
             role: NodeRole::Snapshot,
             number: self.node,
