@@ -1,5 +1,5 @@
 //! `cargo xtask`: development tasks of this repository. Runs on any machine with a Rust toolchain.
-//! `verify`, `mutate` and `fuzz` write only to the target folder, and `soak` also writes a report to `ops/docs/evidence`.
+//! `verify`, `mutate`, `fuzz` and `dist` write only to the target folder, and `soak` also writes a report to `ops/docs/evidence`.
 //! `fix` makes only automatic corrections. `gen` writes only generated files.
 //! The map, the allowed edges and the rules of pure packages are read from `ARCHITECTURE.md`.
 
@@ -7,6 +7,7 @@ mod architecture;
 mod changed;
 mod checks;
 mod command;
+mod dist;
 mod finding;
 mod fix;
 mod fuzz;
@@ -49,6 +50,10 @@ enum Task {
     Fuzz(fuzz::Options),
     /// Generate Rust code from the `.proto` files. Commit the result with them.
     Gen,
+    /// Make the Debian package and the tarball, with checksums, in target/dist.
+    Dist(dist::Options),
+    /// Install the package on machines with systemd, and break them under load. Needs root, and takes 15 minutes after the build.
+    DeployTest(dist::TestOptions),
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -59,6 +64,8 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Mutate(options) => mutate::run(&repo, &options),
         Task::Soak(options) => soak::run(&repo, &options),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
+        Task::Dist(options) => dist::run(&repo, &options).map(|_| ExitCode::SUCCESS),
+        Task::DeployTest(options) => dist::test(&repo, &options).map(|()| ExitCode::SUCCESS),
         Task::Gen => generate::run(&repo).map(|()| ExitCode::SUCCESS),
     }
 }

@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Installs what the test of deployments needs, and runs each scenario in a sandbox of its own. `cargo xtask deploy-test` calls it.
+#   run.sh DIST_FOLDER [SCENARIO...]
+set -euo pipefail
+here=$(dirname "$(readlink -f "$0")")
+cache=${XDG_CACHE_HOME:-~/.cache}/tenure-deploy
+
+if [ "$(id -u)" != 0 ] || [ ! -d /sys/fs/cgroup/systemd ] || ! command -v micromamba >/dev/null; then
+    echo "error: this test needs root, cgroup v1 and micromamba" >&2
+    echo "hint: run it on a virtual machine with Debian 12, booted with systemd.unified_cgroup_hierarchy=0" >&2
+    exit 1
+fi
+for program in systemd-nspawn mmdebstrap catatonit ip haproxy curl; do
+    if ! command -v "$program" >/dev/null; then
+        apt-get update
+        DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends systemd-container mmdebstrap catatonit iproute2 haproxy curl
+    fi
+done
+
+# The machines cannot download anything.
+packages=systemd,systemd-sysv,dbus,procps,iproute2,ca-certificates,keepalived,libfaketime
+if [ "$(cat "$cache/packages" 2>/dev/null)" != "$packages" ]; then
+    rm -rf "$cache/root"
+    mkdir -p "$cache"
+    mmdebstrap --quiet --variant apt --include "$packages" bookworm "$cache/root" /etc/apt/sources.list.d/debian.sources
+    echo "$packages" >"$cache/packages"
+fi
+[ -e "$cache/seaweedfs/bin/weed" ] || micromamba create --yes --quiet --prefix "$cache/seaweedfs" --channel conda-forge seaweedfs=4.18
+"$here/../../tenure/tests/clients/install.sh"
+
+export DIST=$1 CACHE=$cache CLIENTS=${CARGO_TARGET_DIR:-$here/../../../target}/clients PYTHONDONTWRITEBYTECODE=1
+shift
+python=$CLIENTS/venv/bin/python
+failed=()
+for scenario in ${*:-$("$python" "$here/scenarios.py")}; do
+    echo "== $scenario"
+    "$here/sandbox.sh" "$python" -u "$here/scenarios.py" "$scenario" || failed+=("$scenario")
+done
+echo "deploy-test: ${#failed[@]} failed ${failed[*]} after $SECONDS s"
+[ ${#failed[@]} = 0 ]
