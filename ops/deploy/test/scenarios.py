@@ -189,12 +189,12 @@ def machines_are_lost():
     assert all(gaps[name] <= GAP_MAX for gaps in worst.values() for name in ["redis-py", "ioredis"]), worst
 
 
-def package(version, name, change):
-    """Makes another package of the same program: it differs in the last letter of its version."""
-    other, folder = version[:-1] + name[0], WORK / name
+def package(version, digit, name, change):
+    """Makes another package of the same program: it differs in the first digit of its version. The compiler copies the last ones into code."""
+    other, folder = digit + version[1:], WORK / name
     sh(f"dpkg-deb --raw-extract {DIST}/*.deb {folder}; sed -i 's/{version}/{other}/' {folder}/DEBIAN/control")
     program = folder / "usr/bin/tenure"
-    program.write_bytes(change(program.read_bytes().replace(version.encode(), other.encode()), other))
+    program.write_bytes(change(program.read_bytes().replace(version.encode(), other.encode())))
     sh(f"dpkg-deb -Znone --build {folder} {WORK}/share/{name}.deb")
     return other
 
@@ -203,9 +203,9 @@ def upgrade_and_rollback():
     machines, url, ca_pem = three_machines()
     m1, load = machines[0], Load(url, ca_pem)
     old = m1.run("tenure --version").split()[1]
-    new = package(old, "x-new", lambda program, _: program)
+    new = package(old, "8", "new", lambda program: program)
     # Its servers end at once, and everything else works.
-    broken = package(old, "y-broken", lambda program, _: program.replace(b"info,openraft=warn", b"info,openraft=nope"))
+    broken = package(old, "9", "broken", lambda program: program.replace(b"info,openraft=warn", b"info,openraft=nope"))
 
     def install(file, where=machines):
         for machine in where:
@@ -218,16 +218,16 @@ def upgrade_and_rollback():
     machines[2].run("echo 'bogus = 1' >>/etc/tenure/log.toml")
     m1.refuses("tenure upgrade --all", "log-3: would not start again")
     machines[2].run("sed -i /bogus/d /etc/tenure/log.toml")
-    install("/share/y-broken.deb")
+    install("/share/broken.deb")
     stops = lambda: m1.refuses("tenure upgrade", "log-1 has not come back", "nothing more is restarted")
     _, errors = load.during(f"an upgrade to {broken} stops", stops)
     assert not errors and set(versions().values()) == {old}
     install("./tenure.deb")
     m1.wait_until_healthy()
 
-    install("/share/x-new.deb", machines[:2])
+    install("/share/new.deb", machines[:2])
     m1.refuses("tenure upgrade", f"but m3 has {old}")
-    install("/share/x-new.deb", machines[2:])
+    install("/share/new.deb", machines[2:])
 
     def halfway_and_back():
         upgrade = subprocess.Popen(m1.command("tenure upgrade"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -241,7 +241,7 @@ def upgrade_and_rollback():
 
     _, errors = load.during("an upgrade is rolled back halfway", halfway_and_back)
     assert not errors and set(versions().values()) == {old}
-    install("/share/x-new.deb")
+    install("/share/new.deb")
     _, errors = load.during("an upgrade", lambda: m1.run("tenure upgrade", f"all processes run {new}"))
     assert not errors and set(versions().values()) == {new}
     assert {node["policy"] for node in m1.json("tenure node list")["items"]} == {"ACTIVE"}
