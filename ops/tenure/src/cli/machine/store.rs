@@ -29,7 +29,7 @@ const CREDENTIALS: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or n
 #[derive(Args)]
 #[command(next_help_heading = "Bucket")]
 pub(super) struct BucketArguments {
-    /// URL of a server that is not AWS, such as https://s3.example.com. Default AWS_ENDPOINT_URL.
+    /// URL of the server, with its scheme, if that is not AWS. Default AWS_ENDPOINT_URL.
     #[arg(long, value_name = "URL")]
     s3_endpoint: Option<String>,
     /// Region of the bucket. Default AWS_REGION, then us-east-1.
