@@ -354,9 +354,9 @@ impl Member {
 
 /// Machine that asks a control plane for a welcome.
 pub(crate) enum Visitor {
-    /// It is about to join.
+    /// Machine that is about to join, with its token.
     Stranger(JoinToken),
-    /// It has joined, and these are the credentials of its data node.
+    /// Machine that has joined, with the credentials of its data node.
     Node(Credentials),
     /// The same, but it does not look for a control plane at other addresses.
     NodeAt(Credentials),

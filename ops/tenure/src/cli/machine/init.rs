@@ -292,7 +292,7 @@ fn connect(setup: &Setup) -> Result<ApiClient, Failure> {
         Role::CONTROL.folder(),
     );
     let known = context_file::own()?.filter(|known| known.token.is_some() && known.api.as_ref() == Some(&api));
-    // It may be of an earlier installation.
+    // The key may belong to an earlier installation.
     if let Some(client) = known
         .and_then(|known| known.connect().ok())
         .filter(|client| client.send(calls::whoami()).is_ok())

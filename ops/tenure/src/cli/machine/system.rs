@@ -96,13 +96,13 @@ pub(super) struct Unit(pub(super) String);
 /// State of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// Its process serves.
+    /// The process serves.
     Active,
-    /// Its process starts for the first time, or stops.
+    /// The process starts for the first time, or stops.
     Changing,
-    /// Its process has ended with an error. It may be started again.
+    /// The process has ended with an error, and may be started again.
     Failed,
-    /// It was stopped, or never started.
+    /// The unit was stopped, or never started.
     Stopped,
 }
 
