@@ -46,6 +46,9 @@ pub struct Visit {
     /// Number of a probe that the caller has written to the object store. 0: none.
     #[prost(uint64, tag = "1")]
     pub probe: u64,
+    /// Whether the caller asks only for `ca_pem`, which is public: it then needs neither a key nor a token.
+    #[prost(bool, tag = "2")]
+    pub only_ca: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Welcome {

@@ -15,6 +15,9 @@ pub struct Clients {
     /// Port on every data node that all clusters share: clients name theirs in the TLS handshake (SNI). Only used if `host` is a name.
     /// Default none. Since 0.1.
     pub shared_port: Option<u16>,
+    /// Domain in which the operator gives each cluster the name `CLUSTER.TENANT.DOMAIN`, as the Services of Kubernetes have. It is added to the
+    /// certificate of the cluster. Default none. Since 0.1.
+    pub domain: Option<String>,
 }
 
 impl Default for Clients {
@@ -27,6 +30,7 @@ impl Default for Clients {
             host: None,
             ports: vec![ports],
             shared_port: None,
+            domain: None,
         }
     }
 }

@@ -316,7 +316,7 @@ impl DataNode {
     }
 
     /// Waits until all shards of this node are served, by this node or by another one that this node follows. Ignores replicas that are
-    /// being removed.
+    /// being removed, and broken ones of shards that nobody serves.
     pub async fn ready(&self) {
         let mut streams = self.streams.subscribe();
         loop {

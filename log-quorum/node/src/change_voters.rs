@@ -3,6 +3,7 @@
 //! is idempotent: an interrupted change continues when the same command runs again. The leader of each group decides
 //! whether a step is allowed (`group/voters`). Needs no control plane.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,6 +49,8 @@ pub struct QuorumView {
     pub lease_max: LeaseLength,
     /// Voters, and nodes that are about to become voters.
     pub members: Vec<NodeAddress>,
+    /// Members that are voters of at least one group.
+    pub voters: BTreeSet<NodeId>,
     /// Highest id that a member ever had. A new node needs a higher one.
     pub newest_member: NodeId,
 }
@@ -266,6 +269,14 @@ fn view_from_wire(response: &wire::ShowVotersResponse) -> Option<QuorumView> {
         groups: u32::try_from(response.groups.len()).ok()?,
         lease_max: LeaseLength::from_millis(response.lease_max_millis)?,
         members,
+        voters: BTreeSet::from_iter(
+            response
+                .groups
+                .iter()
+                .flat_map(|group| &group.voters)
+                .copied()
+                .map(NodeId::new),
+        ),
         newest_member: NodeId::new(response.groups.iter().map(|group| group.newest_member).max()?),
     })
 }

@@ -126,7 +126,7 @@ impl Drop for Inner {
 /// Error in the configuration of a client.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// There are no nodes.
+    /// There are no nodes, and no credentials that could name some later.
     #[error("the list of log nodes is empty")]
     NoNodes,
     /// Two nodes have the same name.
@@ -365,7 +365,7 @@ impl Log for QuorumLog {
 /// Checks the list of nodes and the credentials, which would otherwise fail with every call.
 fn check(nodes: &Nodes, runtime: &Handle) -> Result<(), ClientError> {
     let ids: Vec<_> = nodes.entries().iter().map(|entry| entry.id).collect();
-    if ids.is_empty() {
+    if ids.is_empty() && !nodes.learns_announced() {
         return Err(ClientError::NoNodes);
     }
     let _on_runtime = runtime.enter();

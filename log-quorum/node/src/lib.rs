@@ -29,6 +29,7 @@ mod node;
 mod purging;
 mod quota;
 mod raft;
+mod readiness;
 mod recover;
 mod server;
 mod spread;
@@ -43,5 +44,6 @@ pub use node::{Drive, LogNode, NodeOptions, ServeError, StartError, WaitWritten,
 pub use raft::format::Format;
 pub use raft::log_store::ColdReads;
 pub use raft::timing::Profile;
+pub use readiness::Readiness;
 pub use recover::{Survived, SurvivedStream, Survivor};
 pub use zones::ZONE_BYTES_MAX;

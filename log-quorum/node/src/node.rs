@@ -53,6 +53,7 @@ use crate::raft::runtime::with_backoff;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::timing::Profile;
 use crate::raft::types::Voter;
+use crate::readiness::Readiness;
 use crate::server::{CatchingUp, LogService, RaftService, Verifier, VotersService};
 use crate::spread::spread_leaders;
 use crate::transport::{Accept, Arrival, HANDSHAKES_MAX, Transport};
@@ -388,6 +389,11 @@ impl LogNode {
     #[cfg(test)]
     pub(crate) fn groups(&self) -> &[Group] {
         &self.groups
+    }
+
+    /// Returns a handle that says whether the node has caught up.
+    pub fn readiness(&self) -> Readiness {
+        Readiness::new(self.identity.node, &self.groups)
     }
 
     /// Identity of the node's folder.

@@ -169,6 +169,13 @@ impl Transport {
         Ok(endpoint.connect_with_connector_lazy(connector))
     }
 
+    /// Returns the log nodes that have announced an address, as the control plane has told this process.
+    pub(crate) fn announced_nodes(&self) -> Vec<(NodeId, String)> {
+        let grant = self.credentials.as_ref().map(Credentials::grant);
+        let announced = grant.iter().flat_map(|grant| &grant.log_addresses);
+        announced.map(|(node, address)| (*node, address.to_string())).collect()
+    }
+
     fn announced(&self, name: Name) -> Option<String> {
         let Name::Node(log_node) = name else { return None };
         Some(

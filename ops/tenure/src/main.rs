@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_error_of_an_invalid_command_line_ends_with_a_hint() {
-        for line in [&["tenure"][..], &["tenure", "servr"], &["tenure", "server", "log"]] {
+        for line in [&["tenure"][..], &["tenure", "servr"], &["tenure", "log", "invite"]] {
             let error = Cli::try_parse_from(line).err().unwrap();
             let message = with_hint(&error.render().to_string(), std::iter::empty());
             assert!(message.ends_with("\nhint: see tenure help\n"), "{message}");

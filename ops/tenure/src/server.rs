@@ -50,6 +50,8 @@ pub(crate) enum Server {
     Snapshot(snapshot::Arguments),
     /// Bring a lost control plane back on this machine, from its newest backup. Earlier control planes can change nothing afterwards.
     Recover(control::recover::Arguments),
+    /// Create the secrets of a new platform in a folder: its authority for nodes, a join token, API keys and the recovery key. For containers.
+    Secrets(control::secrets::Arguments),
 }
 
 impl Server {
@@ -60,6 +62,7 @@ impl Server {
             Self::Control(arguments) => control::run(&arguments),
             Self::Snapshot(arguments) => snapshot::run(&arguments),
             Self::Recover(arguments) => control::recover::run(&arguments),
+            Self::Secrets(arguments) => control::secrets::run(&arguments),
         }
     }
 }

@@ -2,6 +2,8 @@
 //! An unknown key or value is an error, which names the line and the most similar known one. The type of each file
 //! defines its keys.
 
+mod variables;
+
 use std::fs;
 use std::path::Path;
 
@@ -9,24 +11,34 @@ use anyhow::{Context, anyhow};
 use serde::de::DeserializeOwned;
 use strsim::levenshtein;
 
+pub(crate) use self::variables::read_with_variables;
 use crate::failure::{Failure, OrHint};
 
 /// Reads a file. `default_hint` is the hint for errors that have no better one.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path, default_hint: &str) -> Result<T, Failure> {
-    let text = fs::read_to_string(path)
-        .with_context(|| format!("could not read {}", path.display()))
-        .or_hint(default_hint)?;
-    parse(&text, path, default_hint)
+    parse(&text_of(path, default_hint)?, path, default_hint)
 }
 
 /// Parses a text that was read from `path`.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str, path: &Path, default_hint: &str) -> Result<T, Failure> {
-    toml::from_str(text).map_err(|error| {
-        let line = error.span().map(|span| line_of(text, span.start));
-        let line = line.map(|line| format!(", line {line}")).unwrap_or_default();
-        let hint = hint(error.message()).unwrap_or_else(|| default_hint.to_owned());
-        Failure::new(anyhow!("{}{line}: {}", path.display(), error.message()), hint)
-    })
+    toml::from_str(text).map_err(|error| invalid(&error, &place(&error, text, path), default_hint))
+}
+
+fn text_of(path: &Path, hint: &str) -> Result<String, Failure> {
+    fs::read_to_string(path)
+        .with_context(|| format!("could not read {}", path.display()))
+        .or_hint(hint)
+}
+
+fn invalid(error: &toml::de::Error, place: &str, default_hint: &str) -> Failure {
+    let hint = hint(error.message()).unwrap_or_else(|| default_hint.to_owned());
+    Failure::new(anyhow!("{place}: {}", error.message()), hint)
+}
+
+/// Returns the file and the line of an error.
+fn place(error: &toml::de::Error, text: &str, path: &Path) -> String {
+    let line = error.span().map(|span| format!(", line {}", line_of(text, span.start)));
+    format!("{}{}", path.display(), line.unwrap_or_default())
 }
 
 fn line_of(text: &str, offset: usize) -> usize {

@@ -127,7 +127,7 @@ fn has_its_key(world: &World, caller: &Secured<TcpStream>) -> bool {
 async fn enrol(mut caller: Box<Enrolling<TcpStream>>, ip: IpAddr, seat: &Seat, port: &Port) -> io::Result<()> {
     let request = timeout(TIMEOUT, caller.request()).await??;
     let outcome = match request.visit {
-        Some(Visit { probe }) => welcome(port, &request, &caller.key, ip, probe).await.map(Some),
+        Some(asked) => welcome(port, &request, &caller.key, ip, asked).await.map(Some),
         None => outcome(port, &request, &caller.key, ip, seat).await,
     };
     let outcome = outcome.unwrap_or_else(|error| {
@@ -190,9 +190,16 @@ async fn welcome(
     request: &EnrolmentRequest,
     key: &PublicKey,
     ip: IpAddr,
-    probe: u64,
+    Visit { probe, only_ca }: Visit,
 ) -> Result<Outcome, StoreError> {
     let view = shared.view(Duration::ZERO).await?;
+    let ca_pem = ca_pem(&view, view.supplied.as_deref());
+    if only_ca {
+        return Ok(Outcome::Welcome(Welcome {
+            ca_pem,
+            ..Welcome::default()
+        }));
+    }
     match visit(&view, request, key, ip) {
         Ok(change) if change.writes.is_empty() => {}
         Ok(change) => drop(shared.store.apply(change).await?),
@@ -202,7 +209,7 @@ async fn welcome(
     Ok(Outcome::Welcome(Welcome {
         has_probe: probe != 0 && timeout(TIMEOUT, process.has_probe(probe)).await == Ok(true),
         now_millis: shared.now().as_unix_millis(),
-        ca_pem: ca_pem(&view, view.supplied.as_deref()),
+        ca_pem,
         settings: settings.unwrap_or_default(),
     }))
 }

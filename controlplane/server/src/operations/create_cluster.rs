@@ -83,7 +83,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         held_memory_bytes: None,
     };
     let mut cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
-    if requested.replicas.is_none() && view.nodes.len() == 1 {
+    if body::gets_no_replica(&requested, view) {
         cluster.spec.replicas = 0;
     }
     let (source, spec) = (source.as_ref(), cluster.spec);

@@ -138,6 +138,9 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
             call.require_idle(view, before, "")?;
         }
         let mut after = body::described(before, &requested, inherits.then_some(&before.spec))?;
+        if !inherits && body::gets_no_replica(&requested, view) {
+            after.spec.replicas = 0;
+        }
         let (old, new) = (before.spec, after.spec);
         if new.shards != old.shards {
             return Err(ApiError::invalid_field(

@@ -128,10 +128,13 @@ fn hosts(view: &View, cluster: &Cluster) -> BTreeSet<String> {
     let clients = &view.options.clients;
     let mut hosts: BTreeSet<_> = of_nodes.iter().map(ToString::to_string).collect();
     hosts.extend(clients.host(view));
+    let tenant = view.tenant_name(cluster.tenant);
+    hosts.extend(clients.shared().and_then(|shared| shared.server_name(&tenant, cluster)));
     hosts.extend(
         clients
-            .shared()
-            .and_then(|shared| shared.server_name(&view.tenant_name(cluster.tenant), cluster)),
+            .domain
+            .iter()
+            .map(|domain| format!("{}.{tenant}.{domain}", cluster.name)),
     );
     hosts.extend(of_nodes.iter().any(Host::is_loopback).then(|| "localhost".to_owned()));
     hosts
@@ -182,6 +185,8 @@ mod tests {
         assert!(issue(&options), "the host of its URL");
         options.clients.shared_port = Some(6379);
         assert!(issue(&options), "its name on the shared port");
+        options.clients.domain = Some("svc.cluster.local".to_owned());
+        assert!(issue(&options), "the name of its Service");
         assert!(!issue(&options));
         options.clients = Clients::default();
         assert!(!issue(&options), "it names more than is needed");

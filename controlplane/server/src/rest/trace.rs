@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 use tenure_admin::PROBLEM_JSON;
 use tokio::time::timeout;
-use tracing::{error, info};
+use tracing::{debug, error, info};
 
 use super::Rest;
 use crate::service::{ApiError, Code, truncated};
@@ -24,6 +24,14 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Time after which a response is sent without a turn. Bounds the queue, because a connection that has lost its seat may still be in it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Routes that probes and controllers read all the time. Their successes are logged at the level debug.
+const POLLED: [&str; 4] = [
+    "/healthz",
+    "/readyz",
+    "/v1/whoami",
+    "/v1/tenants/{tenant}/clusters/{cluster}",
+];
 
 /// Mark on the response to a request that had a valid key, and was within its rate limits.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +62,11 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
         .record_request(route, &method, response.status(), duration);
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let (status, code) = (response.status().as_u16(), code.map_or("", Code::text));
-    info!(request = %id, %method, path, status, code, millis, "request answered");
+    if method == Method::GET && response.status().is_success() && route.is_some_and(|route| POLLED.contains(&route)) {
+        debug!(request = %id, %method, path, status, millis, "request answered");
+    } else {
+        info!(request = %id, %method, path, status, code, millis, "request answered");
+    }
     response
 }
 

@@ -186,18 +186,20 @@ impl Replica {
         Some(nominate::decide(&candidate, status))
     }
 
-    /// Whether the replica serves, or sees another one serve.
+    /// Whether there is nothing to wait for: the replica serves, or follows one that serves. One that can't follow is waited for only while
+    /// another one serves, which must not be stopped. So a shard that is broken everywhere does not keep its nodes from other clients.
     pub(crate) fn is_settled(&self) -> bool {
+        let is_served_elsewhere = self.signals.observed.borrow().map(|status| {
+            status.description.ownership.is_some_and(|current| {
+                let is_alive = status.last_request_age < current.lease.as_duration();
+                current.owner.node != self.config.node && !current.released && is_alive
+            })
+        });
         match self.standing() {
             Standing::Primary => true,
-            Standing::Replica => self.signals.observed.borrow().is_some_and(|status| {
-                let current = status.description.ownership;
-                current.is_some_and(|current| {
-                    let is_alive = status.last_request_age < current.lease.as_duration();
-                    current.owner.node != self.config.node && !current.released && is_alive
-                })
-            }),
-            Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => false,
+            Standing::Replica => is_served_elsewhere == Some(true),
+            Standing::Outdated | Standing::Broken => is_served_elsewhere == Some(false),
+            Standing::Loading | Standing::Lapsed => false,
         }
     }
 }

@@ -388,7 +388,7 @@ async fn relay_until(replica: Rc<Replica>, budget: Rc<Budget>, mut stop: watch::
     }
 }
 
-/// Notes when the replica serves, or sees another one serve.
+/// Notes when the replica has [settled](Replica::is_settled).
 async fn settle(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
     let (mut changes, mut observations) = (replica.signals.changes(), replica.signals.observations());
     while !replica.is_settled() {

@@ -1,6 +1,6 @@
 //! List of the log nodes, and the connections to them.
 //! A connection is opened on first use and again after a failure. Nodes that joined after the configuration was written
-//! are learned from the others, and removed nodes are tried last. The callers select a node; `learn` asks for the
+//! are learned from the others and from the credentials, and removed nodes are tried last. The callers select a node; `learn` asks for the
 //! current members.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -63,11 +63,39 @@ impl Nodes {
             node,
             is_removed: false,
         });
-        Self {
+        let nodes = Self {
             transport,
             learns,
             known: RwLock::new(known.collect()),
             change_suspected: Notify::new(),
+        };
+        nodes.learn_announced();
+        nodes
+    }
+
+    /// Whether nodes may be learned although none answers.
+    pub(super) fn learns_announced(&self) -> bool {
+        self.learns && self.transport.is_authenticated()
+    }
+
+    /// Adds the nodes that have announced an address.
+    pub(super) fn learn_announced(&self) {
+        if self.learns_announced() {
+            self.add(self.transport.announced_nodes());
+        }
+    }
+
+    fn add(&self, nodes: impl IntoIterator<Item = (NodeId, String)>) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        for (id, address) in nodes {
+            let is_new = known.iter().all(|known| known.node.id != id);
+            if is_new && known.len() < NODES_MAX && id.get() > 0 {
+                tracing::info!(node = %id, address, "found a log node that is not in the configuration");
+                known.push(KnownNode {
+                    node: NodeAddress { id, address },
+                    is_removed: false,
+                });
+            }
         }
     }
 
@@ -118,19 +146,9 @@ impl Nodes {
         if !self.learns {
             return;
         }
+        let members = response.members.iter();
+        self.add(members.map(|member| (NodeId::new(member.node), member.address.clone())));
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        for member in &response.members {
-            let id = NodeId::new(member.node);
-            let is_new = known.iter().all(|known| known.node.id != id);
-            if is_new && known.len() < NODES_MAX && id.get() > 0 {
-                tracing::info!(node = %id, address = member.address, "found a log node that is not in the configuration");
-                let address = member.address.clone();
-                known.push(KnownNode {
-                    node: NodeAddress { id, address },
-                    is_removed: false,
-                });
-            }
-        }
         for known in known.iter_mut().filter(|known| !known.is_removed) {
             let number = known.node.id.get();
             let is_member = response.members.iter().any(|member| member.node == number);

@@ -23,6 +23,7 @@ pub(super) async fn status(
     within: Duration,
 ) -> Result<LogStatus, Unknown> {
     let nodes = connections.nodes();
+    nodes.learn_announced();
     let rotation = nodes.in_rotation(first.load(Ordering::Relaxed));
     let each = within / u32::try_from(rotation.len()).unwrap_or(u32::MAX).max(1);
     let (mut unknown, mut without_leader) = (Unknown::Disconnected, None);

@@ -11,6 +11,7 @@ pub(super) mod config;
 mod first_start;
 pub(super) mod plugin_check;
 pub(super) mod recover;
+pub(super) mod secrets;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -60,8 +61,8 @@ const CHECK_DATABASE: &str = "check tenure.sqlite in data_dir and its disk, or t
 #[derive(Args)]
 #[command(after_long_help = config::EXAMPLE)]
 pub(crate) struct Arguments {
-    /// Configuration file, in TOML. `--help` shows an example.
-    #[arg(long, value_name = "FILE")]
+    /// Configuration file, in TOML. `--help` shows an example. Variables such as TENURE__METRICS__LISTEN replace its keys.
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/control.toml")]
     config: PathBuf,
     #[command(flatten)]
     die_with_parent: DieWithParent,
@@ -209,7 +210,7 @@ fn identity(config: &Config, world: &World) -> Result<OwnIdentity, Failure> {
 }
 
 fn log_client(config: &Config, credentials: Credentials) -> Result<QuorumLog, Failure> {
-    let nodes = addresses(&config.log, &credentials);
+    let nodes = addresses(&config.log);
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
     let options = ClientOptions {
         call_deadline: LOG_TIMEOUT,

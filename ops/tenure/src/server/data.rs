@@ -40,7 +40,7 @@ use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
 use crate::server::log_client::{TIMEOUTS, addresses, no_client};
-use crate::server::metrics_port::MetricsPort;
+use crate::server::metrics_port::{MetricsPort, Problem};
 use crate::server::platform_settings::PlatformSettings;
 use crate::server::process::Process;
 use crate::server::{control_channels, logging, memory, open_files};
@@ -58,8 +58,8 @@ const RESERVED_FILES_MAX: usize = 16_384;
 #[derive(Args)]
 #[command(after_long_help = config::example())]
 pub(crate) struct Arguments {
-    /// Configuration file, in TOML. `--help` shows an example.
-    #[arg(long, value_name = "FILE")]
+    /// Configuration file, in TOML. `--help` shows an example. Variables such as TENURE__METRICS__LISTEN replace its keys.
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/data.toml")]
     config: PathBuf,
     #[command(flatten)]
     die_with_parent: DieWithParent,
@@ -124,13 +124,14 @@ async fn run_node(
     let data_node = DataNode::start(options, Arc::new(MachineClock), log, Some(snapshots), compiler);
     let data_node = data_node.map_err(not_started)?;
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
+    let (accepts_clients, heard) = (data_node.accepts_clients(), contact.clone());
+    let problem: Problem = Arc::new(move || match (accepts_clients(), heard.is_recent()) {
+        (false, _) => Some("the node is starting, drained or stopping"),
+        (true, false) => Some("the node reaches no leader of the log"),
+        (true, true) => None,
+    });
+    metrics_port.set_problem(Arc::clone(&problem));
     if let Some(address) = config.listen_health {
-        let (accepts_clients, contact) = (data_node.accepts_clients(), contact.clone());
-        let problem = move || match (accepts_clients(), contact.is_recent()) {
-            (false, _) => Some("the node is starting, drained or stopping"),
-            (true, false) => Some("the node reaches no leader of the log"),
-            (true, true) => None,
-        };
         health::open(address, problem).await?;
     }
     let log = made_log
@@ -209,7 +210,7 @@ type MadeLog = Arc<OnceLock<Arc<dyn Log>>>;
 /// reported before anything is started.
 fn log_factory(config: &Config, credentials: &Credentials) -> Result<(LogFactory, MadeLog), Failure> {
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
-    let nodes = addresses(&config.log, credentials);
+    let nodes = addresses(&config.log);
     let options = ClientOptions {
         zone: Arc::from(config.control.zone.as_str()),
         ..client_options(config.profile)

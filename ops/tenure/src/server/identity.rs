@@ -366,7 +366,7 @@ impl Visitor {
     /// Asks once. `probe` is the number of one that the machine has written to the object store, or 0.
     pub(crate) async fn visit(&self, address: &Address, probe: u64) -> Result<Welcome, Failure> {
         let mut request = EnrolmentRequest {
-            visit: Some(Visit { probe }),
+            visit: Some(Visit { probe, only_ca: false }),
             ..EnrolmentRequest::default()
         };
         let answer = match self {

@@ -3,6 +3,7 @@
 //! second signal at once. If the disk fails, the process ends, because the kernel may have lost data that was written.
 //! Everything else is done by `tenure_log_node`.
 
+mod auto_join;
 pub(crate) mod bootstrap_file;
 pub(crate) mod config;
 mod group_threads;
@@ -26,6 +27,7 @@ use tenure_types::NodeId;
 use tokio::net::TcpListener;
 use tracing::{error, info};
 
+use self::auto_join::AutoJoin;
 use self::bootstrap_file::random_incarnation;
 use self::config::Config;
 use self::group_threads::GroupThreads;
@@ -55,8 +57,8 @@ const NOT_NEEDED: &str = "this node is no longer needed: stop it, remove its boo
 #[derive(Args)]
 #[command(after_long_help = config::example())]
 pub(crate) struct Arguments {
-    /// Configuration file, in TOML. `--help` shows an example.
-    #[arg(long, value_name = "FILE")]
+    /// Configuration file, in TOML. `--help` shows an example. Variables such as TENURE__METRICS__LISTEN replace its keys.
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/log.toml")]
     config: PathBuf,
     #[command(flatten)]
     die_with_parent: DieWithParent,
@@ -74,7 +76,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         config.member(),
         Process::new(&config.data_dir, &arguments.config, Config::read),
     );
-    let serve = async |node, credentials| run_node(config, node, credentials, &process).await;
+    let auto_join = AutoJoin::of(&config)?;
+    let serve = async |node, credentials| run_node(config, auto_join, node, credentials, &process).await;
     let outcome = runtime.block_on(member.run(&process, serve));
     // A blocked read of the disk must not delay the shutdown.
     runtime.shutdown_background();
@@ -82,7 +85,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Opens the files and ports of the node, and runs it.
-async fn run_node(config: Config, node: NodeId, credentials: Credentials, process: &Process) -> Result<(), Failure> {
+async fn run_node(
+    config: Config,
+    auto_join: Option<AutoJoin>,
+    node: NodeId,
+    credentials: Credentials,
+    process: &Process,
+) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     let mut second_stop = StopSignals::listen()?;
     let format = config.format();
@@ -93,16 +102,27 @@ async fn run_node(config: Config, node: NodeId, credentials: Credentials, proces
         &credentials,
     )?;
     let dial = Reroute(config.dial);
-    let transport = Transport::new(Arc::new(dial), Some(credentials), TIMEOUTS);
-    let bootstrap = config
-        .bootstrap_file
-        .as_deref()
-        .map(read_bootstrap)
-        .transpose()?
-        .flatten();
-    let join = config.join_file.as_deref().map(read_invitation).transpose()?.flatten();
+    let transport = Transport::new(Arc::new(dial), Some(credentials.clone()), TIMEOUTS);
+    let bootstrap_file = match &auto_join {
+        Some(auto_join) => {
+            auto_join.check_is_alone(node, &credentials).await?;
+            auto_join.bootstrap_file(node)?
+        }
+        None => config.bootstrap_file,
+    };
+    let bootstrap = bootstrap_file.as_deref().map(read_bootstrap).transpose()?.flatten();
+    let mut join = config.join_file.as_deref().map(read_invitation).transpose()?.flatten();
     close_to_others(&config.data_dir)?;
     let disk = StdDisk::open(&config.data_dir).map_err(refused_folder)?;
+    if let Some(auto_join) = &auto_join
+        && node != auto_join::FIRST
+        && matches!(Identity::read(&disk), Ok(None))
+    {
+        tokio::select! {
+            found = Box::pin(auto_join.find_quorum(node, &credentials, &transport)) => join = Some(found),
+            () = stop.next() => return Ok(()),
+        }
+    }
 
     let threads = GroupThreads::start(groups_of(&disk, bootstrap.as_ref(), join.as_ref()))
         .context("could not start the threads of log groups")
@@ -133,7 +153,13 @@ async fn run_node(config: Config, node: NodeId, credentials: Credentials, proces
     }
     let drive = drive_by_thread(Scheduling::default(), Box::new(exit_after_disk_error));
     info!(%node, data_dir = %config.data_dir.display(), "starting");
-    let starting = LogNode::start(options, Arc::new(disk), Arc::new(MachineClock), transport, drive);
+    let starting = LogNode::start(
+        options,
+        Arc::new(disk),
+        Arc::new(MachineClock),
+        transport.clone(),
+        drive,
+    );
     let log_node = tokio::select! {
         started = starting => started.map_err(not_started)?,
         () = stop.next() => return Ok(()),
@@ -144,6 +170,14 @@ async fn run_node(config: Config, node: NodeId, credentials: Credentials, proces
         .await
         .with_context(|| format!("could not listen on {}", config.listen))
         .or_hint("configure another address as listen, or stop the process that uses it")?;
+    let (readiness, standing) = (log_node.readiness(), log_node.readiness());
+    metrics_port.set_problem(Arc::new(move || readiness.problem()));
+    let become_voter = async {
+        match &auto_join {
+            Some(auto_join) => auto_join.become_voter(node, &credentials, &transport, &standing).await,
+            None => std::future::pending().await,
+        }
+    };
     let serving = || {
         info!(%node, listen = %config.listen, "serving");
         metrics_port.ready();
@@ -156,6 +190,7 @@ async fn run_node(config: Config, node: NodeId, credentials: Credentials, proces
     };
     tokio::select! {
         served = log_node.serve(port, serving, stopped) => served.map_err(not_serving)?,
+        never = Box::pin(become_voter) => match never {},
         () = async { second_stop.next().await; second_stop.next().await } => {
             let error = anyhow!("stopped by a second signal before it had stopped cleanly");
             return Err(Failure::new(error, "no data is lost: the next start recovers as after a crash"));

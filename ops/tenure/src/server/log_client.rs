@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
-use tenure_identity::Credentials;
 use tenure_log_node::transport::Timeouts;
 use tenure_log_node::{ClientError, NodeAddress};
 use tenure_types::NodeId;
@@ -44,21 +43,13 @@ impl<'de> Deserialize<'de> for LogNode {
     }
 }
 
-/// Returns the configured log nodes, and then the others that have announced an address.
-pub(super) fn addresses(log: &BTreeMap<LogNode, String>, credentials: &Credentials) -> Vec<NodeAddress> {
-    let grant = credentials.grant();
-    let configured = log
-        .iter()
-        .map(|(node, address)| (NodeId::new(node.0.get()), address.clone()));
-    let announced = grant
-        .log_addresses
-        .iter()
-        .map(|(node, address)| (*node, address.to_string()));
-    let others = announced.filter(|(node, _)| log.keys().all(|known| known.0.get() != node.get()));
-    configured
-        .chain(others)
-        .map(|(id, address)| NodeAddress { id, address })
-        .collect()
+/// Returns the configured log nodes. The client adds those that have announced an address.
+pub(super) fn addresses(log: &BTreeMap<LogNode, String>) -> Vec<NodeAddress> {
+    let node = |(node, address): (&LogNode, &String)| NodeAddress {
+        id: NodeId::new(node.0.get()),
+        address: address.clone(),
+    };
+    log.iter().map(node).collect()
 }
 
 pub(super) fn no_client(error: ClientError) -> Failure {

@@ -76,11 +76,16 @@ pub(crate) struct MetricsPort {
 /// Function that updates the metrics before a scrape. It must return in bounded time.
 pub(crate) type Measure = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// Function that returns the reason why a process that serves is not ready. It must not wait.
+pub(crate) type Problem = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
+
 /// State of the request handlers.
 struct HandlerState {
     registry: Registry,
     /// Set once, if the process has something to measure.
     measure: OnceLock<Measure>,
+    /// Set once, if there is more to readiness than having started.
+    problem: OnceLock<Problem>,
     token_sha256: Option<[u8; 32]>,
     is_ready: AtomicBool,
     /// Held during a scrape, so that metrics are updated for one scrape at a time.
@@ -102,6 +107,7 @@ impl MetricsPort {
         let state = Arc::new(HandlerState {
             registry,
             measure: OnceLock::new(),
+            problem: OnceLock::new(),
             token_sha256: token_sha256.transpose()?,
             is_ready: AtomicBool::new(false),
             scrape_lock: Mutex::new(()),
@@ -119,6 +125,11 @@ impl MetricsPort {
     /// Sets the function that runs before each scrape. Only the first call has an effect.
     pub(crate) fn set_measure(&self, measure: Measure) {
         let _ = self.state.measure.set(measure);
+    }
+
+    /// Sets the function that `/readyz` asks while the process serves. Only the first call has an effect.
+    pub(crate) fn set_problem(&self, problem: Problem) {
+        let _ = self.state.problem.set(problem);
     }
 
     /// Reports that the process serves.
@@ -214,13 +225,14 @@ fn router(state: Arc<HandlerState>) -> Router {
         .with_state(state)
 }
 
-async fn readyz(State(state): State<Arc<HandlerState>>) -> (StatusCode, &'static str) {
-    if state.is_ready.load(Ordering::Relaxed) {
-        (StatusCode::OK, "ready\n")
-    } else {
-        let why = "the process is starting or stopping: see its log\n";
-        (StatusCode::SERVICE_UNAVAILABLE, why)
-    }
+async fn readyz(State(state): State<Arc<HandlerState>>) -> (StatusCode, String) {
+    let problem = match state.is_ready.load(Ordering::Relaxed) {
+        true => state.problem.get().and_then(|problem| problem()),
+        false => Some("the process is starting or stopping: see its log"),
+    };
+    problem.map_or((StatusCode::OK, "ready\n".to_owned()), |problem| {
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{problem}\n"))
+    })
 }
 
 async fn metrics(State(state): State<Arc<HandlerState>>, headers: HeaderMap) -> Response {

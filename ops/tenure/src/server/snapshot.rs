@@ -40,8 +40,8 @@ const SAVE_TIME: Duration = Duration::from_millis(300);
 #[derive(Args)]
 #[command(after_long_help = config::example())]
 pub(crate) struct Arguments {
-    /// Configuration file, in TOML. `--help` shows an example.
-    #[arg(long, value_name = "FILE")]
+    /// Configuration file, in TOML. `--help` shows an example. Variables such as TENURE__METRICS__LISTEN replace its keys.
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/snapshot.toml")]
     config: PathBuf,
     #[command(flatten)]
     die_with_parent: DieWithParent,
@@ -137,7 +137,7 @@ fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: 
     let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
     let log = QuorumLog::new(
         transport,
-        addresses(&config.log, credentials),
+        addresses(&config.log),
         ClientOptions::default(),
         &Handle::current(),
     );

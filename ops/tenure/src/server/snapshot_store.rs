@@ -2,8 +2,8 @@
 //! It is either a folder or a bucket. The configuration itself contains no secret. Reading and writing snapshots is
 //! left to `tenure_snapshots`.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
+use std::{env, fmt};
 
 use anyhow::anyhow;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub(crate) const EXAMPLE: &str = r#"  [snapshots]                         # obje
   # prefix = "production"             # of all objects; each platform needs its own
   # region = "eu-central-1"
   # endpoint = "https://s3.example"   # for a server that is not AWS
-  # credentials_file = "s3.toml"      # access_key_id and secret_access_key
+  # credentials_file = "s3.toml"      # access_key_id and secret_access_key. Default: from AWS_… variables
 "#;
 
 /// Section `[snapshots]`. Either `folder` or `bucket` is required.
@@ -36,8 +36,8 @@ pub(crate) struct SnapshotStoreText {
     region: Option<String>,
     /// URL of the server. Default: AWS in the region. Since 0.1.
     endpoint: Option<String>,
-    /// TOML file with `access_key_id` and `secret_access_key`. Other users should not be able to read it. Required with
-    /// `bucket`. Since 0.1.
+    /// TOML file with `access_key_id` and `secret_access_key`. Other users should not be able to read it. Default: the
+    /// variables `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Since 0.1.
     credentials_file: Option<PathBuf>,
     /// Only for a control plane: whether data nodes and snapshotters get this store, with its credentials. Those without a section
     /// `[snapshots]` use it, and follow its changes. Default false. Since 0.1.
@@ -94,15 +94,26 @@ impl SnapshotStoreText {
     }
 
     fn bucket(&self, bucket: &str) -> Result<Bucket, Failure> {
-        let hint = "add credentials_file under [snapshots]: TOML with access_key_id and secret_access_key";
-        let file = self.credentials_file.as_ref();
-        let file = file.ok_or_else(|| Failure::usage(anyhow!("[snapshots]: a bucket needs credentials"), hint))?;
-        let credentials: CredentialsText = settings::read(file, hint)?;
+        let hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add credentials_file under [snapshots]: TOML with access_key_id and secret_access_key";
+        let credentials = match &self.credentials_file {
+            Some(file) => settings::read(file, hint)?,
+            None => CredentialsText::of_environment()
+                .ok_or_else(|| Failure::usage(anyhow!("[snapshots]: a bucket needs credentials"), hint))?,
+        };
         Ok(credentials.for_bucket(bucket, &self.prefix, self.region.clone(), self.endpoint.clone()))
     }
 }
 
 impl CredentialsText {
+    /// Returns the credentials in the usual variables of AWS, if both are set.
+    pub(crate) fn of_environment() -> Option<Self> {
+        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+        Some(Self {
+            access_key_id: variable("AWS_ACCESS_KEY_ID")?,
+            secret_access_key: variable("AWS_SECRET_ACCESS_KEY")?,
+        })
+    }
+
     /// Returns a bucket with these credentials.
     pub(crate) fn for_bucket(
         self,
@@ -192,7 +203,7 @@ mod tests {
             ("folder = \"a\"\nprefix = \"b\"", "not to a folder"),
             ("", "neither a folder nor a bucket"),
             ("folder = \"a\"\nbucket = \"b\"", "exclude each other"),
-            ("bucket = \"b\"", "needs credentials"),
+            ("bucket = \"b\"\ncredentials_file = \"/no\"", "could not read /no"),
         ] {
             let refused = text(wrong).location().err().map(|failure| failure.to_string());
             assert!(

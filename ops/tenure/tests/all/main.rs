@@ -17,6 +17,7 @@ mod certificates;
 mod command_line;
 mod compatibility_page;
 mod conformance;
+mod containers;
 mod contract;
 mod control;
 mod control_loss;

@@ -12,7 +12,7 @@ use ureq::Agent;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use crate::support::platform::{Dev, kill};
-use crate::support::wait::{TIMEOUT, until_true};
+use crate::support::wait::{TIMEOUT, until, until_true};
 
 const PAGE: &str = include_str!("../../../docs/metrics.md");
 /// Labels that the page lists once for all series of a shard or a bucket.
@@ -199,8 +199,8 @@ async fn every_process_has_the_documented_metrics_in_a_valid_format() {
         );
     }
     for url in &scraper.urls {
-        let ready = scraper.get(&url.replace("/metrics", "/readyz")).unwrap();
-        assert_eq!(ready, "ready\n");
+        let ready = async || scraper.get(&url.replace("/metrics", "/readyz")).ok();
+        assert_eq!(until("the process is ready", ready).await, "ready\n");
     }
 
     let after = check_metrics_of_requests(&dev, &scraper, &before).await;

@@ -86,6 +86,11 @@ pub(crate) fn read(call: &Call) -> Result<CreateCluster, ApiError> {
     read_with_parts(&call.input.body, &[FIELDS, settings::FIELDS].concat(), PARTS)
 }
 
+/// Whether the default of `replicas` applies, and is 0: a single data node has no place for one.
+pub(crate) fn gets_no_replica(requested: &CreateCluster, world: &tenure_control_model::World) -> bool {
+    requested.replicas.is_none() && world.nodes.len() == 1
+}
+
 /// Returns `cluster` with the settings that a request describes. Those that it omits come from `source`, or have their defaults.
 pub(crate) fn described(
     cluster: &Cluster,

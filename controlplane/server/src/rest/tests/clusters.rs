@@ -233,6 +233,7 @@ async fn with_two_ports(shared_port: Option<u16>) -> TestPlatform {
             host: Some("redis.example.com".to_owned()),
             ports: vec![ports],
             shared_port,
+            domain: None,
         },
         ..Options::default()
     })

@@ -321,6 +321,19 @@ async fn a_replica_is_settled_once_it_sees_another_one_serve() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn a_broken_replica_is_waited_for_only_while_another_one_serves() {
+    let owner = World::serving().await;
+    let follower = owner.follower().await;
+    follower.replica.change_role(Role::Broken);
+    assert!(!follower.replica.is_settled(), "no status was reported yet");
+    follower.poll().await;
+    assert!(!follower.replica.is_settled());
+    owner.stop().await;
+    follower.poll().await;
+    assert!(follower.replica.is_settled());
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_replica_that_was_fenced_for_is_settled_only_when_it_serves() {
     let owner = World::serving().await;
     let follower = owner.follower().await;

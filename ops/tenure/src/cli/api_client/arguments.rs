@@ -4,7 +4,7 @@
 
 use std::env;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -22,7 +22,7 @@ pub(crate) struct ApiArguments {
     /// context file.
     #[arg(long, value_name = "URL", help_heading = "Control plane")]
     api: Option<String>,
-    /// File that contains the token of an API key. Default: the token in TENURE_TOKEN, then `token` of the context file.
+    /// File that contains the token of an API key. Default: the token in TENURE_TOKEN, then TENURE_TOKEN_FILE, then `token` of the context file.
     #[arg(long, value_name = "FILE", help_heading = "Control plane")]
     token_file: Option<PathBuf>,
     /// PEM file with the CA certificate of the control plane. Default TENURE_CA, then `ca` of the context file.
@@ -102,13 +102,19 @@ impl ApiArguments {
         environment: &dyn Fn(&str) -> Option<String>,
         of_context: Option<String>,
     ) -> Result<(String, String), Failure> {
-        if let Some(path) = &self.token_file {
+        let in_file = |path: &Path, source: &str| {
             let text = fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()));
-            let text = text.or_hint("--token-file needs a file with one line: the token of an API key")?;
-            return Ok((text.trim().to_owned(), path.display().to_string()));
+            let text = text.or_hint(format!("{source} needs a file with one line: the token of an API key"))?;
+            Ok((text.trim().to_owned(), path.display().to_string()))
+        };
+        if let Some(path) = &self.token_file {
+            return in_file(path, "--token-file");
         }
         if let Some(token) = environment("TENURE_TOKEN") {
             return Ok((token.trim().to_owned(), "TENURE_TOKEN".to_owned()));
+        }
+        if let Some(path) = environment("TENURE_TOKEN_FILE") {
+            return in_file(path.as_ref(), "TENURE_TOKEN_FILE");
         }
         let of_context = of_context.map(|token| (token, "the context file".to_owned()));
         of_context.ok_or_else(|| {
@@ -162,7 +168,6 @@ fn checked_url(text: &str) -> Result<String, Failure> {
 mod tests {
     use std::collections::BTreeMap;
     use std::os::unix::fs::OpenOptionsExt;
-    use std::path::Path;
 
     use super::*;
 

@@ -2,24 +2,16 @@
 //! The ids of the quorum and of its members' data folders are random, so they are unique.
 
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::Context;
 use clap::Args;
 use rand::RngExt;
-use tenure_log_node::{Bootstrap, Member};
-use tenure_log_storage::QuorumId;
-use tenure_types::{Clock, LeaseLength, NodeId, WallTime};
+use tenure_log_node::Bootstrap;
+use tenure_types::{Clock, NodeId, WallTime};
 
 use crate::failure::Failure;
 use crate::machine_clock::MachineClock;
-use crate::server::log::bootstrap_file::{self, random_incarnation};
-
-/// Time in which the file can start a quorum: one day. It is enough to start all members, and ends before voters are replaced.
-const VALID_FOR_MILLIS: u64 = 24 * 60 * 60 * 1000;
-
-const GROUPS_DEFAULT: NonZeroU32 = NonZeroU32::MIN;
-const LEASE_MAX_MILLIS_DEFAULT: NonZeroU32 = NonZeroU32::new(3000).unwrap();
+use crate::server::log::bootstrap_file::{self, GROUPS_DEFAULT, LEASE_MAX_MILLIS_DEFAULT};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -45,41 +37,16 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     bootstrap_file::write(&bootstrap, &out)
 }
 
-/// Writes the bootstrap file of a quorum that begins with one node, and has the default settings.
-pub(crate) fn of_one(out: &Path, address: String) -> Result<(), Failure> {
-    run(Arguments {
-        out: out.to_owned(),
-        members: vec![(NodeId::new(1), address)],
-        groups: GROUPS_DEFAULT,
-        lease_max_millis: LEASE_MAX_MILLIS_DEFAULT,
-    })
-}
-
 fn generate(arguments: Arguments, now: WallTime, rng: &mut impl RngExt) -> Result<Bootstrap, Failure> {
-    let members: Vec<Member> = arguments
-        .members
-        .into_iter()
-        .map(|(node, address)| Member {
-            node,
-            address,
-            incarnation: random_incarnation(rng),
-        })
-        .collect();
-    let usage = |error| {
-        Failure::usage(
-            error,
-            "list each member once: --node 1=127.0.0.1:7411 --node 2=127.0.0.1:7412",
-        )
-    };
-    bootstrap_file::check(&members).map_err(usage)?;
-    let lease_max = LeaseLength::from_millis(arguments.lease_max_millis.get());
-    Ok(Bootstrap {
-        quorum: QuorumId::new(rng.random()),
-        groups: arguments.groups.get(),
-        lease_max: lease_max.context("a lease must be longer than 0 ms").map_err(usage)?,
-        good_until: WallTime::from_unix_millis(now.as_unix_millis().saturating_add(VALID_FOR_MILLIS)),
-        members,
-    })
+    let generated = bootstrap_file::generate(
+        arguments.members,
+        arguments.groups,
+        arguments.lease_max_millis,
+        now,
+        rng,
+    );
+    let hint = "list each member once: --node 1=127.0.0.1:7411 --node 2=127.0.0.1:7412";
+    generated.map_err(|error| Failure::usage(error, hint))
 }
 
 /// Parses a log node, such as `1=127.0.0.1:7411`.
@@ -97,6 +64,7 @@ pub(crate) fn parse_member(text: &str) -> Result<(NodeId, String), String> {
 mod tests {
     use rand::SeedableRng;
     use rand::rngs::StdRng;
+    use tenure_types::LeaseLength;
 
     use super::*;
 

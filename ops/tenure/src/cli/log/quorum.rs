@@ -32,7 +32,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct QuorumArguments {
     /// Configuration file of a log node, which need not run. Its certificate is used to connect. This node and those in
     /// its bootstrap file are asked for the members of the quorum.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/log.toml")]
     config: PathBuf,
     /// Log node to ask for the members of the quorum, too, such as 2=10.0.0.2:7411. Can be repeated.
     #[arg(long, value_name = "NODE=HOST:PORT", value_parser = parse_member)]

@@ -27,7 +27,7 @@ the others must join as new nodes with empty folders. Never start a lost node ag
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// Configuration file of the surviving log node, which must not be running.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/log.toml")]
     config: PathBuf,
     /// Make the node the only voter of every log group. Without this flag, its data is only shown.
     #[arg(long)]

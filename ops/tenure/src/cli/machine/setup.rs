@@ -13,11 +13,11 @@ use tenure_types::{Address, Host, NodeId, NodeRole};
 use super::config::{ConfigFile, LOG_PORT, SHARD_PORTS, ranges_without, wildcard};
 use super::system::{CHECK_DISK, Role, Service, State, TARGET, Unit, remove, systemctl};
 use super::{floating, preflight, store, voters};
-use crate::cli::log::bootstrap;
 use crate::cli::output::say;
 use crate::failure::{Failure, OrHint};
 use crate::server;
 use crate::server::identity::IdentityText;
+use crate::server::log::bootstrap_file;
 use crate::server::log::join_file::{self, Invitation};
 use crate::server::platform_settings::PlatformSettings;
 use crate::server::process::{MACHINE_VARIABLE, hostname};
@@ -170,7 +170,7 @@ impl Setup {
         let (path, address) = (quorum_file(), self.address.at(LOG_PORT).to_string());
         self.service.run(async || remove(&path))?;
         if log.text("bootstrap_file").is_some() {
-            return self.service.run(async || bootstrap::of_one(&path, address));
+            return self.service.run(async || bootstrap_file::write_of_one(&path, address));
         }
         let invitation = Invitation::from(&voters::quorum()?.view()?);
         self.service.run(async || join_file::write(&invitation, &path))

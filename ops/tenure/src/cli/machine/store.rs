@@ -64,14 +64,13 @@ impl BucketArguments {
             Location::Folder(_) => None,
         });
         let variable = |name| env::var(name).ok().filter(|value: &String| !value.is_empty());
-        let keys = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
-        let keys = keys.or_else(|| known.map(|known| (known.access_key.clone(), known.secret_key.clone())));
+        let keys = CredentialsText::of_environment().or(known.map(|known| CredentialsText {
+            access_key_id: known.access_key.clone(),
+            secret_access_key: known.secret_key.clone(),
+        }));
         let credentials = match (&self.s3_credentials_file, keys) {
             (Some(file), _) => settings::read(file, "it must be TOML with access_key_id and secret_access_key")?,
-            (None, Some((access_key_id, secret_access_key))) => CredentialsText {
-                access_key_id,
-                secret_access_key,
-            },
+            (None, Some(keys)) => keys,
             (None, None) => return Err(Failure::usage(anyhow!("a bucket needs credentials"), CREDENTIALS)),
         };
         let (region, endpoint) = match known {

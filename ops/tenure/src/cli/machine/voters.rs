@@ -124,6 +124,7 @@ mod tests {
                 groups: 1,
                 lease_max: LeaseLength::from_millis(1).unwrap(),
                 members: members.iter().map(member).collect(),
+                voters: members.iter().copied().map(NodeId::new).collect(),
                 newest_member: NodeId::new(newest),
             };
             let spare_after = |after: NodeId| {

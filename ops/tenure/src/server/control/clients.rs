@@ -26,6 +26,8 @@ pub(super) struct ClientsText {
     ports: Option<Vec<PortsText>>,
     /// Needs `host` to be a name. Default none. Since 0.1.
     shared_port: Option<NonZeroU16>,
+    /// Default none. Since 0.1.
+    domain: Option<String>,
     /// Addresses or networks of load balancers, such as `10.0.1.0/24`. A connection from there to a port for clients may begin with a header
     /// of the PROXY protocol, and data nodes believe the address in it. Default none. Since 0.1.
     #[serde(default)]
@@ -59,6 +61,7 @@ impl ClientsText {
             host,
             ports,
             shared_port,
+            ..
         } = self.settings();
         PlatformSettings {
             host,
@@ -84,6 +87,7 @@ impl ClientsText {
             host: self.host.as_deref().map(str::to_ascii_lowercase),
             ports: ports.unwrap_or_else(|| Clients::default().ports),
             shared_port: self.shared_port.map(NonZeroU16::get),
+            domain: self.domain.as_deref().map(str::to_ascii_lowercase),
         }
     }
 
@@ -93,7 +97,14 @@ impl ClientsText {
             host,
             ports,
             shared_port,
+            domain,
         } = self.settings();
+        if let Some(domain) = domain.filter(|domain| !is_host(domain, None)) {
+            return Some((
+                format!("domain {domain:?} under [clients] is no DNS name"),
+                "write it as svc.cluster.local",
+            ));
+        }
         let address = host.as_deref().map(str::parse::<IpAddr>);
         if let (Some(host), Some(address)) = (&host, &address)
             && !is_host(host, address.as_ref().ok())

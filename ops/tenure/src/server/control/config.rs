@@ -13,6 +13,7 @@ use serde::Deserialize;
 use tenure_control_server::Options;
 
 use super::clients::ClientsText;
+use super::secrets;
 use crate::failure::Failure;
 use crate::server::log_client::LogNode;
 use crate::server::logging::LogFormat;
@@ -35,6 +36,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # database = "postgres://tenure@db.example.com/tenure"   # for several control planes. Default: SQLite in data_dir
   # ca_file = "ca.pem"                  # is written: what users of the API have to trust. Default: in data_dir
   # recovery_key_file = "recovery.key"  # encrypts the backups. Default: created in data_dir
+  # secrets_dir = "secrets"             # from tenure server secrets. Default: the first start creates its own
 
   [snapshots]                           # that of the snapshotters, for backups of SQLite. Default: no backups
   folder = "/var/lib/tenure/snapshots"  # or a bucket: see tenure server snapshot --help
@@ -44,7 +46,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # certificate = "nodes-ca.pem"
   # key = "nodes-ca.key"
 
-  [log]                                 # number and address of each log node
+  [log]                                 # number and address of each log node. Default: as they announce
   1 = "127.0.0.1:7411"
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
@@ -53,6 +55,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   ports = ["20000-29999"]               # one for each cluster. Data nodes cannot use them for anything else
   # host = "redis.example.com"          # name that leads to all data nodes. Default: IP address of the first one
   # shared_port = 6379                  # one for all clusters: clients name theirs by SNI, as CLUSTER.TENANT.HOST
+  # domain = "svc.cluster.local"        # certificates of clusters also have the name CLUSTER.TENANT.DOMAIN
   # load_balancers = ["10.0.1.0/24"]    # may name their clients by the PROXY protocol
 
   # [clients.certificate]               # your own certificate for all clusters and the API; see certificates.md
@@ -104,7 +107,11 @@ pub(crate) struct Config {
     ca_file: Option<PathBuf>,
     /// First authority for nodes. Copied to the database at the first start, and not read again. Default: a new one. Since 0.1.
     pub(super) authority: Option<AuthorityFiles>,
-    /// Number and address of each log node. No default. Since 0.1.
+    /// Folder that `tenure server secrets` has written. It replaces `[authority]` and `recovery_key_file`, and its tokens are stored at the
+    /// first start. Default none. Since 0.1.
+    pub(super) secrets_dir: Option<PathBuf>,
+    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Addresses at which applications connect to clusters.
     #[serde(default)]
@@ -147,18 +154,12 @@ struct Limits {
 impl Config {
     /// Reads and checks the file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let config: Self = settings::read(path, EXAMPLE_HINT)?;
+        let config: Self = settings::read_with_variables(path, EXAMPLE_HINT)?;
         config.checked(path)
     }
 
     fn checked(mut self, path: &Path) -> Result<Self, Failure> {
         let refused = |problem: &str, hint: &str| Failure::new(anyhow!("{}: {problem}", path.display()), hint);
-        if self.log.is_empty() {
-            return Err(refused(
-                "the list of log nodes is empty",
-                "list the log nodes under [log]",
-            ));
-        }
         if self
             .limits
             .brake_percent
@@ -219,6 +220,18 @@ impl Config {
         if let Some(files) = &mut self.authority {
             for path in [&mut files.certificate, &mut files.key] {
                 *path = folder.join(&*path);
+            }
+        }
+        if let Some(secrets_dir) = &mut self.secrets_dir {
+            *secrets_dir = folder.join(&*secrets_dir);
+            let replaced = (
+                self.authority.replace(secrets::authority(secrets_dir)),
+                self.recovery_key_file
+                    .replace(secrets_dir.join(secrets::RECOVERY_KEY_FILE)),
+            );
+            if replaced != (None, None) {
+                let problem = "secrets_dir has the authority and the recovery key";
+                return Err(refused(problem, "remove [authority] and recovery_key_file"));
             }
         }
         Ok(self)
@@ -332,7 +345,6 @@ mod tests {
     fn an_invalid_configuration_is_refused_with_a_hint() {
         let cases = [
             ("data_dir", "datadir", "did you mean data_dir?"),
-            ("1 = \"127.0.0.1:7411\"", "", "list the log nodes under [log]"),
             (
                 "127.0.0.1:740",
                 "0.0.0.0:740",

@@ -13,8 +13,8 @@ use tenure_identity::Authority;
 use tenure_types::{Clock, WallTime};
 use tracing::info;
 
-use super::CHECK_DATABASE;
 use super::config::{AuthorityFiles, Config};
+use super::{CHECK_DATABASE, secrets};
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 
@@ -26,9 +26,14 @@ pub(super) fn is_unused(world: &World) -> bool {
     world.tenants.is_empty() && world.nodes.is_empty() && world.object_store.is_none()
 }
 
-/// Gives a database its first authorities, unless it has them. Returns the world after that.
+/// Gives a database its first authorities and the tokens of `secrets_dir`, unless it has authorities. Returns the world after that.
 pub(super) async fn authorities(config: &Config, store: &dyn Store, world: World) -> Result<World, Failure> {
     if !world.authorities.is_empty() {
+        config
+            .secrets_dir
+            .as_ref()
+            .map(|folder| secrets::check_belong(folder, &world))
+            .transpose()?;
         return Ok(world);
     }
     let given = config.authority.as_ref().map(read_authority).transpose()?;
@@ -41,10 +46,11 @@ pub(super) async fn authorities(config: &Config, store: &dyn Store, world: World
     let for_clients = for_clients
         .transpose()
         .or_hint("name them under [authority]: by default they were ca.pem and ca.key in data_dir")?;
-    match store
-        .apply(first_authorities(given, for_clients, MachineClock.wall()).or_hint(DEFECT)?)
-        .await
-    {
+    let mut change = first_authorities(given, for_clients, MachineClock.wall()).or_hint(DEFECT)?;
+    if let Some(folder) = &config.secrets_dir {
+        change.writes.extend(secrets::tokens(folder, MachineClock.wall())?);
+    }
+    match store.apply(change).await {
         Ok(_) => info!("created the authorities of this platform"),
         // Another control plane was faster.
         Err(StoreError::Conflict { .. }) => {}
@@ -82,23 +88,11 @@ pub(super) async fn operator_key(store: &dyn Store, data_dir: &Path, now: WallTi
 
 /// Creates an owner key for the whole platform, and writes its token to `operator.token`.
 pub(super) async fn new_operator_key(store: &dyn Store, data_dir: &Path, now: WallTime) -> Result<(), Failure> {
-    // Sorts by age, like the ids of all other keys.
-    let id = ApiKeyId::new(uuid::Uuid::now_v7().as_u128());
-    let token = Token::mint(id, rand::random());
-    let key = ApiKey {
-        id,
-        tenant: None,
-        name: "operator".to_owned(),
-        role: Role::Owner,
-        secret_sha256: token.secret_sha256(),
-        created_at: now,
-        expires_at: None,
-        revoked_at: None,
-    };
+    let token = Token::mint(ApiKeyId::new(secrets::new_id()), rand::random());
     // 1. Write the token file. 2. Store the key. After a crash between them, the token is invalid, and the next start creates another.
     let path = data_dir.join(TOKEN_FILE);
     replace(&path, &format!("{token}\n"), PRIVATE).or_hint("check data_dir and its disk")?;
-    let change = Change::default().with(Write::PutApiKey(key, Expect::Absent));
+    let change = Change::from(platform_key(&token, "operator", Role::Owner, now));
     store
         .apply(change)
         .await
@@ -106,4 +100,19 @@ pub(super) async fn new_operator_key(store: &dyn Store, data_dir: &Path, now: Wa
         .or_hint(CHECK_DATABASE)?;
     info!(path = %path.display(), "created the operator's key");
     Ok(())
+}
+
+/// Returns the write that adds an API key for the whole platform.
+pub(super) fn platform_key(token: &Token, name: &str, role: Role, now: WallTime) -> Write {
+    let key = ApiKey {
+        id: token.id(),
+        tenant: None,
+        name: name.to_owned(),
+        role,
+        secret_sha256: token.secret_sha256(),
+        created_at: now,
+        expires_at: None,
+        revoked_at: None,
+    };
+    Write::PutApiKey(key, Expect::Absent)
 }

@@ -41,7 +41,7 @@ macro_rules! say {
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// Configuration file of the control plane on this machine.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", default_value = "/etc/tenure/control.toml")]
     config: PathBuf,
     /// File with the recovery key. Default: that of the configuration.
     #[arg(long, value_name = "FILE")]
@@ -52,6 +52,9 @@ pub(crate) struct Arguments {
     /// Only list the backups, and check that the chosen one can be read. Safe while the control plane runs.
     #[arg(long)]
     dry_run: bool,
+    /// Do nothing unless the database is empty and there is a backup. For running it before each start of the control plane.
+    #[arg(long, conflicts_with_all = ["dry_run", "existing_database", "abandon_missing"])]
+    if_lost: bool,
     /// Use no backup, but the database that is there: an older copy, or a restored PostgreSQL. Stop all control planes first.
     #[arg(long, conflicts_with_all = ["recovery_key", "backup", "dry_run"])]
     existing_database: bool,
@@ -72,6 +75,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         close_to_others(&config.data_dir)?;
         if arguments.dry_run {
             return from_backup(&config, arguments, None).await;
+        }
+        if arguments.if_lost && !is_lost(&config).await? {
+            return Ok(());
         }
         let running = |_| {
             Failure::new(
@@ -212,12 +218,28 @@ async fn download(backups: &Backups, name: BackupName, folder: &Path) -> Result<
     Ok(database)
 }
 
-async fn check_unused(config: &Config) -> Result<(), Failure> {
+/// Whether the database is empty although a platform has existed. Needs the object store only if it is empty.
+async fn is_lost(config: &Config) -> Result<bool, Failure> {
+    let (Some(snapshots), true) = (&config.snapshots, is_unused(&stored_world(config).await?)) else {
+        return Ok(false);
+    };
+    let backups = Backups::new(snapshots.location()?.open()?, &RecoveryKey::new([0; 32]));
+    let hint = "check the place, the endpoint and the credentials of the object store; a bucket must exist";
+    Ok(!backups.list().await.or_hint(hint)?.is_empty())
+}
+
+/// Reads the database, and closes it.
+async fn stored_world(config: &Config) -> Result<World, Failure> {
     let (store, sqlite) = open_database(config).await?;
     let world = store.world().await.or_hint(CHECK_DATABASE)?;
     if let Some(sqlite) = sqlite {
         sqlite.close().await;
     }
+    Ok(world)
+}
+
+async fn check_unused(config: &Config) -> Result<(), Failure> {
+    let world = stored_world(config).await?;
     if is_unused(&world) {
         return Ok(());
     }

@@ -120,7 +120,7 @@ fn ten_seconds() -> NonZeroU64 {
 impl Config {
     /// Reads and checks the file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
+        let mut config: Self = settings::read_with_variables(path, EXAMPLE_HINT)?;
         let folder = path.parent().unwrap_or(Path::new(""));
         config.data_dir = folder.join(&config.data_dir);
         config.identity.start_at(folder, &config.data_dir);

@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 use crate::failure::{Failure, OrHint};
+use crate::server::metrics_port::Problem;
 
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 64;
@@ -24,19 +25,16 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 /// Opens the port. `problem` returns the reason why the node should get no clients.
-pub(super) async fn open(
-    address: SocketAddr,
-    problem: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
-) -> Result<(), Failure> {
+pub(super) async fn open(address: SocketAddr, problem: Problem) -> Result<(), Failure> {
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("could not listen on {address}"));
     let listener = listener.or_hint("stop the process that uses the port, or configure another listen_health")?;
-    tokio::spawn(serve(listener, Arc::new(problem)));
+    tokio::spawn(serve(listener, problem));
     Ok(())
 }
 
-async fn serve(listener: TcpListener, problem: Arc<dyn Fn() -> Option<&'static str> + Send + Sync>) {
+async fn serve(listener: TcpListener, problem: Problem) {
     let lobby = <Lobby>::new(CONNECTIONS_MAX);
     loop {
         lobby.pace().await;

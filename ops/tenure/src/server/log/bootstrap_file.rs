@@ -14,16 +14,53 @@ use rand::RngExt;
 use serde::Deserialize;
 use tenure_log_node::{Bootstrap, Member};
 use tenure_log_storage::QuorumId;
-use tenure_types::{Incarnation, LeaseLength, NodeId, WallTime};
+use tenure_types::{Clock, Incarnation, LeaseLength, NodeId, WallTime};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::failure::{Failure, OrHint};
+use crate::machine_clock::MachineClock;
 use crate::{settings, timestamp};
 
 /// File format that this release writes, and the only one that it reads.
 const FORMAT: u32 = 1;
 const CREATE_HINT: &str = "create it with tenure log bootstrap, and give every member the same file";
+
+/// Time in which the file can start a quorum: one day. It is enough to start all members, and ends before voters are replaced.
+const VALID_FOR_MILLIS: u64 = 24 * 60 * 60 * 1000;
+
+pub(crate) const GROUPS_DEFAULT: NonZeroU32 = NonZeroU32::MIN;
+pub(crate) const LEASE_MAX_MILLIS_DEFAULT: NonZeroU32 = NonZeroU32::new(3000).unwrap();
+
+/// Describes a new quorum. Fails if a number or an address is listed twice.
+pub(crate) fn generate(
+    members: Vec<(NodeId, String)>,
+    groups: NonZeroU32,
+    lease_max_millis: NonZeroU32,
+    now: WallTime,
+    rng: &mut impl RngExt,
+) -> anyhow::Result<Bootstrap> {
+    let members = Vec::from_iter(members.into_iter().map(|(node, address)| Member {
+        node,
+        address,
+        incarnation: random_incarnation(rng),
+    }));
+    check(&members)?;
+    Ok(Bootstrap {
+        quorum: QuorumId::new(rng.random()),
+        groups: groups.get(),
+        lease_max: LeaseLength::from_millis(lease_max_millis.get()).context("a lease must be longer than 0 ms")?,
+        good_until: WallTime::from_unix_millis(now.as_unix_millis().saturating_add(VALID_FOR_MILLIS)),
+        members,
+    })
+}
+
+/// Writes the file of a quorum that begins with log-1 alone, and has the default settings.
+pub(crate) fn write_of_one(path: &Path, address: String) -> Result<(), Failure> {
+    let (members, now) = (vec![(NodeId::new(1), address)], MachineClock.wall());
+    let bootstrap = generate(members, GROUPS_DEFAULT, LEASE_MAX_MILLIS_DEFAULT, now, &mut rand::rng());
+    write(&bootstrap.or_hint("check the address of the log node")?, path)
+}
 
 /// Returns a random incarnation for a data folder.
 pub(crate) fn random_incarnation(rng: &mut impl RngExt) -> Incarnation {
@@ -75,7 +112,7 @@ pub(crate) fn read(path: &Path) -> Result<Bootstrap, Failure> {
 }
 
 /// Checks that there are members, that their addresses are valid, and that no node or address is listed twice.
-pub(crate) fn check(members: &[Member]) -> anyhow::Result<()> {
+fn check(members: &[Member]) -> anyhow::Result<()> {
     ensure!(!members.is_empty(), "a quorum needs at least one member");
     let (mut nodes, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     for member in members {

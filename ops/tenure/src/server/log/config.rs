@@ -29,6 +29,8 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   data_dir = "/var/lib/tenure/log"    # must exist
   bootstrap_file = "bootstrap.toml"   # for the first start; see tenure log bootstrap
   # join_file = "join.toml"           # instead, for a node that joins later; see tenure log invite
+  # auto_join = true                  # instead of both: finds its quorum, and becomes a voter. For containers
+  # peers = ["log-2:7411"]            # with auto_join: it begins no quorum while one of these runs
   profile = "conservative"            # or "fast": quicker elections, for disks that never stall
   log_format = "text"                 # or "json"
   zone = "a"                          # same names as for data nodes: log groups are led where their primaries are
@@ -65,7 +67,7 @@ pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
     /// Address at which others reach the node, with an IP address or a DNS name. It may be another one at each start: the control plane
     /// tells all other processes. Default: the one with which the node became a member of the quorum. Since 0.1.
-    address: Option<Address>,
+    pub(super) address: Option<Address>,
     /// Folder of the log. It must exist: a missing folder may be a disk that is not mounted, and a voter that starts
     /// with an empty folder has lost its vote. No default. Since 0.1.
     pub(crate) data_dir: PathBuf,
@@ -75,6 +77,15 @@ pub(crate) struct Config {
     /// File that `tenure log invite` wrote for this quorum. It replaces the bootstrap file for a node that joins a
     /// running quorum. Required only for the first start with an empty folder. Default none. Since 0.1.
     pub(crate) join_file: Option<PathBuf>,
+    /// Whether the node needs neither file: the first one that ever joins the control plane begins the quorum. Each later one makes itself a
+    /// voter, in place of one that had its `address`. An empty or missing folder is a new node. Needs `address`, and excludes `node`.
+    /// Default false. Since 0.1.
+    #[serde(default)]
+    pub(super) auto_join: bool,
+    /// Addresses at which other nodes with `auto_join` may run. The node begins no quorum while one of them does: then the control plane has lost
+    /// its database, and has given a number twice. Default none. Since 0.1.
+    #[serde(default)]
+    pub(super) peers: Vec<Address>,
     /// Timers of the log groups. `fast` elects a new leader in half a second and needs disks that never stall;
     /// `conservative` survives a stall of half a second without an election. Default conservative. Since 0.1.
     #[serde(default)]
@@ -146,11 +157,19 @@ pub(crate) enum Profile {
 impl Config {
     /// Reads and checks the file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let config: Self = settings::read(path, EXAMPLE_HINT)?;
+        let config: Self = settings::read_with_variables(path, EXAMPLE_HINT)?;
         if config.bootstrap_file.is_some() && config.join_file.is_some() {
             let error = anyhow!("{} has both a bootstrap_file and a join_file", path.display());
             let hint = "a node either starts a new quorum or joins a running one: remove one of the two lines";
             return Err(Failure::new(error, hint));
+        }
+        let is_manual = config.node.is_some() || config.bootstrap_file.is_some() || config.join_file.is_some();
+        if config.auto_join && (is_manual || config.address.is_none()) {
+            let error = anyhow!("{} has auto_join, which does not fit its other keys", path.display());
+            return Err(Failure::new(
+                error,
+                "set address, and none of node, bootstrap_file and join_file",
+            ));
         }
         if config.address.is_some() && config.control.addresses.is_empty() {
             let error = anyhow!(

@@ -23,6 +23,7 @@ fn state(token: Option<&str>) -> Arc<HandlerState> {
     Arc::new(HandlerState {
         registry,
         measure: OnceLock::new(),
+        problem: OnceLock::new(),
         token_sha256: token.map(|token| Sha256::digest(token).into()),
         is_ready: AtomicBool::new(false),
         scrape_lock: Mutex::new(()),
@@ -95,8 +96,10 @@ async fn it_is_ready_while_the_process_serves_and_healthy_all_the_time() {
     assert!(body.contains("starting or stopping"), "{body}");
     port.ready();
     assert_eq!(ask(&state, "GET", "/readyz", None).await.0, 200);
+    port.set_problem(Arc::new(|| Some("behind")));
+    assert_eq!(ask(&state, "GET", "/readyz", None).await, (503, "behind\n".to_owned()));
     port.stopping();
-    assert_eq!(ask(&state, "GET", "/readyz", None).await.0, 503);
+    assert!(ask(&state, "GET", "/readyz", None).await.1.contains("stopping"));
     assert_eq!(ask(&state, "GET", "/healthz", None).await.0, 200);
     port.close().await;
     assert_eq!(ask(&state, "GET", "/readyz", None).await.0, 503);

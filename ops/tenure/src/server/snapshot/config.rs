@@ -85,7 +85,7 @@ pub(crate) struct Config {
 impl Config {
     /// Reads and checks the file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let mut config: Self = settings::read(path, EXAMPLE_HINT)?;
+        let mut config: Self = settings::read_with_variables(path, EXAMPLE_HINT)?;
         let wrong = |what: &str, hint: &str| Err(Failure::new(anyhow!("{}: {what}", path.display()), hint));
         if config.control.addresses.is_empty() {
             return wrong("the list of control planes is empty", "list them under [control]");
