@@ -19,6 +19,8 @@ S3 = {
     "AWS_SECRET_ACCESS_KEY": "hush-hush-hush",
     "AWS_ENDPOINT_URL": "http://10.0.0.1:8333",
 }
+PUT = f"curl -fs -m 5 -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u {S3['AWS_ACCESS_KEY_ID']}:{S3['AWS_SECRET_ACCESS_KEY']}"
+PUT += f" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {S3['AWS_ENDPOINT_URL']}/bucket"
 BEGAN = time.monotonic()
 
 
@@ -44,10 +46,10 @@ def has(text, *parts):
     return all(part in " ".join(text.split()) for part in parts)
 
 
-def block(page, heading, language="sh"):
-    """Returns the first block of code below a heading of a page."""
+def block(page, heading, language="sh", index=0):
+    """Returns a block of code below a heading of a page."""
     section = (DOCS / page).read_text().split(f"# {heading}\n")[1]
-    return re.search(f"```{language}\n(.*?)```", section, re.DOTALL)[1]
+    return re.findall(f"```{language}\n(.*?)```", section, re.DOTALL)[index]
 
 
 class Machine:
@@ -61,7 +63,7 @@ class Machine:
             echo {name} >root/etc/hostname && systemd-id128 new >root/etc/machine-id && : >root/etc/resolv.conf
             printf '127.0.0.1 localhost\\n{FLOATING_IP} {HOST}\\n' >root/etc/hosts
             mkdir -p root/var/log/journal
-            ln -s /dist/$(basename {DIST}/*.deb) root/root/tenure.deb && ln -s /dist/$(basename {DIST}/*.tar.gz) root/root/tenure.tar.gz
+            ln -s /dist/$(basename {DIST}/*.deb) root/root/tenure.deb && ln -s /dist/$(basename {DIST}/*-linux.tar.gz) root/root/tenure.tar.gz
             ip netns add {name} && ip link add {name} type veth peer name eth0 netns {name} && ip link set {name} master machines
             ip -n {name} address add {self.address}/24 dev eth0 && ip -n {name} link set lo up && ip -n {name} link set eth0 up
         """)
@@ -150,9 +152,7 @@ def start(count):
     line = f"mount -t tmpfs tmpfs /tmp && exec {weed} server {flags} -master.peers=none"
     subprocess.Popen(["unshare", "--mount", "bash", "-c", line], stdout=log, stderr=log)
     machines = [Machine(number) for number in range(1, count + 1)]
-    put = f"curl -fs -m 5 -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u {S3['AWS_ACCESS_KEY_ID']}:{S3['AWS_SECRET_ACCESS_KEY']}"
-    put += f" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {S3['AWS_ENDPOINT_URL']}/bucket"
-    until("the bucket takes objects", lambda: "done" in sh(f"{put} || true; {put}/first -d x && echo done || true"))
+    until("the bucket takes objects", lambda: "done" in sh(f"{PUT} || true; {PUT}/first -d x && echo done || true"))
     say(f"{count} machines and the S3 server are up")
     return machines
 

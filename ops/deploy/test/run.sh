@@ -10,10 +10,11 @@ if [ "$(id -u)" != 0 ] || [ ! -d /sys/fs/cgroup/systemd ] || ! command -v microm
     echo "hint: run it on a virtual machine with Debian 12, booted with systemd.unified_cgroup_hierarchy=0" >&2
     exit 1
 fi
-for program in systemd-nspawn mmdebstrap catatonit ip haproxy curl; do
+for program in systemd-nspawn mmdebstrap catatonit ip haproxy curl podman containerd conntrack redis-cli pg_ctlcluster; do
     if ! command -v "$program" >/dev/null; then
         apt-get update
-        DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends systemd-container mmdebstrap catatonit iproute2 haproxy curl
+        DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends systemd-container mmdebstrap catatonit iproute2 haproxy curl \
+            podman crun netavark aardvark-dns containerd runc containernetworking-plugins iptables conntrack redis-tools postgresql
     fi
 done
 
@@ -26,6 +27,10 @@ if [ "$(cat "$cache/packages" 2>/dev/null)" != "$packages" ]; then
     echo "$packages" >"$cache/packages"
 fi
 [ -e "$cache/seaweedfs/bin/weed" ] || micromamba create --yes --quiet --prefix "$cache/seaweedfs" --channel conda-forge seaweedfs=4.18
+# Later versions of Kubernetes need cgroup v2.
+[ -e "$cache/kubernetes/bin/helm" ] || micromamba create --yes --quiet --prefix "$cache/kubernetes" --channel conda-forge \
+    kubernetes-{server,node,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4 docker-compose=5.5.1
+export PATH=$cache/kubernetes/bin:$PATH
 "$here/../../tenure/tests/clients/install.sh"
 
 export DIST=$1 CACHE=$cache CLIENTS=${CARGO_TARGET_DIR:-$here/../../../target}/clients PYTHONDONTWRITEBYTECODE=1

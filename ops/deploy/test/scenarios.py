@@ -8,6 +8,7 @@ import tarfile
 import time
 import traceback
 
+from containers import compose, kubernetes_resources, kubernetes_under_load
 from load import Load
 from machines import DIST, FLOATING_IP, HOST, S3, WORK, block, has, resolve, say, sh, start, until
 
@@ -303,6 +304,7 @@ def doctor_names_the_fix():
 
 
 SCENARIOS = [one_machine_grows_and_shrinks, machines_are_lost, upgrade_and_rollback, doctor_names_the_fix]
+SCENARIOS += [compose, kubernetes_under_load, kubernetes_resources]
 
 if len(sys.argv) == 1:
     print(*(scenario.__name__ for scenario in SCENARIOS))

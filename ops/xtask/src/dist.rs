@@ -1,6 +1,5 @@
-//! `cargo xtask dist` and `deploy-test`: the package and the tarball, and their test on real machines.
-//! Both have the same files: the stripped program, the units, the pages, and the licences of everything that is linked. Writes only to the
-//! target folder.
+//! `cargo xtask dist` and `deploy-test`: the package, the tarball, the image and the chart, and their test on real machines.
+//! The first three have the stripped program and the licences of everything that is linked. Writes only to the target folder.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -23,7 +22,7 @@ const LICENCE_DEPTH: usize = 2;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Program to package. Default: a release build, with the commit in its version.
+    /// Program to package, with `tenure-kubernetes` next to it. Default: a release build, with the commit in its version.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -80,6 +79,22 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<PathBuf> {
         r#"chmod -R u=rwX,go=rX "$stage"
            tar -C "$stage" --owner=0 --group=0 --sort=name --transform 's,^usr,{name},' -czf "$dist/{name}.tar.gz" usr"#
     ))?;
+    let config = repo.read("ops/deploy/image.json")?.replace("@VERSION@", &version);
+    // A tag can't have a plus. The notices of the libraries are those of Debian, if this is one.
+    shell(&format!(
+        r#"root=$stage/image; mkdir -p "$root"/{{usr/bin,usr/share/doc/tenure,etc/ssl/certs,etc/tenure/{{secrets,join}},var/lib/tenure{{,-snapshots}}}}
+           cp "$stage/usr/bin/tenure" "$root/usr/bin"; strip -o "$root/usr/bin/tenure-kubernetes" "$(dirname "$binary")/tenure-kubernetes"
+           cp -r ops/deploy/image/* "$root/etc"
+           cp "$stage"/usr/share/doc/tenure/{{copyright,third-party-licenses.txt}} "$root/usr/share/doc/tenure"
+           cp --parents /usr/share/doc/{{libc6,libstdc++6,ca-certificates}}/copyright "$root" || true
+           cat /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt" || cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs"
+           ops/deploy/image.sh "$dist/tenure-image-{version}.tar" '{config}' "$root" localhost/tenure:{{{tag},latest}}
+           cp -rL ops/deploy/chart "$stage/tenure"; cp ops/deploy/compose.yaml "$dist"
+           sed -i 's/^version: .*/version: {version}/; s/^appVersion: .*/appVersion: "{tag}"/' "$stage/tenure/Chart.yaml"
+           tar -C "$stage" --owner=0 --group=0 --sort=name -czf "$dist/tenure-chart-{version}.tgz" tenure
+           rm -r "$root" "$stage/tenure""#,
+        tag = version.replace('+', "_"),
+    ))?;
     if is_on_path("dpkg-deb") {
         let architecture = shell("dpkg --print-architecture")?;
         let glibc = shell(r#"objdump -T "$binary" | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1"#)?;
@@ -101,7 +116,7 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<PathBuf> {
     }
     println!(
         "{}",
-        shell(r#"rm -r "$stage"; cd "$dist"; sha256sum tenure* >SHA256SUMS; du -h "$dist"/*"#)?
+        shell(r#"rm -r "$stage"; cd "$dist"; sha256sum compose.yaml tenure* >SHA256SUMS; du -h "$dist"/*"#)?
     );
     Ok(dist)
 }
@@ -119,7 +134,7 @@ fn build(repo: &Repo) -> Result<PathBuf> {
     } else {
         ".dirty"
     };
-    let mut build = cargo(repo, "build --release --locked -p tenure");
+    let mut build = cargo(repo, "build --release --locked -p tenure -p tenure-kubernetes");
     build.env(
         "TENURE_VERSION",
         format!("{}+{count}.g{commit}{dirty}", env!("CARGO_PKG_VERSION")),
@@ -132,7 +147,7 @@ fn build(repo: &Repo) -> Result<PathBuf> {
 fn licences(repo: &Repo) -> Result<String> {
     let linked = command::output(cargo(
         repo,
-        "tree --locked -p tenure --edges normal,no-proc-macro --prefix none --format {p}",
+        "tree --locked -p tenure -p tenure-kubernetes --edges normal,no-proc-macro --prefix none --format {p}",
     ))?;
     let linked = BTreeSet::from_iter(linked.lines().map(|line| line.trim_end_matches(" (*)")));
     let packages = MetadataCommand::new().current_dir(repo.root()).exec()?.packages;
@@ -140,7 +155,7 @@ fn licences(repo: &Repo) -> Result<String> {
         package.source.is_some() && linked.contains(format!("{} v{}", package.name, package.version).as_str())
     };
     let (mut list, mut texts) = (
-        "Tenure contains these crates from crates.io. Their licences follow the list.\n\n".to_owned(),
+        "Tenure and its controller for Kubernetes contain these crates from crates.io. Their licences follow the list.\n\n".to_owned(),
         Vec::new(),
     );
     for package in packages.iter().filter(is_linked) {

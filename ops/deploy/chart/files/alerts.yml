@@ -1,0 +1,1 @@
+../../../observe/prometheus/alerts.yml

@@ -1,0 +1,244 @@
+//! The resource `TenureCluster`: its specification, and the request and the Secret that follow from it.
+//! The definition for Kubernetes is `templates/crd.yaml` of the chart. The control plane has the defaults, and checks the limits.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use kube::api::{ApiResource, GroupVersionKind};
+use serde::Deserialize;
+use tenure_admin::{Cluster, CreateCluster, Restore, percent_encoded};
+use tenure_types::ClusterMode;
+
+/// Tag of the clusters that the controller may change, and its value.
+pub(crate) const MANAGED_TAG: (&str, &str) = ("managed-by", "kubernetes");
+
+/// Suffixes of quantities, with their factors.
+const UNITS: [(&str, u64); 9] = [
+    ("", 1),
+    ("k", 1000),
+    ("M", 1_000_000),
+    ("G", 1_000_000_000),
+    ("T", 1_000_000_000_000),
+    ("Ki", 1 << 10),
+    ("Mi", 1 << 20),
+    ("Gi", 1 << 30),
+    ("Ti", 1 << 40),
+];
+
+/// Fields of the API, as its errors name them, and those of the resource.
+const FIELDS: [(&str, &str); 10] = [
+    ("/memory_bytes:", "spec.memory:"),
+    ("/replicas:", "spec.replicas:"),
+    ("/mode:", "spec.mode:"),
+    ("/eviction_policy:", "spec.evictionPolicy:"),
+    ("/request_bytes_max:", "spec.requestMax:"),
+    ("/restore_window_seconds:", "spec.restoreWindow:"),
+    ("/tags:", "spec.tags:"),
+    ("/restore:", "spec.restore:"),
+    ("/restore/", "spec.restore."),
+    ("/password:", "password in the Secret:"),
+];
+
+/// Returns an error message of the API with the names that fields have in the resource.
+pub(crate) fn in_own_terms(message: &str) -> String {
+    let message = message.replace("rdb_file", "rdbFile");
+    FIELDS
+        .iter()
+        .fold(message, |message, (api, own)| message.replace(api, own))
+}
+
+/// Returns the type of the resource.
+pub(crate) fn kind() -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk("tenure.dev", "v1alpha1", "TenureCluster"))
+}
+
+/// Specification of a cluster.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Spec {
+    memory: Option<Quantity>,
+    replicas: Option<u8>,
+    shards: Option<u16>,
+    mode: Option<ClusterMode>,
+    tls: Option<bool>,
+    eviction_policy: Option<String>,
+    request_max: Option<Quantity>,
+    restore_window: Option<String>,
+    tags: BTreeMap<String, String>,
+    restore: Option<Source>,
+    pub(crate) deletion_policy: DeletionPolicy,
+}
+
+/// Quantity of Kubernetes.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+enum Quantity {
+    Int(u64),
+    Text(String),
+}
+
+/// Initial data of a cluster.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Source {
+    cluster: Option<String>,
+    at: Option<String>,
+    rdb_file: Option<String>,
+}
+
+/// Fate of a cluster whose resource is deleted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+pub(crate) enum DeletionPolicy {
+    /// The cluster goes on, and a new resource of the same name takes it over.
+    #[default]
+    Retain,
+    /// The cluster is deleted, with a final snapshot.
+    Delete,
+}
+
+impl Spec {
+    /// Returns the request that makes a cluster match. Settings that only an operator makes stay as they are in `found`.
+    pub(crate) fn request(&self, name: &str, password: &str, found: Option<&Cluster>) -> Result<CreateCluster> {
+        let window = self
+            .restore_window
+            .as_deref()
+            .map(humantime::parse_duration)
+            .transpose();
+        let mut tags = self.tags.clone();
+        tags.insert(MANAGED_TAG.0.to_owned(), MANAGED_TAG.1.to_owned());
+        Ok(CreateCluster {
+            name: name.to_owned(),
+            shards: self.shards,
+            mode: self.mode,
+            replicas: self.replicas,
+            memory_bytes: self.memory.as_ref().map(bytes).transpose().context("memory")?,
+            request_bytes_max: self.request_max.as_ref().map(bytes).transpose().context("requestMax")?,
+            eviction_policy: self.eviction_policy.clone(),
+            tls: self.tls,
+            restore_window_seconds: window.context("restoreWindow")?.map(|window| window.as_secs()),
+            tags: Some(tags),
+            restore: self.restore.as_ref().map(|source| Restore {
+                cluster: source.cluster.clone(),
+                at: source.at.clone(),
+                rdb_file: source.rdb_file.clone(),
+                ..Restore::default()
+            }),
+            password: password.to_owned(),
+            archive_bytes_max: found.and_then(|found| found.spec.archive_bytes_max),
+            deletion_protection: found.map(|found| found.deletion_protection),
+        })
+    }
+}
+
+/// Converts a quantity such as `512Mi` or `1.5Gi`.
+fn bytes(quantity: &Quantity) -> Result<u64> {
+    let text = match quantity {
+        Quantity::Int(bytes) => return Ok(*bytes),
+        Quantity::Text(text) => text,
+    };
+    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let convert = || {
+        let (_, factor) = UNITS.iter().find(|(known, _)| *known == unit)?;
+        let scaled = format!("{whole}{fraction}")
+            .parse::<u128>()
+            .ok()?
+            .checked_mul((*factor).into())?;
+        u64::try_from(scaled / 10_u128.checked_pow(fraction.len().try_into().ok()?)?).ok()
+    };
+    convert().with_context(|| format!("{text:?} is not a size such as 512Mi or 2Gi"))
+}
+
+/// Address of a cluster, as applications get it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    scheme: String,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl Endpoint {
+    /// Returns the address in the URL of a cluster. With a `domain`, the host is the name of its Service.
+    pub(crate) fn of(cluster: &Cluster, domain: Option<&str>) -> Result<Self> {
+        let url = cluster
+            .url
+            .as_deref()
+            .context("the cluster has no URL")?
+            .parse::<ureq::http::Uri>()?;
+        let parts = url.scheme_str().zip(url.host()).zip(url.port_u16());
+        let ((scheme, host), port) = parts.with_context(|| format!("{url} is not understood"))?;
+        Ok(Self {
+            scheme: scheme.to_owned(),
+            host: domain.map_or_else(
+                || host.to_owned(),
+                |domain| format!("{}.{}.{domain}", cluster.name, cluster.tenant),
+            ),
+            port,
+        })
+    }
+
+    /// Returns the URL, with the user and this password if there is one.
+    pub(crate) fn url(&self, password: Option<&str>) -> String {
+        let login = password.map(|password| format!("default:{}@", percent_encoded(password)));
+        format!(
+            "{}://{}{}:{}/0",
+            self.scheme,
+            login.unwrap_or_default(),
+            self.host,
+            self.port
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn request(spec: serde_json::Value) -> Result<CreateCluster> {
+        serde_json::from_value::<Spec>(spec)?.request("shop", "secret", None)
+    }
+
+    #[test]
+    fn sizes_are_quantities_of_kubernetes() {
+        for (memory, expected) in [
+            (json!("512Mi"), Some(512 << 20)),
+            (json!("1.5Gi"), Some(3 << 29)),
+            (json!("2G"), Some(2_000_000_000)),
+            (json!("1048576"), Some(1 << 20)),
+            (json!(8_u64 << 30), Some(8 << 30)),
+            (json!("1gb"), None),
+            (json!("Gi"), None),
+            (json!("99999999999Ti"), None),
+            (json!(-1), None),
+        ] {
+            let found = request(json!({ "memory": memory }))
+                .ok()
+                .and_then(|request| request.memory_bytes);
+            assert_eq!(found, expected, "{memory}");
+        }
+    }
+
+    #[test]
+    fn no_specification_removes_the_tag_by_which_a_cluster_is_managed() {
+        let tags = request(json!({ "tags": { "managed-by": "me", "team": "a" } }))
+            .unwrap()
+            .tags;
+        assert_eq!(json!(tags), json!({ "managed-by": "kubernetes", "team": "a" }));
+    }
+
+    #[test]
+    fn any_password_can_be_in_a_url() {
+        let endpoint = Endpoint {
+            scheme: "rediss".to_owned(),
+            host: "shop.demo.svc".to_owned(),
+            port: 20_000,
+        };
+        assert_eq!(
+            endpoint.url(Some("a@b/c")),
+            "rediss://default:a%40b%2Fc@shop.demo.svc:20000/0"
+        );
+        assert_eq!(endpoint.url(None), "rediss://shop.demo.svc:20000/0");
+    }
+}
