@@ -36,10 +36,10 @@ fn text_of(path: &Path) -> &str {
 fn an_invalid_command_line_is_exit_code_2_and_a_hint() {
     for line in [
         &["serve"][..],
-        &["server", "log"],
+        &["server", "secrets"],
         &["server", "log", "--confg", "a"],
         &["server", "log", "--config", "a", "--die-with-parent=me"],
-        &["server", "data"],
+        &["server", "data", "--config"],
         &["dev", "--memory", "much"],
         &["dev", "--shards", "-1"],
         &["dev", "--shards", "0"],
