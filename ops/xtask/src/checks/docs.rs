@@ -10,7 +10,8 @@ use crate::repo::Repo;
 
 pub(super) fn run(repo: &Repo, packages: &Packages) -> Result<Outcome> {
     let doc = "doc {packages} --locked --no-deps --all-features --document-private-items";
-    packages.run(repo, doc, &[("RUSTDOCFLAGS", "-D warnings")])?;
+    let rustdoc = repo.root().join("ops/xtask/rustdoc.sh").display().to_string();
+    packages.run(repo, doc, &[("RUSTDOCFLAGS", "-D warnings"), ("RUSTDOC", &rustdoc)])?;
     // rustdoc needs a minute to find out that there are no examples. nextest doesn't run examples.
     if has_runnable_examples(repo)? {
         command::run(cargo(repo, "test --locked --workspace --doc"))?;
