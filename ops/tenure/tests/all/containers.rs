@@ -94,7 +94,7 @@ async fn a_platform_forms_by_itself_and_heals_when_volumes_are_lost() {
     assert_eq!(secrets(), [join_token.clone(), operator.clone()]);
     fs::create_dir(pods.path("snapshots")).unwrap();
 
-    // These two start before any log node is known.
+    // The data node and the snapshotter start before any log node has announced an address.
     let others = [pods.start("data", 2), pods.start("snapshot", 3)];
     let control = pods.start_control().await;
     others[1].wait_ready(TIMEOUT).await.unwrap();
