@@ -1,4 +1,4 @@
-# Tenure on one machine, with one copy of the log. The guide is containers.md.
+# Tenure on one machine, with one copy of the log. The guide is start/containers.md in the book.
 name: tenure
 
 x-tenure: &tenure

@@ -9,7 +9,8 @@ pub struct Operation {
     /// Id, such as `op_0192…`.
     pub id: String,
     /// Kind of operation in kebab-case, `create-cluster`, `update-cluster`, `change-password`, `delete-cluster`,
-    /// `failover`, `verify-log`, `create-snapshots`, `attach-plugin`, `detach-plugin`, `drain-node`, `remove-node` or `rebalance`.
+    /// `failover`, `verify-log`, `create-snapshots`, `attach-plugin`, `detach-plugin`, `drain-node`, `remove-node`, `rebalance`,
+    /// `rotate-authority` or `upgrade`.
     pub kind: String,
     /// Current state.
     pub state: OperationState,

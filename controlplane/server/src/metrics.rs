@@ -100,7 +100,7 @@ pub struct Metrics {
 impl Metrics {
     /// Creates the metrics and adds them to a registry.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        // `ops/docs/metrics.md` describes the same metrics for operators.
+        // `ops/docs/reference/metrics.md` describes the same metrics for operators.
         let metrics = Self {
             requests: IntCounterVec::new(
                 Opts::new(

@@ -61,7 +61,7 @@ pub(crate) const FIELDS: &[Field] = &[
     Field {
         name: "eviction_policy",
         optional: true,
-        rule: "an eviction policy, such as noeviction, allkeys-lru, allkeys-s3fifo or volatile-ttl (ops/docs/eviction.md has all), or plugin:NAME@VERSION",
+        rule: "an eviction policy, such as noeviction, allkeys-lru, allkeys-s3fifo or volatile-ttl (use/eviction.md in the book has all), or plugin:NAME@VERSION",
         is_valid: |value| {
             value
                 .as_str()

@@ -13,7 +13,7 @@ use crate::syntax;
 pub const CODE_BYTES_MAX: usize = 8 << 20;
 
 /// Luau's level of optimization. Higher ones change results, and scripts that call commands gain nothing from them:
-/// see `ops/docs/decisions/2026-12-26-script-compiler.md`.
+/// see `ops/docs/design/decisions/2026-12-26-script-compiler.md`.
 const OPTIMIZATION_LEVEL: u8 = 0;
 
 /// Compiler of scripts and libraries. Interpreters don't verify its bytecode.

@@ -1,6 +1,6 @@
 //! The interpreter: has scripts compiled, and runs them.
 //!
-//! It is Luau, which runs code for Lua 5.1: see `ops/docs/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
+//! It is Luau, which runs code for Lua 5.1: see `ops/docs/design/decisions/2026-12-23-lua.md`. Scripts can't load bytecode, since it could do
 //! anything. Leaves to `redis.luau` and `standard.luau` what scripts see, and to `limits` when they pause or stop.
 #![expect(
     clippy::wildcard_enum_match_arm,

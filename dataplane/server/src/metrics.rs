@@ -39,7 +39,7 @@ const SHARD_LABELS: &[Label<Measured>] = &[
     ("shard", |shard| shard.shard.clone()),
 ];
 
-/// Metrics of each shard on the node. `ops/docs/metrics.md` describes them.
+/// Metrics of each shard on the node. `ops/docs/reference/metrics.md` describes them.
 const SHARD_FAMILIES: &[Family<Measured>] = &[
     gauge(
         "redis_up",

@@ -154,7 +154,7 @@ pub struct Renewed {
     ///
     /// Can shorten the wait-out of a new owner, but only if the Renew was sent *after the owner had learned of its fence*. The owner then
     /// waits for this time by its own clock, from the arrival of the answer. The value includes the allowance for clock drift, because
-    /// the leader counts W from the last request (`ops/docs/decisions/2026-11-23-wait-out.md`).
+    /// the leader counts W from the last request (`ops/docs/design/decisions/2026-11-23-wait-out.md`).
     pub clear_in: Option<Duration>,
     /// Credit of the stream.
     pub credit: Credit,

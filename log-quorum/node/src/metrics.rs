@@ -70,7 +70,7 @@ const fn gauge(name: &'static str, help: &'static str, read: fn(&MeasuredGroup) 
     Family { name, help, kind, read }
 }
 
-/// Metrics of each group, with its number in the label `group`. Documented in `ops/docs/metrics.md`.
+/// Metrics of each group, with its number in the label `group`. Documented in `ops/docs/reference/metrics.md`.
 const GROUP_FAMILIES: &[Family] = &[
     gauge(
         "tenure_raft_is_leader",

@@ -82,7 +82,7 @@ pub(crate) async fn start(binary: &Path, channel: Channel, within: &Path) -> Res
     })
 }
 
-/// Required fields of dev.json (ops/docs/dev.md).
+/// Required fields of dev.json (ops/docs/start/dev.md).
 #[derive(Debug, Deserialize)]
 struct DevJson {
     processes: Vec<DevProcess>,

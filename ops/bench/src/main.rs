@@ -77,7 +77,7 @@ struct Arguments {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// Markdown tables for people, as in ops/docs/benchmarks.
+    /// Markdown tables for people, as in ops/docs/design/benchmarks.
     Table,
     /// One JSON document for programs, with all measurements.
     Json,

@@ -1,4 +1,4 @@
-//! Formats the results as Markdown tables, as in ops/docs/benchmarks.
+//! Formats the results as Markdown tables, as in ops/docs/design/benchmarks.
 //! Ratios are always shown with the measurements behind them. Missing measurements are left out.
 
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-# The guide is kubernetes.md. Only `snapshots` has no default. An unknown key is an error, except below config, pod and resources.
+# The guide is start/kubernetes.md in the book. Only `snapshots` has no default. An unknown key is an error, except below config, pod and resources.
 
 image:
   repository: localhost/tenure

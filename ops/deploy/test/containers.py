@@ -22,7 +22,7 @@ PLANNED_GAP_MAX = 2
 
 def attempt(script):
     """Returns the exit code and all output of a script, which runs in a folder with the files of the distribution."""
-    tenure = block("kubernetes.md", "Install", index=1).splitlines()[0]
+    tenure = block("start/kubernetes.md", "Install", index=1).splitlines()[0]
     options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "timeout": 1000}
     done = subprocess.run(["bash", "-ec", f"{tenure}\n{script}"], cwd=WORK / "user", **options)
     return done.returncode, done.stdout
@@ -58,23 +58,23 @@ def compose():
         (podman system service --time 0 $DOCKER_HOST & {checks}) >{WORK}/podman.log 2>&1 &
         until [ -e /run/podman.sock ]; do sleep 0.1; done
     """)
-    url = re.search(r"rediss://\S+", run(block("containers.md", "Compose")))[0]
-    say('"Compose" has worked')
+    url = re.search(r"rediss://\S+", run(block("start/containers.md", "Start it")))[0]
+    say('"Start it" has worked')
     load, up = Load(url, (WORK / "user/ca.pem").read_text()), "docker compose up --detach --wait"
     tenure = "docker compose exec control tenure"
     assert load.client().eval("return redis.call('ping')", 0) == "PONG"
     run(f"{tenure} snapshot create shop --wait; {tenure} cluster fork shop copy --wait")
     load.during("all containers are killed, and start", lambda: run(f"docker compose kill; {up}"))
-    load.during("all containers are replaced", lambda: run(f"docker compose down; {block('containers.md', 'Upgrade')}"))
-    recover = re.search(r"`control` \| `(.*?)`", (DOCS / "containers.md").read_text())[1]
+    load.during("all containers are replaced", lambda: run(f"docker compose down; {block('operate/upgrade.md', 'Compose')}"))
+    recover = re.search(r"`control` \| `(.*?)`", (DOCS / "start/containers.md").read_text())[1]
     run(f"test -s secrets/recovery.key; docker compose down; docker volume rm tenure_control; docker compose up --detach log; {recover}; {up}")
     run(f"{tenure} cluster show copy")
     load.check()
     run("docker compose run --rm --no-deps -e TENURE__WORKER=2 data || true", "TENURE__WORKER: unknown field", "did you mean workers?")
 
     file = WORK / "user/compose.yaml"
-    file.write_text(re.sub(r" *TENURE__SNAPSHOTS__FOLDER.*\n", block("containers.md", "Snapshots in a bucket", "yaml"), file.read_text()))
-    run(f"docker compose down --volumes; rm -r secrets; {block('containers.md', 'Compose')} {tenure} snapshot create shop --wait")
+    file.write_text(re.sub(r" *TENURE__SNAPSHOTS__FOLDER.*\n", block("start/containers.md", "Snapshots in a bucket", "yaml"), file.read_text()))
+    run(f"docker compose down --volumes; rm -r secrets; {block('start/containers.md', 'Start it')} {tenure} snapshot create shop --wait")
     say('"Snapshots in a bucket" has worked')
 
 
@@ -117,7 +117,7 @@ def settle():
 
 
 def upgrade(flags):
-    run(block("kubernetes.md", "Upgrade").strip() + " " + flags)
+    run(block("operate/upgrade.md", "Kubernetes").strip() + " " + flags)
     settle()
 
 
@@ -132,9 +132,9 @@ def route_through(node):
 
 def kubernetes_under_load():
     start_kubernetes()
-    run(block("kubernetes.md", "Install") + block("kubernetes.md", "Install", index=1), "healthy")
-    run(block("kubernetes.md", "Create a cluster"))
-    application = block("kubernetes.md", "Connect an application", "yaml").replace("- name: app\n", """- name: app
+    run(block("start/kubernetes.md", "Install") + block("start/kubernetes.md", "Install", index=1), "healthy")
+    run(block("start/kubernetes.md", "Create a cluster"))
+    application = block("start/kubernetes.md", "Connect an application", "yaml").replace("- name: app\n", """- name: app
           image: localhost/redis-cli:1
           args: [-u, $(REDIS_URL), --cacert, /redis/ca.crt, ping]
           securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
@@ -183,7 +183,7 @@ def kubernetes_under_load():
     load.during("it boots", lambda: (run(f"kubectl wait --for condition=Ready --timeout 3m node/{lost}"), settle()))
 
     def lose_volume(pod, then=lambda: None):
-        run(block("kubernetes.md", "A volume is lost").replace("tenure-log-2", pod))
+        run(block("operate/pods.md", "A volume is lost").replace("tenure-log-2", pod))
         then()
         settle()
 
@@ -232,14 +232,14 @@ def kubernetes_resources():
         runuser -u postgres -- $bin/initdb -N -A trust -D /run/database; echo 'host all all all trust' >>/run/database/pg_hba.conf
         runuser -u postgres -- $bin/pg_ctl -w -D /run/database -l /run/database/log -o '-h 10.0.0.1 -k /run/database' start
     """)
-    namespace, install = block("kubernetes.md", "Install").split("helm install")
+    namespace, install = block("start/kubernetes.md", "Install").split("helm install")
     install = "helm install" + install.split("\nkubectl")[0]
     run(f"{namespace} kubectl create secret generic database -n tenure --from-literal uri=postgres://postgres@10.0.0.1/postgres")
     refuses(f"{install} --set data.replica=4", "data.replica is not a value of this chart")
     refuses(f"{install} --set control.replicas=2", "need PostgreSQL")
-    install += " --set placement.shareNodes=true,data.resources.requests.cpu=100m,controller.namespaces={default} " + block("kubernetes.md", "PostgreSQL", "text").strip()
+    install += " --set placement.shareNodes=true,data.resources.requests.cpu=100m,controller.namespaces={default} " + block("start/kubernetes.md", "PostgreSQL", "text").strip()
     run(install)
-    run(block("kubernetes.md", "Create a cluster"))
+    run(block("start/kubernetes.md", "Create a cluster"))
     client().set("a", "1")
     say("the chart runs on PostgreSQL")
 
@@ -294,19 +294,19 @@ def kubernetes_resources():
     load = Load(secret()["url"], secret()["ca.crt"])
     load.during("more pods", lambda: upgrade("--set log.replicas=5,data.replicas=4"))
     assert len(tenure("log show")["groups"][0]["voters"]) == 5
-    refuses(block("kubernetes.md", "Upgrade").strip() + " --set log.replicas=3", "First remove their voters")
+    refuses(block("operate/upgrade.md", "Kubernetes").strip() + " --set log.replicas=3", "First remove their voters")
     numbers = " ".join(re.findall(r"tenure-log-[45] +log-(\d)", run("tenure machine list")))
 
     def fewer():
-        run(f"NUMBERS='{numbers}'\n{block('kubernetes.md', 'Scale')} tenure node rebalance --wait; tenure node drain data-4 --keep-clients --wait")
-        run(block("kubernetes.md", "Upgrade").strip() + " --set data.replicas=3; tenure node remove data-4 --yes --wait")
+        run(f"NUMBERS='{numbers}'\n{block('operate/pods.md', 'Scale')} tenure node rebalance --wait; tenure node drain data-4 --keep-clients --wait")
+        run(block("operate/upgrade.md", "Kubernetes").strip() + " --set data.replicas=3; tenure node remove data-4 --yes --wait")
         settle()
 
     load.during("fewer pods", fewer)
     load.during("helm uninstall, and install", lambda: (run(f"helm uninstall tenure -n tenure --wait; {install}"), settle()))
     ready("shop-redis")
     load.check()
-    run(block("kubernetes.md", "Most volumes of the log are lost"))
+    run(block("operate/pods.md", "Most volumes of the log are lost"))
     settle()
     assert len(tenure("log show")["groups"][0]["voters"]) == 3 and client().incr("a") == 2
     say("the log has gone on from one volume")

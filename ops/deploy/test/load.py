@@ -1,4 +1,4 @@
-"""Clients that write all the time, each with its line from connect.md, and the check of every acknowledged write."""
+"""Clients that write all the time, each with its line from start/connect.md, and the check of every acknowledged write."""
 
 import os
 import re
@@ -51,7 +51,7 @@ class Load:
         (WORK / "ca.pem").write_text(ca_pem)
         variables = {**os.environ, "NODE_PATH": os.environ["CLIENTS"] + "/node_modules"}
         for name, (row, program, code) in CLIENTS.items():
-            line = re.search(rf"\| {row} \| `(.*)` \|", (DOCS / "connect.md").read_text())[1]
+            line = re.search(rf"\| {row} \| `(.*)` \|", (DOCS / "start/connect.md").read_text())[1]
             command = [*program, code.replace("LINE", line), url, f"{self.prefix}:{name}"]
             output, errors = open(WORK / f"{name}.out", "w"), open(WORK / f"{name}.err", "w")
             self.processes.append(subprocess.Popen(command, cwd=WORK, env=variables, stdout=output, stderr=errors))

@@ -13,7 +13,7 @@
 //!       ├──────▶ neighbours ──▶ log nodes only: a quiet tenant next to busy ones ──▶ comparison   statistics over all rounds
 //!       ├──────▶ recovery ──▶ log nodes only: restart with a large log
 //!       ├──────▶ simulation ──▶ tenure-log-sim
-//!       └──────▶ results, saved one by one ──▶ report ──▶ ops/docs/evidence/<date>.md
+//!       └──────▶ results, saved one by one ──▶ report ──▶ ops/docs/design/evidence/<date>.md
 //! ```
 
 mod attempts;

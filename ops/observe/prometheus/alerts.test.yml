@@ -104,7 +104,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop is down: a shard has no working primary."
               description: "Clients get no replies for the keys of this shard. Find it with `tenure cluster show shop --tenant demo`."
-              runbook: ops/docs/alerts.md#redisdown
+              runbook: ops/docs/operate/alerts.md#redisdown
       - {eval_time: 8m, alertname: RedisDown}
 
   - name: RedisDown without a control plane
@@ -122,7 +122,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop is down: a shard has no working primary."
               description: "Clients get no replies for the keys of this shard. Find it with `tenure cluster show shop --tenant demo`."
-              runbook: ops/docs/alerts.md#redisdown
+              runbook: ops/docs/operate/alerts.md#redisdown
 
   - name: RedisOutOfMemory
     interval: 15s
@@ -158,7 +158,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop is nearly out of memory: a shard uses 95% of its limit."
               description: "The cluster evicts no keys, so writes will be refused with `-OOM`. Delete keys, or move to a cluster with more memory."
-              runbook: ops/docs/alerts.md#redisoutofmemory
+              runbook: ops/docs/operate/alerts.md#redisoutofmemory
       - eval_time: 9m30s
         alertname: RedisOutOfMemory
         exp_alerts:
@@ -166,12 +166,12 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop is out of memory: 32 writes were refused in 2 minutes."
               description: "Writes are answered with `-OOM`, reads go on. Delete keys, or move to a cluster with more memory."
-              runbook: ops/docs/alerts.md#redisoutofmemory
+              runbook: ops/docs/operate/alerts.md#redisoutofmemory
           - exp_labels: {severity: warning, tenant: demo, cluster: shop}
             exp_annotations:
               summary: "Cluster demo/shop is nearly out of memory: a shard uses 95% of its limit."
               description: "The cluster evicts no keys, so writes will be refused with `-OOM`. Delete keys, or move to a cluster with more memory."
-              runbook: ops/docs/alerts.md#redisoutofmemory
+              runbook: ops/docs/operate/alerts.md#redisoutofmemory
 
   - name: RedisWritesRefused
     interval: 15s
@@ -191,7 +191,7 @@ tests:
             exp_annotations:
               summary: "The log has no free space for cluster demo/shop: 24 writes were refused in 2 minutes."
               description: "Writes are answered with `-TRYAGAIN`, reads go on. See whether snapshots are made: `tenure cluster show shop --tenant demo`, condition `SnapshotsFresh`."
-              runbook: ops/docs/alerts.md#rediswritesrefused
+              runbook: ops/docs/operate/alerts.md#rediswritesrefused
 
   - name: RedisRejectedConnections and RedisTooManyConnections
     interval: 15s
@@ -219,7 +219,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop rejected 24 connections in 2 minutes."
               description: "Some clients cannot connect: there are as many connections as allowed. Find the client that opens so many with `CLIENT LIST`."
-              runbook: ops/docs/alerts.md#redisrejectedconnections
+              runbook: ops/docs/operate/alerts.md#redisrejectedconnections
       - eval_time: 5m
         alertname: RedisTooManyConnections
         exp_alerts:
@@ -227,7 +227,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop has too many connections: 95% of a shard's limit."
               description: "Connections over the limit will be rejected. Find the client that opens so many with `CLIENT LIST`."
-              runbook: ops/docs/alerts.md#redistoomanyconnections
+              runbook: ops/docs/operate/alerts.md#redistoomanyconnections
 
   - name: RedisPubSubBroken
     interval: 1m
@@ -246,7 +246,7 @@ tests:
             exp_annotations:
               summary: "Subscribers of cluster demo/shop miss the messages of another node."
               description: "Two of its data nodes cannot connect to each other. The log of the node with the subscribers has the cause."
-              runbook: ops/docs/alerts.md#redispubsubbroken
+              runbook: ops/docs/operate/alerts.md#redispubsubbroken
 
   - name: RedisMissingReplica
     interval: 1m
@@ -265,7 +265,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop lacks a replica."
               description: "Clients notice nothing while the primaries live. `tenure cluster show shop --tenant demo` says at `ReplicasReady` which one, and why."
-              runbook: ops/docs/alerts.md#redismissingreplica
+              runbook: ops/docs/operate/alerts.md#redismissingreplica
 
   - name: RedisClusterFlapping
     interval: 1m
@@ -283,7 +283,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop is flapping: a shard changed its primary 6 times in an hour."
               description: "With each change, writes wait for some seconds. Look for stalls of the data nodes that lose the shard: `tenure event list --cluster shop --tenant demo`."
-              runbook: ops/docs/alerts.md#redisclusterflapping
+              runbook: ops/docs/operate/alerts.md#redisclusterflapping
       - {eval_time: 75m, alertname: RedisClusterFlapping}
 
   - name: RedisMissingBackup
@@ -303,7 +303,7 @@ tests:
             exp_annotations:
               summary: "Cluster demo/shop has had writes outside of snapshots for 7h 10m 0s."
               description: "Nothing is lost, but the log retains these writes until it is full. `tenure cluster show shop --tenant demo` has the reason at `SnapshotsFresh`."
-              runbook: ops/docs/alerts.md#redismissingbackup
+              runbook: ops/docs/operate/alerts.md#redismissingbackup
 
   - name: RedisCertificateExpires
     interval: 1m
@@ -321,12 +321,12 @@ tests:
             exp_annotations:
               summary: "The certificate of cluster demo/shop was not renewed, and expires in 19d 23h 50m 0s."
               description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
-              runbook: ops/docs/alerts.md#rediscertificateexpires
+              runbook: ops/docs/operate/alerts.md#rediscertificateexpires
           - exp_labels: {severity: critical, tenant: demo, cluster: soon}
             exp_annotations:
               summary: "The certificate of cluster demo/soon expires in 5d 23h 50m 0s."
               description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
-              runbook: ops/docs/alerts.md#rediscertificateexpires
+              runbook: ops/docs/operate/alerts.md#rediscertificateexpires
 
   - name: RedisPluginQuarantined
     interval: 15s
@@ -344,7 +344,7 @@ tests:
             exp_annotations:
               summary: "Plugin ratelimit@1.0.2 of cluster demo/shop is in quarantine, because it failed too often."
               description: "Its commands return an error; all other commands work. Report it to its author, or attach the previous version."
-              runbook: ops/docs/alerts.md#redispluginquarantined
+              runbook: ops/docs/operate/alerts.md#redispluginquarantined
 
   - name: TenureLogCannotCommit
     interval: 15s
@@ -363,7 +363,7 @@ tests:
             exp_annotations:
               summary: "Log group 0 cannot commit: it has no leader with a majority."
               description: "Without the log, clusters answer everything with `-CLUSTERDOWN`; nothing is lost. Start the log nodes that are down: `tenure log show`."
-              runbook: ops/docs/alerts.md#tenurelogcannotcommit
+              runbook: ops/docs/operate/alerts.md#tenurelogcannotcommit
       - {eval_time: 8m, alertname: TenureLogCannotCommit}
 
   - name: TenureLogCannotCommit when no log node answers
@@ -382,7 +382,7 @@ tests:
             exp_annotations:
               summary: "No log node responds to Prometheus."
               description: "Without the log, clusters answer everything with `-CLUSTERDOWN`; nothing is lost. Start the log nodes that are down: `tenure log show`."
-              runbook: ops/docs/alerts.md#tenurelogcannotcommit
+              runbook: ops/docs/operate/alerts.md#tenurelogcannotcommit
 
   - name: TenureLogNodeDown
     interval: 15s
@@ -404,12 +404,12 @@ tests:
             exp_annotations:
               summary: "Log node log-1 is down."
               description: "Users notice nothing, but of three log nodes no other may fail now. `tenure log show` names the node. Start it; if it ends again, its log says why."
-              runbook: ops/docs/alerts.md#tenurelognodedown
+              runbook: ops/docs/operate/alerts.md#tenurelognodedown
           - exp_labels: {severity: warning, instance: log-2}
             exp_annotations:
               summary: "Log node log-2 is running, but takes no part in the log."
               description: "Users notice nothing, but of three log nodes no other may fail now. `tenure log show` names the node. Start it; if it ends again, its log says why."
-              runbook: ops/docs/alerts.md#tenurelognodedown
+              runbook: ops/docs/operate/alerts.md#tenurelognodedown
 
   - name: TenureLogNodeDown, when the others were restarted meanwhile
     interval: 15s
@@ -426,7 +426,7 @@ tests:
             exp_annotations:
               summary: "Log nodes of group 0 that do not respond to the others: 1."
               description: "Users notice nothing, but of three log nodes no other may fail now. `tenure log show` names the node. Start it; if it ends again, its log says why."
-              runbook: ops/docs/alerts.md#tenurelognodedown
+              runbook: ops/docs/operate/alerts.md#tenurelognodedown
 
   - name: TenureLogDamaged
     interval: 15s
@@ -449,12 +449,12 @@ tests:
             exp_annotations:
               summary: "The disk of log node log-1 has lost data: damage was found 3 times."
               description: "Users notice nothing, because the other log nodes have the data. Replace the node before another disk fails."
-              runbook: ops/docs/alerts.md#tenurelogdamaged
+              runbook: ops/docs/operate/alerts.md#tenurelogdamaged
           - exp_labels: {severity: critical, instance: log-2}
             exp_annotations:
               summary: "The disk of log node log-2 has lost data: damage was found 5 times."
               description: "Users notice nothing, because the other log nodes have the data. Replace the node before another disk fails."
-              runbook: ops/docs/alerts.md#tenurelogdamaged
+              runbook: ops/docs/operate/alerts.md#tenurelogdamaged
       # Both nodes were replaced.
       - {eval_time: 7m, alertname: TenureLogDamaged}
 
@@ -480,12 +480,12 @@ tests:
             exp_annotations:
               summary: "The log on log-1 is nearly full: 85% of `cap_bytes` is used, and writes are refused at 87.5%."
               description: "Check that snapshots are made: only writes in snapshots can be removed. If they are, raise `cap_bytes`."
-              runbook: ops/docs/alerts.md#tenurelogdiskfull
+              runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
           - exp_labels: {severity: critical, instance: log-3}
             exp_annotations:
               summary: "The disk of log node log-3 is full."
               description: "The node has stopped writing; without a majority, writes stop. Enlarge the file system, or remove other files from it."
-              runbook: ops/docs/alerts.md#tenurelogdiskfull
+              runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
 
   - name: TenureTenantLogFull
     interval: 15s
@@ -510,7 +510,7 @@ tests:
             exp_annotations:
               summary: "Tenant demo has nearly filled its share of the log, with 2GiB."
               description: "Writes to its clusters will be refused with `-TRYAGAIN`; other tenants are not affected. `tenure cluster list` shows which of them lack snapshots: `SnapshotsFresh`."
-              runbook: ops/docs/alerts.md#tenuretenantlogfull
+              runbook: ops/docs/operate/alerts.md#tenuretenantlogfull
       - eval_time: 13m
         alertname: TenureTenantLogFull
         exp_alerts:
@@ -518,7 +518,7 @@ tests:
             exp_annotations:
               summary: "Tenant 7 has nearly filled its share of the log, with 2GiB."
               description: "Writes to its clusters will be refused with `-TRYAGAIN`; other tenants are not affected. `tenure cluster list` shows which of them lack snapshots: `SnapshotsFresh`."
-              runbook: ops/docs/alerts.md#tenuretenantlogfull
+              runbook: ops/docs/operate/alerts.md#tenuretenantlogfull
 
   - name: TenureDataNodeDown and TenureDataNodeBehind
     interval: 15s
@@ -541,7 +541,7 @@ tests:
             exp_annotations:
               summary: "Data node data-1 is down."
               description: "Other nodes have taken over its shards, where these have replicas. Start the node, or leave it down: its replicas are moved to other nodes."
-              runbook: ops/docs/alerts.md#tenuredatanodedown
+              runbook: ops/docs/operate/alerts.md#tenuredatanodedown
       - eval_time: 6m
         alertname: TenureDataNodeBehind
         exp_alerts:
@@ -549,12 +549,12 @@ tests:
             exp_annotations:
               summary: "Data node data-3 cannot reach the control plane."
               description: "The node serves what it has, but clusters may lack replicas. Its log says why."
-              runbook: ops/docs/alerts.md#tenuredatanodebehind
+              runbook: ops/docs/operate/alerts.md#tenuredatanodebehind
           - exp_labels: {severity: warning, instance: data-4}
             exp_annotations:
               summary: "Data node data-4 refuses a part of its desired state."
               description: "The node serves what it has, but clusters may lack replicas. Its log says why."
-              runbook: ops/docs/alerts.md#tenuredatanodebehind
+              runbook: ops/docs/operate/alerts.md#tenuredatanodebehind
       # While the control plane is down, another alert fires instead.
       - eval_time: 20m
         alertname: TenureDataNodeBehind
@@ -563,7 +563,7 @@ tests:
             exp_annotations:
               summary: "Data node data-4 refuses a part of its desired state."
               description: "The node serves what it has, but clusters may lack replicas. Its log says why."
-              runbook: ops/docs/alerts.md#tenuredatanodebehind
+              runbook: ops/docs/operate/alerts.md#tenuredatanodebehind
 
   - name: TenureShardBroken
     interval: 15s
@@ -581,7 +581,7 @@ tests:
             exp_annotations:
               summary: "Broken shards on data node data-1: 2."
               description: "The node cannot load them: their data contradicts the log, or a snapshot is missing. Other nodes serve them if possible. The reason is in the log of this node."
-              runbook: ops/docs/alerts.md#tenureshardbroken
+              runbook: ops/docs/operate/alerts.md#tenureshardbroken
 
   - name: TenureLeasesLate
     interval: 15s
@@ -600,7 +600,7 @@ tests:
             exp_annotations:
               summary: "Leases of data node data-1 are renewed late: 25% of their length is left on average."
               description: "At 0% the node answers `-CLUSTERDOWN`. The log is slow, or the network between the node and the log nodes is."
-              runbook: ops/docs/alerts.md#tenureleaseslate
+              runbook: ops/docs/operate/alerts.md#tenureleaseslate
 
   - name: TenureScriptCompilerFailing
     interval: 15s
@@ -618,7 +618,7 @@ tests:
             exp_annotations:
               summary: "Data node data-1 cannot run the compiler of scripts."
               description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
-              runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
+              runbook: ops/docs/operate/alerts.md#tenurescriptcompilerfailing
 
   - name: TenureTenantThreadStuck
     interval: 15s
@@ -635,7 +635,7 @@ tests:
             exp_annotations:
               summary: "A thread of tenant red on data node data-1 does not answer."
               description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
-              runbook: ops/docs/alerts.md#tenuretenantthreadstuck
+              runbook: ops/docs/operate/alerts.md#tenuretenantthreadstuck
 
   - name: TenureTenantReloaded
     interval: 1m
@@ -651,7 +651,7 @@ tests:
             exp_annotations:
               summary: "Data node data-1 lacked memory, and has loaded the shards of tenant red again."
               description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
-              runbook: ops/docs/alerts.md#tenuretenantreloaded
+              runbook: ops/docs/operate/alerts.md#tenuretenantreloaded
       - {eval_time: 20m, alertname: TenureTenantReloaded}
 
   - name: TenureTenantCodeBlocked
@@ -669,7 +669,7 @@ tests:
             exp_annotations:
               summary: "The scripts of tenant red are turned off, because data nodes crashed in them."
               description: "This may be an attack. `tenure tenant update red --scripts on` or `off` ends the alert."
-              runbook: ops/docs/alerts.md#tenuretenantcodeblocked
+              runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
 
   - name: TenureControlPlaneDown
     interval: 15s
@@ -687,7 +687,7 @@ tests:
             exp_annotations:
               summary: "The control plane is down."
               description: "Clients of clusters notice nothing. Clusters cannot be created or changed, and lost replicas are not replaced. Start the control plane, or look at its disk."
-              runbook: ops/docs/alerts.md#tenurecontrolplanedown
+              runbook: ops/docs/operate/alerts.md#tenurecontrolplanedown
       - eval_time: 8m
         alertname: TenureControlPlaneDown
         exp_alerts:
@@ -695,7 +695,7 @@ tests:
             exp_annotations:
               summary: "The control plane does not work: its database fails."
               description: "Clients of clusters notice nothing. Clusters cannot be created or changed, and lost replicas are not replaced. Start the control plane, or look at its disk."
-              runbook: ops/docs/alerts.md#tenurecontrolplanedown
+              runbook: ops/docs/operate/alerts.md#tenurecontrolplanedown
       - {eval_time: 15m, alertname: TenureControlPlaneDown}
 
   - name: TenureDatabaseBehind
@@ -711,7 +711,7 @@ tests:
             exp_annotations:
               summary: "The control plane changes nothing: its database is an older copy, or its recovery waits."
               description: "Clusters serve, but cannot be changed, and lost replicas are not replaced. `tenure event list` says what is missing."
-              runbook: ops/docs/alerts.md#tenuredatabasebehind
+              runbook: ops/docs/operate/alerts.md#tenuredatabasebehind
 
   - name: TenureBackupLate
     interval: 15s
@@ -726,7 +726,7 @@ tests:
             exp_annotations:
               summary: "Changes of the control plane have not been backed up for ten minutes."
               description: "If its machine is lost now, new API keys and revocations are lost. Its log says why backups fail."
-              runbook: ops/docs/alerts.md#tenurebackuplate
+              runbook: ops/docs/operate/alerts.md#tenurebackuplate
 
   - name: TenureControlPlaneDown, and not the log, when Prometheus starts during the outage
     interval: 15s
@@ -741,7 +741,7 @@ tests:
             exp_annotations:
               summary: "The control plane is down."
               description: "Clients of clusters notice nothing. Clusters cannot be created or changed, and lost replicas are not replaced. Start the control plane, or look at its disk."
-              runbook: ops/docs/alerts.md#tenurecontrolplanedown
+              runbook: ops/docs/operate/alerts.md#tenurecontrolplanedown
 
   - name: TenureNoSnapshotter, as none runs
     interval: 15s
@@ -757,7 +757,7 @@ tests:
             exp_annotations:
               summary: "No snapshotter is working."
               description: "The log retains all writes, and refuses new ones when it is full. Start a snapshotter, or find the cause in its log."
-              runbook: ops/docs/alerts.md#tenurenosnapshotter
+              runbook: ops/docs/operate/alerts.md#tenurenosnapshotter
 
   - name: TenureNoSnapshotter, as the control plane refuses all of them
     interval: 15s
@@ -773,7 +773,7 @@ tests:
             exp_annotations:
               summary: "No snapshotter is working."
               description: "The log retains all writes, and refuses new ones when it is full. Start a snapshotter, or find the cause in its log."
-              runbook: ops/docs/alerts.md#tenurenosnapshotter
+              runbook: ops/docs/operate/alerts.md#tenurenosnapshotter
 
   - name: TenureSnapshotsFailing
     interval: 1m
@@ -789,7 +789,7 @@ tests:
             exp_annotations:
               summary: "Shards whose snapshots fail: 2."
               description: "The log retains the writes of these shards, and refuses new ones when it is full. `tenure event list` shows the clusters and the reason."
-              runbook: ops/docs/alerts.md#tenuresnapshotsfailing
+              runbook: ops/docs/operate/alerts.md#tenuresnapshotsfailing
 
   - name: TenureCertificateExpires
     interval: 1m
@@ -816,12 +816,12 @@ tests:
             exp_annotations:
               summary: "The certificate of log-1 expires in 28d 23h 40m 0s."
               description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
-              runbook: ops/docs/alerts.md#tenurecertificateexpires
+              runbook: ops/docs/operate/alerts.md#tenurecertificateexpires
           - exp_labels: {severity: critical, instance: log-3, zone: c}
             exp_annotations:
               summary: "The certificate of log-3 has expired."
               description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
-              runbook: ops/docs/alerts.md#tenurecertificateexpires
+              runbook: ops/docs/operate/alerts.md#tenurecertificateexpires
 
   - name: TenureNoRoom
     interval: 1m
@@ -839,7 +839,7 @@ tests:
             exp_annotations:
               summary: "There is not enough memory for a new shard of median size: the largest possible shard has 512MiB."
               description: "New clusters are refused, and replicas of a lost data node may find no other node. Add data nodes."
-              runbook: ops/docs/alerts.md#tenurenoroom
+              runbook: ops/docs/operate/alerts.md#tenurenoroom
 
   - name: TenureVersionsDiffer
     interval: 5m
@@ -856,7 +856,7 @@ tests:
             exp_annotations:
               summary: "Processes of 2 versions of Tenure have been running for six hours."
               description: "Users notice nothing, but an upgrade was not finished. Upgrade the other processes."
-              runbook: ops/docs/alerts.md#tenureversionsdiffer
+              runbook: ops/docs/operate/alerts.md#tenureversionsdiffer
 
   - name: TenureTooManyOpenFiles
     interval: 15s
@@ -877,4 +877,4 @@ tests:
             exp_annotations:
               summary: "data-1 has nearly reached its limit of open files: 90% are in use."
               description: "At the limit the process takes no more connections. Raise the limit of open files and restart the process."
-              runbook: ops/docs/alerts.md#tenuretoomanyopenfiles
+              runbook: ops/docs/operate/alerts.md#tenuretoomanyopenfiles

@@ -1,5 +1,5 @@
 # Alert rules of a Tenure platform, for Prometheus.
-# ops/docs/alerts.md says what to do about each alert. `promtool test rules alerts.test.yml` tests them.
+# ops/docs/operate/alerts.md says what to do about each alert. `promtool test rules alerts.test.yml` tests them.
 #
 # severity: critical   page somebody: users see it now, or data is at risk
 #           warning    look at it today
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} is down: a shard has no working primary."
           description: "Clients get no replies for the keys of this shard. Find it with `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}`."
-          runbook: ops/docs/alerts.md#redisdown
+          runbook: ops/docs/operate/alerts.md#redisdown
 
       # One refused write is visible for less than two minutes, and does not fire.
       - alert: RedisOutOfMemory
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: 'Cluster {{ $labels.tenant }}/{{ $labels.cluster }} is out of memory: {{ printf "%.0f" $value }} writes were refused in 2 minutes.'
           description: "Writes are answered with `-OOM`, reads go on. Delete keys, or move to a cluster with more memory."
-          runbook: ops/docs/alerts.md#redisoutofmemory
+          runbook: ops/docs/operate/alerts.md#redisoutofmemory
 
       # A cluster that evicts keys is meant to be full.
       - alert: RedisOutOfMemory
@@ -56,7 +56,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} is nearly out of memory: a shard uses {{ humanizePercentage $value }} of its limit."
           description: "The cluster evicts no keys, so writes will be refused with `-OOM`. Delete keys, or move to a cluster with more memory."
-          runbook: ops/docs/alerts.md#redisoutofmemory
+          runbook: ops/docs/operate/alerts.md#redisoutofmemory
 
       - alert: RedisWritesRefused
         expr: sum by (tenant, cluster) (increase(redis_errors_total{component="data", err="TRYAGAIN"}[2m])) > 0
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: 'The log has no free space for cluster {{ $labels.tenant }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} writes were refused in 2 minutes.'
           description: "Writes are answered with `-TRYAGAIN`, reads go on. See whether snapshots are made: `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}`, condition `SnapshotsFresh`."
-          runbook: ops/docs/alerts.md#rediswritesrefused
+          runbook: ops/docs/operate/alerts.md#rediswritesrefused
 
       - alert: RedisRejectedConnections
         expr: sum by (tenant, cluster) (increase(redis_rejected_connections_total{component="data"}[2m])) > 0
@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: 'Cluster {{ $labels.tenant }}/{{ $labels.cluster }} rejected {{ printf "%.0f" $value }} connections in 2 minutes.'
           description: "Some clients cannot connect: there are as many connections as allowed. Find the client that opens so many with `CLIENT LIST`."
-          runbook: ops/docs/alerts.md#redisrejectedconnections
+          runbook: ops/docs/operate/alerts.md#redisrejectedconnections
 
       - alert: RedisTooManyConnections
         expr: max by (tenant, cluster) (redis_connected_clients{component="data"} / redis_config_maxclients) > 0.9
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} has too many connections: {{ humanizePercentage $value }} of a shard's limit."
           description: "Connections over the limit will be rejected. Find the client that opens so many with `CLIENT LIST`."
-          runbook: ops/docs/alerts.md#redistoomanyconnections
+          runbook: ops/docs/operate/alerts.md#redistoomanyconnections
 
       - alert: RedisMissingReplica
         expr: max by (tenant, cluster) (tenure_cluster_condition{condition="ReplicasReady"}) == 0
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} lacks a replica."
           description: "Clients notice nothing while the primaries live. `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}` says at `ReplicasReady` which one, and why."
-          runbook: ops/docs/alerts.md#redismissingreplica
+          runbook: ops/docs/operate/alerts.md#redismissingreplica
 
       - alert: RedisPubSubBroken
         # Nobody can publish on a replica that is missing.
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: "Subscribers of cluster {{ $labels.tenant }}/{{ $labels.cluster }} miss the messages of another node."
           description: "Two of its data nodes cannot connect to each other. The log of the node with the subscribers has the cause."
-          runbook: ops/docs/alerts.md#redispubsubbroken
+          runbook: ops/docs/operate/alerts.md#redispubsubbroken
 
       # An upgrade changes the primary at most once per node of the shard. `increase` extrapolates: it may return a little more than was counted, never less.
       - alert: RedisClusterFlapping
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: 'Cluster {{ $labels.tenant }}/{{ $labels.cluster }} is flapping: a shard changed its primary {{ printf "%.0f" $value }} times in an hour.'
           description: "With each change, writes wait for some seconds. Look for stalls of the data nodes that lose the shard: `tenure event list --cluster {{ $labels.cluster }} --tenant {{ $labels.tenant }}`."
-          runbook: ops/docs/alerts.md#redisclusterflapping
+          runbook: ops/docs/operate/alerts.md#redisclusterflapping
 
       # The snapshotter makes a snapshot after at most six hours. With several control planes, use the smallest value, because a restarted one counts from its start.
       - alert: RedisMissingBackup
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.tenant }}/{{ $labels.cluster }} has had writes outside of snapshots for {{ humanizeDuration $value }}."
           description: "Nothing is lost, but the log retains these writes until it is full. `tenure cluster show {{ $labels.cluster }} --tenant {{ $labels.tenant }}` has the reason at `SnapshotsFresh`."
-          runbook: ops/docs/alerts.md#redismissingbackup
+          runbook: ops/docs/operate/alerts.md#redismissingbackup
 
       # The control plane renews its certificates 60 days before they expire, and ACME clients renew theirs 30 days before.
       - alert: RedisCertificateExpires
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: "The certificate of cluster {{ $labels.tenant }}/{{ $labels.cluster }} was not renewed, and expires in {{ humanizeDuration $value }}."
           description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
-          runbook: ops/docs/alerts.md#rediscertificateexpires
+          runbook: ops/docs/operate/alerts.md#rediscertificateexpires
 
       - alert: RedisCertificateExpires
         expr: min by (tenant, cluster) (tenure_cluster_certificate_expires_at_seconds) - time() < 7 * 86400
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "The certificate of cluster {{ $labels.tenant }}/{{ $labels.cluster }} {{ if gt $value 0.0 }}expires in {{ humanizeDuration $value }}{{ else }}has expired{{ end }}."
           description: "Once it has expired, clients refuse to connect. If you supply it, replace its files; otherwise the log of the control plane has the reason."
-          runbook: ops/docs/alerts.md#rediscertificateexpires
+          runbook: ops/docs/operate/alerts.md#rediscertificateexpires
 
       # The first quarantine lasts a minute, and each further one twice as long, so a plugin that keeps failing triggers this alert.
       - alert: RedisPluginQuarantined
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "Plugin {{ $labels.plugin }}@{{ $labels.version }} of cluster {{ $labels.tenant }}/{{ $labels.cluster }} is in quarantine, because it failed too often."
           description: "Its commands return an error; all other commands work. Report it to its author, or attach the previous version."
-          runbook: ops/docs/alerts.md#redispluginquarantined
+          runbook: ops/docs/operate/alerts.md#redispluginquarantined
 
   - name: log
     interval: 15s
@@ -179,7 +179,7 @@ groups:
         annotations:
           summary: "{{ with $labels.group }}Log group {{ . }} cannot commit: it has no leader with a majority.{{ else }}No log node responds to Prometheus.{{ end }}"
           description: "Without the log, clusters answer everything with `-CLUSTERDOWN`; nothing is lost. Start the log nodes that are down: `tenure log show`."
-          runbook: ops/docs/alerts.md#tenurelogcannotcommit
+          runbook: ops/docs/operate/alerts.md#tenurelogcannotcommit
 
       # The first part also finds a node that runs but is disconnected, and a node that exits at each start because its disk is damaged.
       # The second part finds a node that Prometheus does not know, because it was down when the others were restarted. Five minutes
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "{{ if $labels.group }}Log nodes of group {{ $labels.group }} that do not respond to the others: {{ $value }}{{ else }}Log node {{ $labels.instance }} is {{ if eq $value 0.0 }}down{{ else }}running, but takes no part in the log{{ end }}{{ end }}."
           description: "Users notice nothing, but of three log nodes no other may fail now. `tenure log show` names the node. Start it; if it ends again, its log says why."
-          runbook: ops/docs/alerts.md#tenurelognodedown
+          runbook: ops/docs/operate/alerts.md#tenurelognodedown
 
       # Each damaged record has lost one of its copies. The counters restart at 0 with the node, but the damage remains. Only replacing
       # the node ends the alert.
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: "The disk of log node {{ $labels.instance }} has lost data: damage was found {{ $value }} times."
           description: "Users notice nothing, because the other log nodes have the data. Replace the node before another disk fails."
-          runbook: ops/docs/alerts.md#tenurelogdamaged
+          runbook: ops/docs/operate/alerts.md#tenurelogdamaged
 
       # Writes are refused at seven eighths. No forecast: the journal grows and shrinks in steps.
       - alert: TenureLogDiskFull
@@ -230,7 +230,7 @@ groups:
         annotations:
           summary: "The log on {{ $labels.instance }} is nearly full: {{ humanizePercentage $value }} of `cap_bytes` is used, and writes are refused at 87.5%."
           description: "Check that snapshots are made: only writes in snapshots can be removed. If they are, raise `cap_bytes`."
-          runbook: ops/docs/alerts.md#tenurelogdiskfull
+          runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
 
       - alert: TenureLogDiskFull
         expr: max by (instance, zone) (tenure_log_stalled) == 1
@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: "The disk of log node {{ $labels.instance }} is full."
           description: "The node has stopped writing; without a majority, writes stop. Enlarge the file system, or remove other files from it."
-          runbook: ops/docs/alerts.md#tenurelogdiskfull
+          runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
 
       # Compared on each log node, because each counts what is on its own disk. The last part adds the tenant's name. While
       # the control plane is down, only its number is known.
@@ -260,7 +260,7 @@ groups:
         annotations:
           summary: "Tenant {{ or $labels.tenant $labels.tenant_id }} has nearly filled its share of the log, with {{ humanize1024 $value }}B."
           description: "Writes to its clusters will be refused with `-TRYAGAIN`; other tenants are not affected. `tenure cluster list` shows which of them lack snapshots: `SnapshotsFresh`."
-          runbook: ops/docs/alerts.md#tenuretenantlogfull
+          runbook: ops/docs/operate/alerts.md#tenuretenantlogfull
 
   - name: processes
     interval: 15s
@@ -273,7 +273,7 @@ groups:
         annotations:
           summary: "Data node {{ $labels.instance }} is down."
           description: "Other nodes have taken over its shards, where these have replicas. Start the node, or leave it down: its replicas are moved to other nodes."
-          runbook: ops/docs/alerts.md#tenuredatanodedown
+          runbook: ops/docs/operate/alerts.md#tenuredatanodedown
 
       # A replica that a node should host but refuses has no series of its own, so this alert is the only sign of it.
       - alert: TenureDataNodeBehind
@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: "Data node {{ $labels.instance }} {{ if gt $value 0.0 }}refuses a part of its desired state{{ else }}cannot reach the control plane{{ end }}."
           description: "The node serves what it has, but clusters may lack replicas. Its log says why."
-          runbook: ops/docs/alerts.md#tenuredatanodebehind
+          runbook: ops/docs/operate/alerts.md#tenuredatanodebehind
 
       - alert: TenureShardBroken
         expr: count by (instance, zone) (tenure_standing{standing="broken"} == 1)
@@ -299,7 +299,7 @@ groups:
         annotations:
           summary: "Broken shards on data node {{ $labels.instance }}: {{ $value }}."
           description: "The node cannot load them: their data contradicts the log, or a snapshot is missing. Other nodes serve them if possible. The reason is in the log of this node."
-          runbook: ops/docs/alerts.md#tenureshardbroken
+          runbook: ops/docs/operate/alerts.md#tenureshardbroken
 
       # Leases are renewed after a sixth of their length, so more than four fifths are left on average.
       - alert: TenureLeasesLate
@@ -313,7 +313,7 @@ groups:
         annotations:
           summary: "Leases of data node {{ $labels.instance }} are renewed late: {{ humanizePercentage $value }} of their length is left on average."
           description: "At 0% the node answers `-CLUSTERDOWN`. The log is slow, or the network between the node and the log nodes is."
-          runbook: ops/docs/alerts.md#tenureleaseslate
+          runbook: ops/docs/operate/alerts.md#tenureleaseslate
 
       # Other results are the fault of the code, so a tenant could fire the alert.
       - alert: TenureScriptCompilerFailing
@@ -324,7 +324,7 @@ groups:
         annotations:
           summary: "Data node {{ $labels.instance }} cannot run the compiler of scripts."
           description: "New scripts and functions get `-TRYAGAIN` there; cached ones work. The log of the node has the reason."
-          runbook: ops/docs/alerts.md#tenurescriptcompilerfailing
+          runbook: ops/docs/operate/alerts.md#tenurescriptcompilerfailing
 
       # One command on a very large value can take longer than 10 s, but not a minute.
       - alert: TenureTenantThreadStuck
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: "A thread of tenant {{ $labels.tenant }} on data node {{ $labels.instance }} does not answer."
           description: "Its shards there are down, or have failed over. Other tenants are served. A restart of the node ends the thread."
-          runbook: ops/docs/alerts.md#tenuretenantthreadstuck
+          runbook: ops/docs/operate/alerts.md#tenuretenantthreadstuck
 
       - alert: TenureTenantReloaded
         expr: sum by (instance, zone, tenant) (increase(tenure_workers_reloads_total[15m])) > 0
@@ -344,7 +344,7 @@ groups:
         annotations:
           summary: "Data node {{ $labels.instance }} lacked memory, and has loaded the shards of tenant {{ $labels.tenant }} again."
           description: "That tenant held most beyond its limits. Its clients had to connect again; no acknowledged write is lost."
-          runbook: ops/docs/alerts.md#tenuretenantreloaded
+          runbook: ops/docs/operate/alerts.md#tenuretenantreloaded
 
       - alert: TenureTenantCodeBlocked
         expr: max by (tenant, code) (tenure_tenant_code_blocked) > 0
@@ -353,7 +353,7 @@ groups:
         annotations:
           summary: "The {{ $labels.code }} of tenant {{ $labels.tenant }} are turned off, because data nodes crashed in them."
           description: "This may be an attack. `tenure tenant update {{ $labels.tenant }} --{{ $labels.code }} on` or `off` ends the alert."
-          runbook: ops/docs/alerts.md#tenuretenantcodeblocked
+          runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
 
       # Without targets, Prometheus has not reached a control plane since its own start. A control plane whose database fails does
       # nothing either. It retries once a second, so ten failures are not a coincidence.
@@ -368,7 +368,7 @@ groups:
         annotations:
           summary: "The control plane {{ if eq $value 0.0 }}is down{{ else }}does not work: its database fails{{ end }}."
           description: "Clients of clusters notice nothing. Clusters cannot be created or changed, and lost replicas are not replaced. Start the control plane, or look at its disk."
-          runbook: ops/docs/alerts.md#tenurecontrolplanedown
+          runbook: ops/docs/operate/alerts.md#tenurecontrolplanedown
 
       - alert: TenureDatabaseBehind
         expr: max(tenure_control_database_behind) == 1
@@ -378,7 +378,7 @@ groups:
         annotations:
           summary: "The control plane changes nothing: its database is an older copy, or its recovery waits."
           description: "Clusters serve, but cannot be changed, and lost replicas are not replaced. `tenure event list` says what is missing."
-          runbook: ops/docs/alerts.md#tenuredatabasebehind
+          runbook: ops/docs/operate/alerts.md#tenuredatabasebehind
 
       - alert: TenureBackupLate
         expr: max(tenure_control_backup_lag_seconds) > 600
@@ -387,7 +387,7 @@ groups:
         annotations:
           summary: "Changes of the control plane have not been backed up for ten minutes."
           description: "If its machine is lost now, new API keys and revocations are lost. Its log says why backups fail."
-          runbook: ops/docs/alerts.md#tenurebackuplate
+          runbook: ops/docs/operate/alerts.md#tenurebackuplate
 
       # The second part finds snapshotters that run but are refused, for example because they use another object store.
       - alert: TenureNoSnapshotter
@@ -398,7 +398,7 @@ groups:
         annotations:
           summary: "No snapshotter is working."
           description: "The log retains all writes, and refuses new ones when it is full. Start a snapshotter, or find the cause in its log."
-          runbook: ops/docs/alerts.md#tenurenosnapshotter
+          runbook: ops/docs/operate/alerts.md#tenurenosnapshotter
 
       - alert: TenureSnapshotsFailing
         expr: max(tenure_control_snapshots_failing) > 0
@@ -408,7 +408,7 @@ groups:
         annotations:
           summary: "Shards whose snapshots fail: {{ $value }}."
           description: "The log retains the writes of these shards, and refuses new ones when it is full. `tenure event list` shows the clusters and the reason."
-          runbook: ops/docs/alerts.md#tenuresnapshotsfailing
+          runbook: ops/docs/operate/alerts.md#tenuresnapshotsfailing
 
   - name: maintenance
     rules:
@@ -423,7 +423,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}."
           description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
-          runbook: ops/docs/alerts.md#tenurecertificateexpires
+          runbook: ops/docs/operate/alerts.md#tenurecertificateexpires
 
       - alert: TenureCertificateExpires
         expr: |
@@ -435,7 +435,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}expires in {{ humanizeDuration $value }}{{ else }}has expired{{ end }}."
           description: "Once it has expired, all other processes refuse this one. It gets a new one as soon as it reaches a control plane: its log has the reason why it does not."
-          runbook: ops/docs/alerts.md#tenurecertificateexpires
+          runbook: ops/docs/operate/alerts.md#tenurecertificateexpires
 
       # Compared with the median of the existing shards, so that the alert suits platforms of any size.
       - alert: TenureNoRoom
@@ -448,7 +448,7 @@ groups:
         annotations:
           summary: "There is not enough memory for a new shard of median size: the largest possible shard has {{ humanize1024 $value }}B."
           description: "New clusters are refused, and replicas of a lost data node may find no other node. Add data nodes."
-          runbook: ops/docs/alerts.md#tenurenoroom
+          runbook: ops/docs/operate/alerts.md#tenurenoroom
 
       # A missed scrape does not restart the six hours.
       - alert: TenureVersionsDiffer
@@ -459,7 +459,7 @@ groups:
         annotations:
           summary: "Processes of {{ $value }} versions of Tenure have been running for six hours."
           description: "Users notice nothing, but an upgrade was not finished. Upgrade the other processes."
-          runbook: ops/docs/alerts.md#tenureversionsdiffer
+          runbook: ops/docs/operate/alerts.md#tenureversionsdiffer
 
       - alert: TenureTooManyOpenFiles
         expr: max by (instance, zone) (process_open_fds{component!=""} / process_max_fds) > 0.8
@@ -469,4 +469,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has nearly reached its limit of open files: {{ humanizePercentage $value }} are in use."
           description: "At the limit the process takes no more connections. Raise the limit of open files and restart the process."
-          runbook: ops/docs/alerts.md#tenuretoomanyopenfiles
+          runbook: ops/docs/operate/alerts.md#tenuretoomanyopenfiles

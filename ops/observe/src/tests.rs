@@ -29,7 +29,7 @@ fn the_dashboards_in_the_tree_are_current() {
 
 #[test]
 fn all_metrics_in_queries_and_alerts_are_documented() {
-    let page = fs::read_to_string(in_tree("../docs/metrics.md")).unwrap();
+    let page = fs::read_to_string(in_tree("../docs/reference/metrics.md")).unwrap();
     let mut texts = vec![ALERTS.to_owned()];
     for dashboard in dashboards() {
         texts.extend(dashboard.variables.iter().map(|variable| variable.1.to_owned()));
@@ -60,13 +60,13 @@ fn alert_rules_pass_their_tests() {
 #[test]
 fn every_alert_has_a_runbook_and_a_test_in_which_it_fires() {
     let tests = fs::read_to_string(in_tree("prometheus/alerts.test.yml")).unwrap();
-    let page = fs::read_to_string(in_tree("../docs/alerts.md")).unwrap();
+    let page = fs::read_to_string(in_tree("../docs/operate/alerts.md")).unwrap();
     let (rules, runbooks) = (ALERTS.matches("- alert: "), ALERTS.matches("runbook: "));
     assert_eq!(rules.count(), runbooks.count());
     for rule in ALERTS.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
         assert!(page.contains(&format!("\n## {name}\n")), "no runbook of {name}");
-        let link = format!("runbook: ops/docs/alerts.md#{}\n", name.to_lowercase());
+        let link = format!("runbook: ops/docs/operate/alerts.md#{}\n", name.to_lowercase());
         assert!(rule.contains(&link), "{name} names another runbook");
         // Only expectations of firing alerts have annotations. Some alerts have a rule for each severity.
         let severity = rule.split("severity: ").nth(1).unwrap().lines().next().unwrap();

@@ -19,7 +19,9 @@ To begin:
   tenure status                        # healthy or not, and why
   tenure cluster create shop --wait    # prints the URL for your application
   tenure cluster connect shop          # a prompt for Redis commands
-  tenure help cluster create           # the flags of a command";
+  tenure help cluster create           # the flags of a command
+
+The book is in /usr/share/doc/tenure, and in ops/docs of the source.";
 
 /// A self-hosted, multi-tenant, durable platform that speaks the Redis protocol.
 #[derive(Parser)]

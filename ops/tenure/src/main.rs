@@ -6,6 +6,8 @@
 
 mod cli;
 mod commands;
+#[cfg(test)]
+mod commands_page;
 mod dev;
 mod failure;
 mod machine_clock;
@@ -103,40 +105,6 @@ mod tests {
     #[test]
     fn the_command_line_is_sound() {
         Cli::command().debug_assert();
-    }
-
-    /// Returns the full names of all commands without subcommands, except hidden ones.
-    fn leaf_commands(command: &clap::Command, name: &str) -> Vec<String> {
-        let below: Vec<_> = command.get_subcommands().filter(|below| !below.is_hide_set()).collect();
-        if below.is_empty() {
-            return vec![name.to_owned()];
-        }
-        let below = below.into_iter();
-        below
-            .flat_map(|command| leaf_commands(command, &format!("{name} {}", command.get_name())))
-            .collect()
-    }
-
-    #[test]
-    fn every_command_is_on_the_page() {
-        let page = include_str!("../../docs/cli.md");
-        let rows = page
-            .lines()
-            .filter_map(|line| line.strip_prefix("| `tenure ")?.split('`').next());
-        let rows: Vec<String> = rows.map(|row| format!("tenure {row}")).collect();
-        let commands = leaf_commands(&Cli::command(), "tenure");
-        let names = |row: &str, command: &str| {
-            let rest = row.strip_prefix(command);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        };
-        for command in &commands {
-            let named = rows.iter().filter(|row| names(row, command)).count();
-            assert_eq!(named, 1, "ops/docs/cli.md has {named} rows for `{command}`");
-        }
-        for row in &rows {
-            let known = commands.iter().any(|command| names(row, command));
-            assert!(known, "ops/docs/cli.md has `{row}`, and there is no such command");
-        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Checks of `cargo xtask verify`, one per file, in the order in which they run: fast ones first.
 //! To add a check, add a file here and an entry in `ALL`.
 
+mod book;
 mod clippy;
 mod deny;
 mod docs;
@@ -115,13 +116,18 @@ pub(crate) const ALL: &[Check] = &[
         run: Run::Tree(links::run),
     },
     Check {
+        name: "book",
+        rule: "every page is in the book, and the book builds",
+        run: Run::Tree(book::run),
+    },
+    Check {
         name: "mutations",
         rule: "the mutations of `mutate` match the code",
         run: Run::Tree(mutations::run),
     },
     Check {
         name: "generated",
-        rule: "generated code matches its .proto files",
+        rule: "generated code and pages match their sources",
         run: Run::Tree(generated::run),
     },
     Check {

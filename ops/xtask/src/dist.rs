@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use cargo_metadata::{MetadataCommand, Package};
 use clap::Args;
 
+use crate::book;
 use crate::command::{self, cargo, is_on_path};
 use crate::repo::Repo;
 
@@ -67,9 +68,11 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<PathBuf> {
            strip -o "$stage/usr/bin/tenure" "$binary"
            "$binary" completion bash >"$stage/usr/share/bash-completion/completions/tenure"
            cp -r ops/deploy/lib "$stage/usr"
-           cp ops/docs/*.md CHANGELOG.md "$stage/usr/share/doc/tenure"
+           install -Dt "$stage/usr/share/tenure/prometheus" -m 644 ops/observe/prometheus/{prometheus,alerts}.yml
+           cp -r ops/observe/grafana "$stage/usr/share/tenure"
            cp LICENSE "$stage/usr/share/doc/tenure/copyright""#,
     )?;
+    book::copy(repo, &stage.join("usr/share/doc/tenure"))?;
     fs::write(
         stage.join("usr/share/doc/tenure/third-party-licenses.txt"),
         licences(repo)?,

@@ -1,7 +1,10 @@
-//! `cargo xtask gen`: generates Rust code from the `.proto` files. Messages and services go to separate files.
-//! The output depends only on the `.proto` files, is formatted as by `cargo fmt`, and needs only a Rust toolchain, no
+//! `cargo xtask gen`: generates Rust code from the `.proto` files, and two references of the book. Messages and services go to separate files.
+//! The code depends only on the `.proto` files, is formatted as by `cargo fmt`, and needs only a Rust toolchain, no
 //! protoc. It is committed, so that builds don't need to generate it and reviews show its changes. The check
 //! `generated` verifies that the tree is current.
+
+mod configuration;
+mod rest;
 
 use std::process::Command;
 
@@ -14,6 +17,8 @@ use crate::repo::Repo;
 
 /// Folder of the `.proto` files, with subfolders named after their packages.
 const PROTO: &str = "api/wire/proto/";
+/// Start of the line after which a page is generated. The text before it is written by hand.
+const MARKER: &str = "<!-- The rest is generated";
 /// Messages between log nodes and their clients.
 const LOG: Package = Package {
     name: "tenure.log.v1",
@@ -63,6 +68,25 @@ pub(crate) fn run(repo: &Repo) -> Result<()> {
 
 /// Generates all files in memory.
 pub(crate) fn all(repo: &Repo) -> Result<Vec<Generated>> {
+    let openapi = serde_json::from_str(&repo.read("api/admin/openapi.json")?)?;
+    let mut files = code(repo)?;
+    for (path, rest) in [
+        ("ops/docs/reference/configuration.md", configuration::keys(repo)?),
+        ("ops/docs/reference/rest.md", rest::requests(&openapi)),
+        ("ops/docs/reference/rest-types.md", rest::types(&openapi)),
+    ] {
+        let page = repo.read(path)?;
+        let split = page
+            .split_once(MARKER)
+            .and_then(|(head, marker)| Some((head, marker.lines().next()?)));
+        let (head, marker) = split.with_context(|| format!("{path} has no line that begins with {MARKER}"))?;
+        let text = format!("{head}{MARKER}{marker}\n{rest}");
+        files.push(Generated { path, text });
+    }
+    Ok(files)
+}
+
+fn code(repo: &Repo) -> Result<Vec<Generated>> {
     const BOTH: Halves = Halves {
         client: true,
         server: true,
@@ -205,7 +229,7 @@ mod tests {
     /// Returns the generated files: messages of the log and of the control plane, then services of the log, for data
     /// nodes, for snapshotters and for the control plane.
     fn generated() -> [String; 6] {
-        let all = all(&Repo::open().unwrap()).unwrap();
+        let all = code(&Repo::open().unwrap()).unwrap();
         let texts: Vec<_> = all.into_iter().map(|file| file.text).collect();
         texts.try_into().unwrap()
     }

@@ -1,9 +1,10 @@
 //! `cargo xtask`: development tasks of this repository. Runs on any machine with a Rust toolchain.
-//! `verify`, `mutate`, `fuzz` and `dist` write only to the target folder, and `soak` also writes a report to `ops/docs/evidence`.
+//! `verify`, `mutate`, `fuzz`, `book` and `dist` write only to the target folder, and `soak` also writes a report to `ops/docs/design/evidence`.
 //! `fix` makes only automatic corrections. `gen` writes only generated files.
 //! The map, the allowed edges and the rules of pure packages are read from `ARCHITECTURE.md`.
 
 mod architecture;
+mod book;
 mod changed;
 mod checks;
 mod command;
@@ -12,6 +13,7 @@ mod finding;
 mod fix;
 mod fuzz;
 mod generate;
+mod markdown;
 mod mutate;
 mod packages;
 mod repo;
@@ -48,11 +50,13 @@ enum Task {
     Soak(soak::Options),
     /// Run coverage-guided fuzzers on everything that reads a stranger's bytes. Needs cargo-fuzz and clang.
     Fuzz(fuzz::Options),
-    /// Generate Rust code from the `.proto` files. Commit the result with them.
+    /// Generate Rust code from the `.proto` files, and the references of the configuration and the REST API. Commit the result.
     Gen,
-    /// Make the Debian package and the tarball, with checksums, in target/dist.
+    /// Build the book as HTML, in target/book. Needs mdBook.
+    Book,
+    /// Make the Debian package, the tarball, the image and the chart, with checksums, in target/dist.
     Dist(dist::Options),
-    /// Install the package on machines with systemd, and break them under load. Needs root, and takes 15 minutes after the build.
+    /// Install on machines, with compose and in Kubernetes, and break them under load. Needs root, and takes 45 minutes after the builds.
     DeployTest(dist::TestOptions),
 }
 
@@ -66,6 +70,10 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::Dist(options) => dist::run(&repo, &options).map(|_| ExitCode::SUCCESS),
         Task::DeployTest(options) => dist::test(&repo, &options).map(|()| ExitCode::SUCCESS),
+        Task::Book => {
+            println!("{}", book::build(&repo)?.display());
+            Ok(ExitCode::SUCCESS)
+        }
         Task::Gen => generate::run(&repo).map(|()| ExitCode::SUCCESS),
     }
 }

@@ -1,4 +1,4 @@
-//! Rounds of eviction policies, as laid out in the memory of a guest. `ops/docs/plugins-evict.md` describes the
+//! Rounds of eviction policies, as laid out in the memory of a guest. `ops/docs/use/plugins-evict.md` describes the
 //! interface.
 //! Accepts only valid results: known verdicts, existing queues and finite scores.
 //!

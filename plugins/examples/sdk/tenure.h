@@ -1,4 +1,4 @@
-/* Guest side of tenure_command_1_0 for C and C++. ops/docs/plugins.md describes the functions. */
+/* Guest side of tenure_command_1_0 for C and C++. ops/docs/use/plugins.md describes the functions. */
 #ifndef TENURE_H
 #define TENURE_H
 

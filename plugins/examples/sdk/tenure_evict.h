@@ -1,4 +1,4 @@
-/* Guest side of tenure_evict_1_0 for C and C++. The interface is described in ops/docs/plugins-evict.md.
+/* Guest side of tenure_evict_1_0 for C and C++. The interface is described in ops/docs/use/plugins-evict.md.
  *
  * A policy defines the hooks below, which are named as in libCacheSim's plugin cache, and ends with TENURE_SCORER or TENURE_QUEUE:
  *

@@ -1,7 +1,7 @@
 //! Guest side of `tenure_evict_1_0` for Rust, without `std` and without an allocator. Copy this file next to your
 //! source.
 //! A policy is a type that implements [`Scorer`] or [`Queue`], followed by `scorer!` or `queue!`. The hooks are named
-//! as in libCacheSim's plugin cache. `ops/docs/plugins-evict.md` describes the interface.
+//! as in libCacheSim's plugin cache. `ops/docs/use/plugins-evict.md` describes the interface.
 
 #![allow(dead_code, reason = "a plugin uses what it needs")]
 

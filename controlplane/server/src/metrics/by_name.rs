@@ -24,7 +24,7 @@ pub(super) struct Family {
     fill: fn(&View, &IntGaugeVec),
 }
 
-/// `ops/docs/metrics.md` describes the same metrics for operators.
+/// `ops/docs/reference/metrics.md` describes the same metrics for operators.
 pub(super) const FAMILIES: [Family; 10] = [
     Family {
         name: "tenure_tenant_info",

@@ -117,7 +117,7 @@ impl Findings {
 
 fn control_plane(view: &View, backup_problem: Option<String>) -> Component {
     let mut found = Findings::default();
-    let docs = "see ops/docs/recovery.md";
+    let docs = "see operate/recovery.md in the book";
     if view.recovery.is_some() {
         let message = "a recovery waits for data nodes, and nothing is changed meanwhile";
         found.add(
@@ -303,7 +303,7 @@ fn snapshots(view: &View) -> Component {
                 "SnapshotsFail",
                 &view.path_of(shard),
                 &failure.reason,
-                "see ops/docs/snapshots.md",
+                "see operate/object-store.md in the book",
             );
         }
     }

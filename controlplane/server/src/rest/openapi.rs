@@ -16,7 +16,7 @@ use utoipa::{PartialSchema, ToSchema};
 use super::gate::JSON;
 use super::health::Health;
 use super::routes::{ROUTES, Route};
-use crate::service::{Argument, Body, Form, Reply, Schemas, Shape};
+use crate::service::{Argument, Body, Form, Reply, Request, Schemas, Scope, Shape};
 
 const SCHEME: &str = "apiKey";
 const READS: [u16; 7] = [400, 401, 403, 404, 429, 500, 503];
@@ -91,10 +91,12 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         method, path, request, ..
     } = *route;
     let mut doc = request.doc.splitn(2, "\n\n");
+    let (summary, details) = (doc.next(), doc.next().unwrap_or_default());
+    let description = format!("{details} {}", permission(request));
     let mut operation = OperationBuilder::new()
         .operation_id(Some(request.name))
-        .summary(doc.next())
-        .description(doc.next())
+        .summary(summary)
+        .description(Some(description.trim_start()))
         .tag(route.tag)
         .security(SecurityRequirement::new(SCHEME, Vec::<String>::new()));
     for (collection, part) in path.split('/').zip(path.split('/').skip(1)) {
@@ -152,6 +154,16 @@ fn operation(route: &Route, schemas: &mut Schemas) -> OperationBuilder {
         ),
     });
     with_responses(operation, request.replies, &problems, schemas)
+}
+
+/// Says which keys may send a request.
+fn permission(request: &Request) -> String {
+    let key = match request.scope {
+        Scope::Platform => "a key of the platform",
+        Scope::Tenant | Scope::Caller => "a key",
+    };
+    let role = format!("{:?}", request.least).to_lowercase();
+    format!("Needs {key} with at least the role `{role}`.")
 }
 
 fn matching(pattern: &str) -> RefOr<Schema> {

@@ -1,5 +1,5 @@
 //! Errors of requests.
-//! Every response with a status of 400 or more has one of the codes below. `ops/docs/api-errors.md` explains each.
+//! Every response with a status of 400 or more has one of the codes below. `ops/docs/reference/api-errors.md` explains each.
 
 use tenure_admin::{FieldError, Problem};
 use tenure_control_model::{Cluster, NodeReport, Operation};

@@ -8,7 +8,7 @@ use super::Purpose;
 use crate::frame::Frame;
 use crate::script::Rule;
 
-/// Commands with a special treatment. A difference on purpose must also be in ops/docs/compatibility.md.
+/// Commands with a special treatment. A difference on purpose must also be in ops/docs/reference/compatibility.md.
 const EXCEPTIONS: &[(&str, Exception)] = &[
     // The grammar comes from the redis-server of the system, which may be 7.0. It doesn't have these commands or options.
     ("delifeq", Exception::Newer("key value")),

@@ -8,7 +8,7 @@ use prometheus::Registry;
 use super::families::{Families, Family, counter, gauge};
 use crate::gateway::{Counters, Refusal};
 
-/// Metrics of the node's gateway. `ops/docs/metrics.md` describes them.
+/// Metrics of the node's gateway. `ops/docs/reference/metrics.md` describes them.
 pub(super) const FAMILIES: &[Family<Counters>] = &[
     gauge(
         "tenure_gateway_connections",

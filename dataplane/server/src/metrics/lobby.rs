@@ -7,7 +7,7 @@ use tenure_lobby::Lobby;
 
 use super::families::{Families, Family, counter, gauge};
 
-/// Metrics of the node's lobby. `ops/docs/metrics.md` describes them.
+/// Metrics of the node's lobby. `ops/docs/reference/metrics.md` describes them.
 pub(super) const FAMILIES: &[Family<Lobby>] = &[
     gauge(
         "tenure_lobby_connections",

@@ -15,7 +15,7 @@ const LABELS: &[Label<PluginReport>] = &[
     ("version", |plugin| plugin.version.clone()),
 ];
 
-/// Metrics of each plugin. `ops/docs/metrics.md` describes them.
+/// Metrics of each plugin. `ops/docs/reference/metrics.md` describes them.
 const FAMILIES: &[Family<PluginReport>] = &[
     counter(
         "tenure_plugin_calls_total",
@@ -78,13 +78,13 @@ mod tests {
     /// have no plugins.
     #[test]
     fn the_documentation_has_every_metric_of_plugins() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/docs/metrics.md");
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/docs/reference/metrics.md");
         let page = fs::read_to_string(page).unwrap();
         for family in FAMILIES {
             let is_counter = family.kind == MetricType::COUNTER;
             let kind = if is_counter { "counter" } else { "gauge" };
             let row = format!("\n| `{}` | {kind} |", family.name);
-            assert!(page.contains(&row), "ops/docs/metrics.md has no row {row:?}");
+            assert!(page.contains(&row), "ops/docs/reference/metrics.md has no row {row:?}");
         }
     }
 }

@@ -54,7 +54,7 @@
 {{- fail "monitoring needs the controller, which publishes the CA that Prometheus has to trust" }}
 {{- end }}
 {{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "state-%s-log-%d" .Release.Name (add1 .Values.log.replicas)) }}
-{{- fail (printf "log.replicas is too low: %s may belong to a voter. First remove their voters and claims: see kubernetes.md" .metadata.name) }}
+{{- fail (printf "log.replicas is too low: %s may belong to a voter. First remove their voters and claims: see operate/pods.md in the book" .metadata.name) }}
 {{- end }}
 {{- with and .Values.controller.enabled (lookup "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "" "tenure-controller") }}
 {{- $owner := first .subjects }}

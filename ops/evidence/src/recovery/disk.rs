@@ -53,7 +53,7 @@ fn read_bytes(counters: &str) -> Option<u64> {
     count.parse().ok()
 }
 
-/// Returns the files that a log node reads when it starts. Their names are documented in `ops/docs/log-nodes.md`.
+/// Returns the files that a log node reads when it starts. Their names are documented in `ops/docs/reference/processes.md`.
 fn log_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {

@@ -1,4 +1,4 @@
-//! `dev.json`: description of the running platform for scripts and tests (ops/docs/dev.md).
+//! `dev.json`: description of the running platform for scripts and tests (ops/docs/start/dev.md).
 //! The file is replaced atomically, has mode 0600, and lists exactly the running processes. Keys are never removed and
 //! never change their meaning. `primaries` knows the primary of each shard.
 

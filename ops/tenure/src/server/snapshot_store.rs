@@ -25,7 +25,7 @@ pub(crate) const EXAMPLE: &str = r#"  [snapshots]                         # obje
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SnapshotStoreText {
-    /// Folder that snapshotters write and data nodes read. Each platform needs its own. Since 0.1.
+    /// Folder that snapshotters write and data nodes read. It must exist. Each platform needs its own. Since 0.1.
     folder: Option<PathBuf>,
     /// Bucket of S3, or of a compatible server. Since 0.1.
     bucket: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct SnapshotStoreText {
     /// `[snapshots]` use it, and follow its changes. Default false. Since 0.1.
     #[serde(default)]
     pub(crate) for_nodes: bool,
-    /// Only for a control plane: makes those snapshotters pause. `tenure snapshot move` sets it to the id of its move. Since 0.1.
+    /// Only for a control plane: makes the snapshotters that get this store pause. `tenure snapshot move` sets it to the id of its move. Since 0.1.
     pub(crate) paused_for: Option<String>,
 }
 

@@ -1,8 +1,8 @@
-//! Generates the tables of ops/docs/compatibility.md, and checks that the page has them: the commands of a running shard, those of
+//! Generates the tables of ops/docs/reference/compatibility.md, and checks that the page has them: the commands of a running shard, those of
 //! redis-server that it refuses or lacks, and the results of Valkey's tests.
 //!
 //! `TENURE_WRITE_PAGE=1 cargo test -p tenure --test all compatibility_page` updates the page. With `TENURE_VALKEY_RESULTS`, it first reads
-//! a new run of Valkey's tests: see ops/docs/testing.md.
+//! a new run of Valkey's tests: see ops/docs/design/testing.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -29,7 +29,7 @@ async fn the_page_has_the_commands_of_a_shard_and_the_results_of_the_tests() {
         .into_iter()
         .chain([("tests", ValkeyTests::read().section())]);
 
-    let file = in_tree("ops/docs/compatibility.md");
+    let file = in_tree("ops/docs/reference/compatibility.md");
     let committed = fs::read_to_string(&file).unwrap();
     let page = sections.fold(committed.clone(), |page, (name, text)| {
         let marker = format!("<!-- generated: {name} -->\n");
@@ -42,7 +42,7 @@ async fn the_page_has_the_commands_of_a_shard_and_the_results_of_the_tests() {
     }
     assert!(
         page == committed,
-        "ops/docs/compatibility.md is out of date\nhint: TENURE_WRITE_PAGE=1 cargo test -p tenure --test all compatibility_page"
+        "ops/docs/reference/compatibility.md is out of date\nhint: TENURE_WRITE_PAGE=1 cargo test -p tenure --test all compatibility_page"
     );
 }
 
@@ -123,7 +123,7 @@ type Run = BTreeMap<String, BTreeMap<String, (String, String)>>;
 
 impl ValkeyTests {
     fn read() -> Self {
-        let file = in_tree("ops/docs/evidence/valkey-tests.json");
+        let file = in_tree("ops/docs/design/evidence/valkey-tests.json");
         let mut tests: Self = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
         if let Some(folder) = std::env::var_os("TENURE_VALKEY_RESULTS").map(PathBuf::from) {
             let run =

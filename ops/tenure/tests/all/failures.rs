@@ -1,5 +1,5 @@
 //! Behaviour of real processes when one of them is cut off, paused or lost, unless it is tested in another file.
-//! `ops/docs/failures.md` lists the tests of all failures.
+//! `ops/docs/design/failures.md` lists the tests of all failures.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

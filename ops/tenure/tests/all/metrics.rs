@@ -14,7 +14,7 @@ use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 use crate::support::platform::{Dev, kill};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
-const PAGE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 /// Labels that the page lists once for all series of a shard or a bucket.
 const IMPLIED: [&str; 4] = ["tenant", "cluster", "shard", "le"];
 /// Metric of clusters with TLS. The cluster of this test has none.
@@ -382,11 +382,15 @@ fn check_page(scrapes: &BTreeMap<String, Scrape>) {
         let extra: Vec<_> = documented.difference(&there).collect();
         assert!(
             missing.is_empty() && extra.is_empty(),
-            "in ops/docs/metrics.md, {heading:?}: not named {missing:?}; named, but not there {extra:?}"
+            "in ops/docs/reference/metrics.md, {heading:?}: not named {missing:?}; named, but not there {extra:?}"
         );
         for row in rows {
             let labels: BTreeSet<_> = of_role.iter().flat_map(|scrape| scrape.labels_of(&row.name)).collect();
-            assert_eq!(row.labels, labels, "in ops/docs/metrics.md, labels of {}", row.name);
+            assert_eq!(
+                row.labels, labels,
+                "in ops/docs/reference/metrics.md, labels of {}",
+                row.name
+            );
         }
     }
 }

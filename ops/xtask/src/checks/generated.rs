@@ -18,7 +18,7 @@ pub(super) fn run(repo: &Repo) -> Result<Outcome> {
 }
 
 fn stale(file: &Generated, in_tree: Option<&str>) -> Option<Finding> {
-    let hint = "run cargo xtask gen and commit the result; make changes in the .proto files".to_owned();
+    let hint = "run cargo xtask gen and commit the result; make changes in the sources that the file names".to_owned();
     let path = file.path;
     match in_tree {
         Some(text) if text == file.text => None,

@@ -1,84 +1,61 @@
 //! Checks links between Markdown pages: the linked file must belong to the repository, and the linked heading must
-//! exist.
+//! exist. The same holds for pages of the book that other files name, such as in hints and alerts.
 //! Ignores files that git does not track, and links inside code. Does not check URLs, because no check uses the
 //! network, nor fragments of files that are not Markdown (`lib.rs#L10`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use super::Outcome;
+use crate::book::FOLDER;
 use crate::finding::Finding;
+use crate::markdown::{Link, Page};
 use crate::repo::Repo;
+
+/// Folders of the book. A path that begins with one names a page.
+const PARTS: [&str; 5] = ["start/", "use/", "operate/", "reference/", "design/"];
 
 pub(super) fn run(repo: &Repo) -> Result<Outcome> {
     let files = repo.files()?;
     let mut pages = BTreeMap::new();
-    for path in files.iter().filter(|path| path.ends_with(".md")) {
-        pages.insert(path.clone(), Page::parse(&repo.read(path)?));
+    for path in &files {
+        if path.ends_with(".md") {
+            pages.insert(path.clone(), Page::parse(&repo.read(path)?));
+        } else if let (Ok(text), false) = (repo.read(path), path.starts_with("ops/xtask/")) {
+            // Binary files are left out, and so is this package, whose tests make up pages.
+            let links = mentions(&text);
+            pages.extend((!links.is_empty()).then(|| {
+                (
+                    path.clone(),
+                    Page {
+                        links,
+                        anchors: BTreeSet::new(),
+                    },
+                )
+            }));
+        }
     }
     Ok(invalid(&pages, &files).into())
 }
 
-/// Links on a page, and its anchors.
-struct Page {
-    links: Vec<Link>,
-    anchors: BTreeSet<String>,
-}
-
-struct Link {
-    line: usize,
-    target: String,
-}
-
-impl Page {
-    fn parse(markdown: &str) -> Page {
-        let mut page = Page {
-            links: Vec::new(),
-            anchors: BTreeSet::new(),
-        };
-        let mut heading: Option<String> = None;
-        let extensions = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_FOOTNOTES;
-        for (event, range) in Parser::new_ext(markdown, extensions).into_offset_iter() {
-            if let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = &event {
-                let line = markdown[..range.start].matches('\n').count() + 1;
-                page.links.push(Link {
-                    line,
-                    target: dest_url.to_string(),
-                });
-            } else if let Event::Start(Tag::Heading { .. }) = event {
-                heading = Some(String::new());
-            } else if let Event::End(TagEnd::Heading(_)) = event {
-                page.add_anchor(&heading.take().unwrap_or_default());
-            } else if let (Some(title), Event::Text(text) | Event::Code(text)) = (&mut heading, &event) {
-                title.push_str(text);
-            }
+/// Returns the paths of the book's pages in a text as links.
+fn mentions(text: &str) -> Vec<Link> {
+    let mut links = Vec::new();
+    for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| text.contains(".md")) {
+        for word in text.split(|letter: char| !letter.is_ascii_alphanumeric() && !"/.-_#".contains(letter)) {
+            let in_folder = [FOLDER, "/usr/share/doc/tenure/"]
+                .iter()
+                .find_map(|folder| word.strip_prefix(folder));
+            let page = in_folder.or(PARTS.iter().any(|part| word.starts_with(part)).then_some(word));
+            links.extend(page.filter(|page| page.contains(".md")).map(|page| Link {
+                line,
+                target: format!("/{FOLDER}{}", page.trim_end_matches(['.', '#'])),
+                range: 0..0,
+            }));
         }
-        page
     }
-
-    /// Adds the anchor of a heading. Repeated headings get the suffixes `-1`, `-2` and so on, as on GitHub.
-    fn add_anchor(&mut self, heading: &str) {
-        let slug = slug(heading);
-        let numbered = (1..).map(|number| format!("{slug}-{number}"));
-        let free = std::iter::once(slug.clone())
-            .chain(numbered)
-            .find(|slug| !self.anchors.contains(slug));
-        self.anchors.extend(free);
-    }
-}
-
-/// Returns the anchor of a heading by GitHub's rule: lower case, with hyphens for blanks. Only letters, digits, hyphens
-/// and underscores are kept.
-fn slug(heading: &str) -> String {
-    let kept = heading
-        .trim()
-        .chars()
-        .filter(|letter| letter.is_alphanumeric() || matches!(letter, ' ' | '-' | '_'));
-    kept.flat_map(char::to_lowercase)
-        .map(|letter| if letter == ' ' { '-' } else { letter })
-        .collect()
+    links
 }
 
 /// Finds invalid links.
@@ -86,7 +63,7 @@ fn invalid(pages: &BTreeMap<String, Page>, files: &BTreeSet<String>) -> Vec<Find
     let mut findings = Vec::new();
     for (path, page) in pages {
         for link in &page.links {
-            if let Some((problem, hint)) = check(path, &link.target, pages, files) {
+            if let Some((problem, hint)) = check(path, link, pages, files) {
                 findings.push(Finding {
                     at: format!("{path}:{}", link.line),
                     problem,
@@ -101,17 +78,15 @@ fn invalid(pages: &BTreeMap<String, Page>, files: &BTreeSet<String>) -> Vec<Find
 /// Returns the problem of a link and a hint, if it is invalid.
 fn check(
     path: &str,
-    target: &str,
+    link: &Link,
     pages: &BTreeMap<String, Page>,
     files: &BTreeSet<String>,
 ) -> Option<(String, String)> {
-    if has_scheme(target) {
+    if link.is_url() {
         return None;
     }
-    let (file, fragment) = target
-        .split_once('#')
-        .map_or((target, None), |(file, fragment)| (file, Some(fragment)));
-    let Some(file) = resolve(path, file) else {
+    let target = &link.target;
+    let Some(file) = link.file(path) else {
         let problem = format!("the link to `{target}` leaves the repository");
         return Some((
             problem,
@@ -123,44 +98,13 @@ fn check(
         let problem = format!("the link to `{target}` is invalid: {file} does not exist");
         return Some((problem, "correct the path, which is relative to the page".to_owned()));
     }
-    let (fragment, page) = (fragment?, pages.get(&file)?);
+    let (fragment, page) = (link.fragment()?, pages.get(&file).filter(|_| file.ends_with(".md"))?);
     if page.anchors.contains(fragment) {
         return None;
     }
     let headings: Vec<_> = page.anchors.iter().map(|anchor| format!("#{anchor}")).collect();
     let problem = format!("the link to `{target}` is invalid: {file} has no such heading");
     Some((problem, format!("its headings are {}", headings.join(", "))))
-}
-
-/// Whether the target is a URL such as `https://…` or `mailto:…`.
-fn has_scheme(target: &str) -> bool {
-    let scheme = target.split_once(':').map_or("", |(scheme, _)| scheme);
-    !scheme.is_empty()
-        && scheme
-            .chars()
-            .all(|letter| letter.is_ascii_alphanumeric() || "+-.".contains(letter))
-}
-
-/// Resolves a link to a path relative to the root. Returns `None` if it leaves the repository.
-fn resolve(page: &str, target: &str) -> Option<String> {
-    if target.is_empty() {
-        return Some(page.to_owned());
-    }
-    let folder = page.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let (folder, target) = target
-        .strip_prefix('/')
-        .map_or((folder, target), |from_root| ("", from_root));
-    let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
-    for part in target.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop()?;
-            }
-            name => parts.push(name),
-        }
-    }
-    Some(parts.join("/"))
 }
 
 #[cfg(test)]
@@ -224,6 +168,23 @@ mod tests {
         let expected = ["docs/page.md:1: the link to `../../shared/plan.md` leaves the repository"];
 
         assert_eq!(problems("[a](../../shared/plan.md)\n"), expected);
+    }
+
+    #[test]
+    fn pages_that_code_names_are_links() {
+        let code =
+            "// See `ops/docs/a.md`, in ops/docs/b.\n\"see use/b.md#c.\" misuse/c.md file:/usr/share/doc/tenure/d.md";
+
+        let found = Vec::from_iter(
+            mentions(code)
+                .into_iter()
+                .map(|link| format!("{} {}", link.line, link.target)),
+        );
+
+        assert_eq!(
+            found,
+            ["1 /ops/docs/a.md", "2 /ops/docs/use/b.md#c", "2 /ops/docs/d.md"]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Interface of commands, version 1.0. `ops/docs/plugins.md` describes it for authors of plugins.
+//! Interface of commands, version 1.0. `ops/docs/use/plugins.md` describes it for authors of plugins.
 //! Every address, text and number that a guest passes is checked. Invalid arguments are a [`Fault::Misuse`].
 
 use tenure_plugin_abi::{COMMAND_INTERFACE, Called, Fault, Fetched, LogLevel, Piece};

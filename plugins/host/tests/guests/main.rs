@@ -1,5 +1,5 @@
 //! Tests of real modules, mostly written as text, against a fake of the data plane.
-//! Each test is named after a rule of `ops/docs/plugins.md`.
+//! Each test is named after a rule of `ops/docs/use/plugins.md`.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -66,7 +66,7 @@ async fn every_operation_names_its_problems_and_its_key() {
 
 #[test]
 fn the_documentation_explains_every_error_code() {
-    let page = fs::read_to_string(in_tree("ops/docs/api-errors.md")).unwrap();
+    let page = fs::read_to_string(in_tree("ops/docs/reference/api-errors.md")).unwrap();
     let documented: Vec<(&str, &str)> = page
         .lines()
         .filter_map(|line| {

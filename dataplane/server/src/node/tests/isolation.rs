@@ -1,4 +1,4 @@
-//! Isolation of tenants on the same node, even if one of them misbehaves. For longer attacks with measurements see ops/docs/isolation.md.
+//! Isolation of tenants on the same node, even if one of them misbehaves. For longer attacks with measurements see ops/docs/design/isolation.md.
 
 use tokio::io::AsyncWriteExt;
 

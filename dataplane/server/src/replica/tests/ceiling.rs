@@ -18,7 +18,7 @@ use super::world::{Setup, World, run};
 /// Default number of sequences.
 const SEQUENCES: u64 = 40;
 
-/// Memory by which tables and expiries may pass the ceiling of a shard with so few keys, in bytes. See "Memory" in `isolation.md`.
+/// Memory by which tables and expiries may pass the ceiling of a shard with so few keys, in bytes. See "Memory" in `design/isolation.md`.
 const TABLES_BYTES: usize = 64 << 10;
 
 /// Words that run the rest as a command, even if the memory is full.

@@ -107,7 +107,7 @@ pub(super) fn read(path: &Path) -> Result<ContextFile, Failure> {
             format!("chmod 600 {shown}; if others may have read it, replace the API key"),
         ));
     }
-    let mut context: ContextFile = settings::read(path, "ops/docs/cli.md lists the keys of this file")?;
+    let mut context: ContextFile = settings::read(path, "reference/cli.md in the book lists the keys of this file")?;
     if let (Some(ca), Some(folder)) = (&mut context.ca, path.parent()) {
         *ca = folder.join(&*ca);
     }

@@ -103,9 +103,11 @@ fn hint(problem: &Problem) -> String {
         ("in-use", _) => {
             "remove what uses it first: tenure cluster list shows clusters, tenure plugin list which plugins they run"
         }
-        ("unfit", _) => "fix the module: ops/docs/plugins.md describes what a plugin needs",
+        ("unfit", _) => "fix the module: use/plugins.md in the book describes what a plugin needs",
         ("too-many-plugins", _) => "tenure plugin list shows unused versions, tenure plugin delete removes them",
-        ("database-behind", _) => "tenure event list says more to operators, and ops/docs/recovery.md what to do",
+        ("database-behind", _) => {
+            "tenure event list says more to operators, and operate/recovery.md in the book what to do"
+        }
         (_, 413) => "strip debug sections from the module: the limit is 4 MiB",
         ("not-active", _) => "tenure cluster show NAME has its state, and tenure operation list what happened to it",
         ("deletion-protected", _) => "tenure cluster update NAME --deletion-protection off",
@@ -117,7 +119,7 @@ fn hint(problem: &Problem) -> String {
         ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON",
         ("own-key", _) => "revoke it with another key that has at least the same role",
         ("not-a-replica", _) => "tenure cluster show NAME lists the replicas of each shard",
-        ("newer-engine", _) => "ops/docs/data-nodes.md describes the order of upgrades",
+        ("newer-engine", _) => "operate/upgrade.md in the book describes the order of upgrades",
         ("already-primary", _) => "nothing to do: tenure cluster show NAME lists the primary of each shard",
         ("last-forwarder", _) if problem.detail.contains("URLs") => {
             "set [clients] host to a name for all data nodes, or drain with --keep-clients"

@@ -52,8 +52,7 @@ pub(super) fn check(ip: IpAddr) -> Result<String, Failure> {
             .filter_map(|own| IpNet::new(own.local, own.prefixlen).ok());
         networks.any(|network| network.prefix_len() < network.max_prefix_len() && rule(network))
     };
-    let hint =
-        "choose an unused address in the network of the machines, or use a load balancer: see ops/docs/install.md";
+    let hint = "choose an unused address in the network of the machines, or use a load balancer: see operate/addresses.md in the book";
     if interfaces
         .iter()
         .any(|interface| has(&interface, &|network| network.addr() == ip))

@@ -197,7 +197,7 @@ fn current_settings(file: &ConfigFile, recovers: bool) -> Result<Option<Platform
         )),
         (true, false, true) => Err(Failure::new(
             anyhow!("this machine belongs to no installation"),
-            "recover on one that has joined. If all are lost, see ops/docs/install.md",
+            "recover on one that has joined. If all are lost, see operate/recovery.md in the book",
         )),
     }
 }
@@ -301,7 +301,7 @@ fn connect(setup: &Setup) -> Result<ApiClient, Failure> {
     }
     let read = async || {
         let token = fs::read_to_string(folder.join("operator.token")).context("could not read operator.token");
-        token.or_hint("see ops/docs/control-plane.md for a new one")
+        token.or_hint("see operate/tenants.md in the book for a new one")
     };
     let context = ContextFile {
         api: Some(api),

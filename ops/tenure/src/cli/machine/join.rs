@@ -39,7 +39,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if Role::CONTROL.is_here() && Role::CONTROL.unit().state()? == State::Active {
         return Err(Failure::new(
             anyhow!("this machine runs the control plane"),
-            "run tenure join on another one. If tenure init was a mistake here: tenure leave",
+            "run tenure join on another one. Here, tenure init changes the settings, and tenure leave undoes a mistake",
         ));
     }
     let token = arguments.token_file.as_deref().map(read_token).transpose()?;
@@ -91,7 +91,7 @@ fn check(setup: &Setup, control: &Address, visitor: &Visitor, settings: &Platfor
     let by_hand = |_| {
         Failure::new(
             anyhow!("that platform was not set up by tenure init"),
-            "add nodes by hand: see ops/docs/data-nodes.md",
+            "add nodes by hand: see reference/processes.md in the book",
         )
     };
     store::check_shared(setup.service, settings.location().map_err(by_hand)?, visitor, control)?;

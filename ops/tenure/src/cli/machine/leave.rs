@@ -110,7 +110,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let error = anyhow!("the log has no majority, so its voters cannot be changed");
         return Err(Failure::new(
             error,
-            "start the other machines. If most are lost: see ops/docs/log-nodes.md",
+            "start the other machines. If most are lost: see operate/log.md in the book",
         ));
     }
     let names = Vec::from_iter(nodes.iter().map(ToString::to_string)).join(", ");
@@ -180,7 +180,7 @@ fn wait_for_recovery(client: &ApiClient) -> Result<(), Failure> {
             Some(finding) => {
                 return Err(Failure::new(
                     anyhow!(finding.message),
-                    "ops/docs/install.md says how to end it",
+                    "operate/recovery.md in the book says how to end it",
                 ));
             }
         }

@@ -221,7 +221,7 @@ impl Service {
                 "to try Tenure here: tenure dev",
             ));
         }
-        let install = "install the package or the tarball of Tenure: see ops/docs/install.md";
+        let install = "install the package or the tarball of Tenure: see start/install.md in the book";
         if systemctl(&["cat", TARGET]).is_err() {
             let found = systemctl(&["daemon-reload"]).and_then(|_| systemctl(&["cat", TARGET]));
             found.map_err(|_| Failure::new(anyhow!("systemd has no {TARGET}"), install))?;

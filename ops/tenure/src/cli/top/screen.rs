@@ -22,7 +22,7 @@ p              pause
 ?              this help
 
 SHARDS: primaries/replicas. MEMORY, DISK: used/limit. VOTERS: up/all.
-A wider screen shows more columns. ops/docs/cli.md explains them.";
+A wider screen shows more columns. In the book, reference/cli.md explains them.";
 
 pub(super) struct Screen {
     view: Option<View>,

@@ -20,12 +20,15 @@ const HOST_BYTES_MAX: usize = 125;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClientsText {
-    /// Default: the IP address of the data node with the lowest number. Since 0.1.
+    /// DNS name or IP address in all URLs. It should lead to a floating address, a load balancer or all data nodes. After a change, clients have
+    /// to use the new one. Default: `host` of the data node with the lowest number. Since 0.1.
     host: Option<String>,
-    /// Ranges such as `20000-29999`, or single ports. Default `["20000-29999"]`. Since 0.1.
+    /// Ports for clusters, one for each and the same on all data nodes: ranges, or single ports. A cluster keeps its port if this changes.
+    /// Default `["20000-29999"]`. Since 0.1.
     ports: Option<Vec<PortsText>>,
-    /// Needs `host` to be a name. Default none. Since 0.1.
+    /// Port that all clusters share. Clients name theirs by SNI, as `CLUSTER.TENANT.HOST`, so `host` must be a name. Default none. Since 0.1.
     shared_port: Option<NonZeroU16>,
+    /// Domain in which you lead names to the data nodes yourself. The certificate of each cluster also gets the name `CLUSTER.TENANT.DOMAIN`.
     /// Default none. Since 0.1.
     domain: Option<String>,
     /// Addresses or networks of load balancers, such as `10.0.1.0/24`. A connection from there to a port for clients may begin with a header
@@ -34,7 +37,7 @@ pub(super) struct ClientsText {
     load_balancers: Vec<NetworkText>,
     /// IP address that keepalived moves between the machines. Only `tenure join` and `tenure doctor` use it. Default none. Since 0.1.
     floating_ip: Option<IpAddr>,
-    /// Default: certificates from the authority for clients. Since 0.1.
+    /// Your own certificate for all clusters and the API. Default: certificates from the authority for clients. Since 0.1.
     pub(super) certificate: Option<SuppliedFiles>,
 }
 
@@ -142,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_documented_section_is_valid() {
-        let page = include_str!("../../../../docs/control-plane.md");
+        let page = include_str!("../../../../docs/operate/addresses.md");
         let (_, section) = page.split_once("```toml\n[clients]\n").unwrap();
         let (section, _) = section.split_once("```").unwrap();
         let clients = parse(section);

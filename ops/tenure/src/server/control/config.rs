@@ -30,7 +30,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
 
   data_dir = "/var/lib/tenure/control"  # database and operator.token
   listen_api = "127.0.0.1:7400"         # REST API, with TLS
-  listen_nodes = "127.0.0.1:7401"       # connections from data nodes
+  listen_nodes = "127.0.0.1:7401"       # connections from all nodes
   hosts = ["127.0.0.1"]                 # IP addresses and DNS names in its certificate, if not those above
   log_format = "text"                   # or "json"
   # database = "postgres://tenure@db.example.com/tenure"   # for several control planes. Default: SQLite in data_dir
@@ -58,12 +58,12 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # domain = "svc.cluster.local"        # certificates of clusters also have the name CLUSTER.TENANT.DOMAIN
   # load_balancers = ["10.0.1.0/24"]    # may name their clients by the PROXY protocol
 
-  # [clients.certificate]               # your own certificate for all clusters and the API; see certificates.md
+  # [clients.certificate]               # your own certificate for all clusters and the API
   # chain_file = "fullchain.pem"
   # key_file = "privkey.pem"
   # authority_file = "company-ca.pem"   # unless it is a public one
 
-  [metrics]                             # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  [metrics]                             # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7402"
   # token_file = "metrics.token"        # token that Prometheus must send
 
@@ -85,7 +85,7 @@ pub(crate) struct Config {
     pub(super) data_dir: PathBuf,
     /// Address of the REST API. No default. Since 0.1.
     pub(super) listen_api: SocketAddr,
-    /// Address for connections from data nodes. No default. Since 0.1.
+    /// Address for connections from all nodes. No default. Since 0.1.
     pub(super) listen_nodes: SocketAddr,
     /// URL of a PostgreSQL database, which several control planes can share. Default: `tenure.sqlite` in `data_dir`. Since 0.1.
     pub(super) database: Option<String>,
@@ -110,7 +110,7 @@ pub(crate) struct Config {
     /// Folder that `tenure server secrets` has written. It replaces `[authority]` and `recovery_key_file`, and its tokens are stored at the
     /// first start. Default none. Since 0.1.
     pub(super) secrets_dir: Option<PathBuf>,
-    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    /// Number and address of each log node, as `1 = "10.0.0.11:7411"`. Default: those that have announced an `address`. Since 0.1.
     #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Addresses at which applications connect to clusters.
@@ -133,21 +133,21 @@ pub(super) struct AuthorityFiles {
     pub(super) key: PathBuf,
 }
 
-/// Timers and limits, described at [`Options`].
+/// Timers and limits. [`Options`] has the reasons for the defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Limits {
-    /// Default 3000. Since 0.1.
+    /// Time without a report after which a data node counts as lost. Default 3000. Since 0.1.
     node_lease_millis: Option<NonZeroU64>,
-    /// Default 300. Since 0.1.
+    /// Time after which a replica on a lost node is replaced, if its shard has other live replicas. Default 300. Since 0.1.
     replace_after_seconds: Option<NonZeroU64>,
-    /// Default 10. Since 0.1.
+    /// Time after which a replica on a lost node is replaced, if its shard has no live replica. Default 10. Since 0.1.
     rescue_after_seconds: Option<NonZeroU64>,
-    /// 1 to 100. Default 50. Since 0.1.
+    /// Share of lost data nodes from which replicas are replaced only slowly, 1 to 100. Default 50. Since 0.1.
     brake_percent: Option<u8>,
-    /// Default 50. Since 0.1.
+    /// Rate of requests to the API, for all keys of a tenant together or for one key of the platform. Default 50. Since 0.1.
     requests_per_second: Option<NonZeroU32>,
-    /// From 10 s to ten years. Default 90 days. Since 0.1.
+    /// Validity of all certificates, from 10 s to ten years. They are renewed after a third of it. Default 90 days. Since 0.1.
     certificate_seconds: Option<NonZeroU64>,
 }
 

@@ -44,7 +44,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
 
-  [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  [metrics]                           # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7431"
   # token_file = "metrics.token"      # token that Prometheus must send
 "#;
@@ -79,7 +79,7 @@ pub(crate) struct Config {
     /// Format of the log: `text` for people, `json` for machines. Default text. Since 0.1.
     #[serde(default)]
     pub(super) log_format: LogFormat,
-    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    /// Number and address of each log node, as `1 = "10.0.0.11:7411"`. Default: those that have announced an `address`. Since 0.1.
     #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Credentials of this node, and the token with which it joins.
@@ -199,13 +199,6 @@ mod tests {
         assert_eq!(config.control.zone, shortest.control.zone);
         assert_eq!(config.control.memory_bytes, shortest.control.memory_bytes);
         assert!(shortest.control.memory_bytes > 64 << 20, "{shortest:?}");
-    }
-
-    #[test]
-    fn the_documented_configuration_is_valid() {
-        let documentation = include_str!("../../../../docs/data-nodes.md");
-        let (_, example) = documentation.split_once("```toml\n").unwrap();
-        parse(example.split("```").next().unwrap()).unwrap();
     }
 
     #[test]

@@ -44,7 +44,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   snapshot_floor_bytes = 268435456    # trimmed records are dropped when this much space can be freed
   journal_tail_bytes = 67108864       # newest entries, retained for nodes that were briefly unreachable
 
-  [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  [metrics]                           # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7421"
   # token_file = "metrics.token"      # token that Prometheus must send
 
@@ -110,7 +110,8 @@ pub(crate) struct Config {
     /// Port for metrics. Default: no metrics. Since 0.1.
     pub(crate) metrics: Option<MetricsPortText>,
     /// Replacements for addresses of the quorum, for nodes behind address translation and for tests with a proxy
-    /// between two nodes. The server there must have the certificate of the intended node. Default none. Since 0.1.
+    /// between two nodes, as `"10.0.0.2:7411" = "192.0.2.2:7411"`. The server there must have
+    /// the certificate of the intended node. Default none. Since 0.1.
     #[serde(default)]
     pub(crate) dial: BTreeMap<String, String>,
     /// Whether the node pretends to support the next format, for tests of upgrades. The key exists only in debug builds.

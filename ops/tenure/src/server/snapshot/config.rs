@@ -39,7 +39,7 @@ const EXAMPLE: &str = r#"Example configuration (relative paths start at the fold
   2 = "127.0.0.1:7412"
   3 = "127.0.0.1:7413"
 
-  [metrics]                           # port for Prometheus, with TLS; see metrics.md. Default: no metrics
+  [metrics]                           # port for Prometheus, with TLS. Default: no metrics
   listen = "0.0.0.0:7403"
 
 "#;
@@ -70,7 +70,7 @@ pub(crate) struct Config {
     pub(super) log_format: LogFormat,
     /// Connection to the control plane, which sends the jobs.
     pub(super) control: ControlAddresses,
-    /// Number and address of each log node. Default: those that have announced an `address`. Since 0.1.
+    /// Number and address of each log node, as `1 = "10.0.0.11:7411"`. Default: those that have announced an `address`. Since 0.1.
     #[serde(default)]
     pub(super) log: BTreeMap<LogNode, String>,
     /// Credentials of this snapshotter, and the token with which it joins.

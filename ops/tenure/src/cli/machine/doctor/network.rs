@@ -60,7 +60,8 @@ fn machine(log: &Address, ports: &[u16]) -> Option<(&'static str, String, String
         let hint = format!("start that machine, and check the network. If it is lost for good: tenure leave {host}");
         Some(("MachineUnreachable", format!("{host} does not answer"), hint))
     } else if !blocked.is_empty() {
-        let hint = "open the ports in the firewalls of both machines: ops/docs/install.md lists them".to_owned();
+        let hint = "open the ports in the firewalls of both machines: reference/processes.md in the book lists them"
+            .to_owned();
         Some((
             "PortBlocked",
             format!("connections to port {} of {host} are blocked", blocked.join(", ")),

@@ -36,7 +36,7 @@ impl Plugin {
         let host = PluginHost::new(options).or_hint(DEFECT)?;
         let module = host
             .compile(&module)
-            .map_err(|unfit| Failure::usage(unfit, "correct the plugin: ops/docs/plugins-evict.md"))?;
+            .map_err(|unfit| Failure::usage(unfit, "correct the plugin: see use/plugins-evict.md in the book"))?;
         let kind = module.manifest().policy.ok_or_else(|| {
             let error = anyhow!("{path} adds commands and is no eviction policy");
             Failure::usage(error, "simulate a plugin of kind evict")
