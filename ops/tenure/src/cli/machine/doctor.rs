@@ -25,6 +25,7 @@ use crate::cli::status;
 use crate::failure::{Exit, Failure};
 use crate::machine_clock::MachineClock;
 use crate::server::identity::Visitor;
+use crate::server::log::config::Config as LogConfig;
 use crate::server::platform_settings::PlatformSettings;
 use crate::server::process::hostname;
 use crate::server::snapshot_store::Location;
@@ -191,7 +192,34 @@ fn files(service: Service) -> Component {
         let hint = "enlarge the disk, or remove other files, but none in that folder";
         checks.problem("DiskLow", format!("only {free} are free in {STATE_DIR}"), hint);
     }
+    checks.check("LogTooLarge", log_fits());
     checks.end(format!("version {VERSION} is installed; {free} free"))
+}
+
+/// Checks that the log reaches its limit before its disk is full. Other checks report files that cannot be read.
+fn log_fits() -> Result<(), Failure> {
+    let folder = Role::LOG.folder();
+    let cap_bytes = LogConfig::read(&Role::LOG.config()).map(|config| config.disk.cap_bytes);
+    let (Ok(Some(cap_bytes)), Ok(free_bytes)) = (cap_bytes, preflight::free_bytes(&folder)) else {
+        return Ok(());
+    };
+    let files = fs::read_dir(&folder).into_iter().flatten().flatten();
+    let room_bytes = free_bytes
+        + files
+            .flat_map(|file| file.metadata())
+            .map(|file| file.len())
+            .sum::<u64>();
+    if cap_bytes.get() <= room_bytes {
+        return Ok(());
+    }
+    let (cap, room) = (size::text(cap_bytes.get()), size::text(room_bytes >> 20 << 20));
+    Err(Failure::new(
+        anyhow!("the log may grow to {cap}, but its disk has room for {room}"),
+        format!(
+            "enlarge the disk, or lower cap_bytes in {}",
+            Role::LOG.config().display()
+        ),
+    ))
 }
 
 fn no_certificate(failure: Failure) -> Failure {

@@ -94,7 +94,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         set_aside(&Role::CONTROL.folder())?;
     }
     service.own_folder(&Role::CONTROL.folder())?;
-    configure(&setup, &mut file, &settings)?;
+    let own_log = setup.address.at(LOG_PORT).to_string();
+    let has_moved = (ConfigFile::open(Role::LOG)?.text("address")).is_some_and(|before| before != own_log);
+    configure(&setup, &mut file, &settings, has_moved)?;
     check_draft(service, &file, recovery_key.as_deref())?;
     let (has_changed, restarts) = (file.save(service)?, setup.prepare_units(&settings)?);
     Role::CONTROL.start_current(has_changed || restarts || current.as_ref() != Some(&settings))?;
@@ -136,7 +138,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         wait_until_healthy(&client)?;
     }
     say_copies(voters::quorum()?.view()?.members.len());
-    if current.is_some_and(|current| current.floating_ip != settings.floating_ip) {
+    if has_moved {
+        say(&format!(
+            "The other machines don't know this address yet. Run on each of them, one at a time: tenure join {}",
+            setup.address
+        ));
+    } else if current.is_some_and(|current| current.floating_ip != settings.floating_ip) {
         say("For the floating address, run tenure join again on each other machine. It needs no token there.");
     }
     token.map_or(Ok(()), |token| {
@@ -226,13 +233,20 @@ fn check_store(service: Service, location: &Location, known: Option<&Location>) 
     }
 }
 
-fn configure(setup: &Setup, file: &mut ConfigFile, settings: &PlatformSettings) -> Result<(), Failure> {
+fn configure(
+    setup: &Setup,
+    file: &mut ConfigFile,
+    settings: &PlatformSettings,
+    has_moved: bool,
+) -> Result<(), Failure> {
     let address = &setup.address;
     if file.is_new() {
         file.listen(address, &["listen_api", "listen_nodes"]);
         file.set_list("clients.ports", &settings.ports);
         file.set_or_remove("clients.shared_port", settings.shared_port.map(i64::from));
         file.set_or_remove("snapshots.paused_for", settings.paused_for.as_ref());
+    }
+    if file.is_new() || has_moved {
         // The control plane learns of all others.
         let own = Role::DATA.is_here().then(|| credentials(NodeRole::Log)).transpose()?;
         file.set(

@@ -107,9 +107,10 @@ impl Setup {
         for node in [NodeRole::Log, NodeRole::Snapshot, NodeRole::Data] {
             let role = Role::of(node);
             let mut file = ConfigFile::open(role)?;
-            // A node finds a control plane that has moved by itself, so this needs no restart.
             file.set_list("control.addresses", [control]);
-            if !file.is_new() {
+            // A node finds a control plane on the machine of a log node by itself. Only an address that it has never heard of needs a restart.
+            let knows = |own: Credentials| own.grant().log_addresses.values().any(|log| log.host == control.host);
+            if !file.is_new() && credentials(node).is_ok_and(|(_, own)| knows(own)) {
                 file.save(self.service)?;
             }
             self.configure(node, &mut file, quorum);
