@@ -141,7 +141,7 @@ def start(count):
     (WORK / "hosts").touch()
     # The bridge would otherwise change its own address with its machines, and drop the multicast of keepalived.
     sh(f"""
-        mkdir {WORK}/share {WORK}/s3 && mount --bind {WORK}/hosts /etc/hosts
+        mkdir -p {WORK}/share {WORK}/s3 && mount --bind {WORK}/hosts /etc/hosts
         ip link add machines address 02:00:00:00:00:01 type bridge mcast_snooping 0
         ip address add 10.0.0.1/24 dev machines && ip link set machines up
     """)

@@ -33,11 +33,14 @@ fi
 export PATH=$cache/kubernetes/bin:$PATH
 "$here/../../tenure/tests/clients/install.sh"
 
-export DIST=$1 CACHE=$cache CLIENTS=${CARGO_TARGET_DIR:-$here/../../../target}/clients PYTHONDONTWRITEBYTECODE=1
+target=${CARGO_TARGET_DIR:-$here/../../../target}
+export DIST=$1 CACHE=$cache CLIENTS=$target/clients PYTHONDONTWRITEBYTECODE=1
 shift
 python=$CLIENTS/venv/bin/python
+scenarios=${*:-$("$python" "$here/scenarios.py")}
+[[ $scenarios != *upgrade_and_rollback* ]] || "$here/previous.sh" "$cache/previous" "$target"
 failed=()
-for scenario in ${*:-$("$python" "$here/scenarios.py")}; do
+for scenario in $scenarios; do
     echo "== $scenario"
     "$here/sandbox.sh" "$python" -u "$here/scenarios.py" "$scenario" || failed+=("$scenario")
 done

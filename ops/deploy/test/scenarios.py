@@ -2,6 +2,8 @@
 
 import os
 import re
+import socket
+import ssl
 import subprocess
 import sys
 import tarfile
@@ -10,29 +12,38 @@ import traceback
 
 from containers import compose, kubernetes_resources, kubernetes_under_load
 from load import Load
-from machines import DIST, FLOATING_IP, HOST, S3, WORK, block, has, resolve, say, sh, start, until
+from machines import CACHE, DIST, FLOATING_IP, HOST, S3, WORK, Machine, block, has, resolve, say, sh, start, until
 
 # Time in which clients write again after the loss of a machine, in seconds.
 GAP_MAX = 6
 
 
-def follow(heading, machines):
-    """Runs a block of install.md word by word. A comment names the machines of its line. Returns the URL of the cluster."""
+def run_lines(lines, machines):
+    """Runs a block of the book word by word. A comment names the machines of its line. Returns the output, and the number of commands."""
     said, count = "", 0
-    for line in block("install.md", heading).splitlines():
+    for line in lines.splitlines():
         command, _, comment = line.partition("#")
         named = [machine for machine in machines if machine.name in comment or "each" in comment]
         for machine in named or machines[:1]:
             token = re.search(r"tnj_\w+", said)
             said += machine.run(command.replace("tnj_…", token[0]) if token else command)
             count += 1
+    return said, count
+
+
+def follow(heading, machines):
+    """Installs as a block of start/install.md says. Returns the URL of the cluster, and the output."""
+    said, count = run_lines(block("start/install.md", heading), machines)
     say(f'"{heading}" has worked in {count} commands')
     assert count <= 7
     return re.search(r"rediss://\S+", said)[0], said
 
 
-def three_machines():
+def three_machines(beforehand=":"):
+    """Follows the guide, after a line of shell on each machine."""
     machines = start(3)
+    for machine in machines:
+        machine.run(beforehand)
     url, said = follow("Three machines", machines)
     assert has(said, "The log has 3 copies") and machines[0].voters() == ["log-1", "log-2", "log-3"]
     machines[0].wait_until_healthy()
@@ -80,7 +91,7 @@ def one_machine_grows_and_shrinks():
     m1.run("rm -r /srv/snapshots; tenure snapshot create shop --wait; tenure cluster fork shop copy --wait")
     m1.run(f"tenure init --host {HOST} --floating-ip {FLOATING_IP}")
     m3.run("apt install ./tenure.deb")
-    m4.run(block("install.md", "The tarball"))
+    m4.run(block("start/install.md", "The tarball"))
     load.during("two machines join", lambda: [m2.run(join(m2, m1), "ONE copy"), m3.run(join(m3, m1), "3 copies")])
     m3.refuses(f"tenure join {m2.address}", "no control plane answers")
     m3.run(f"rm /etc/tenure/data.toml; tenure join {m1.address}", "3 copies")
@@ -111,7 +122,7 @@ def one_machine_grows_and_shrinks():
     m1.run("cp /var/lib/tenure/control/recovery.key /share; tenure join-token create; sleep 3")
     load.during("the machine of the control plane is lost", m1.lose)
     m3.run("cp /share/recovery.key .")
-    load.during("it is recovered", lambda: m3.run(block("install.md", "The machine of the control plane is lost")))
+    load.during("it is recovered", lambda: m3.run(block("operate/recovery.md", "On a machine")))
     assert m3.voters() == ["log-3", "log-5", "log-6"]
     m3.wait_until_healthy()
     m1.boot()
@@ -168,8 +179,8 @@ def machines_are_lost():
         worst[machine.name] = lose(machine, "floating address: ")
     load.check()
 
-    (WORK / "haproxy.cfg").write_text(block("install.md", "A load balancer", "text"))
-    m1.run(block("install.md", "A load balancer").replace("10.0.1.0/24", "10.0.0.2"))
+    (WORK / "haproxy.cfg").write_text(block("operate/addresses.md", "A load balancer", "text"))
+    m1.run(block("operate/addresses.md", "A load balancer").replace("10.0.1.0/24", "10.0.0.2"))
     # So that the nodes see another address than that of the clients.
     sh("ip address add 10.0.0.2/24 dev machines; sed -i 's/default-server/default-server source 10.0.0.2/' $WORK/haproxy.cfg")
     subprocess.Popen(["haproxy", "-f", WORK / "haproxy.cfg"], stdout=subprocess.DEVNULL, stderr=open(WORK / "haproxy.log", "w"))
@@ -190,23 +201,63 @@ def machines_are_lost():
     assert all(gaps[name] <= GAP_MAX for gaps in worst.values() for name in ["redis-py", "ioredis"]), worst
 
 
-def package(version, digit, name, change):
-    """Makes another package of the same program: it differs in the first digit of its version. The compiler copies the last ones into code."""
-    other, folder = digit + version[1:], WORK / name
+def most_machines_are_lost():
+    (m1, m2, m3), url, ca_pem = three_machines()
+    load = Load(url, ca_pem)
+    load.check()
+    # Without log-2, a write needs log-1, which then has all earlier ones.
+    m2.run("systemctl stop tenure@log")
+    write = f"TENURE_PASSWORD={re.search(':([^:]+)@', url)[1]} tenure cluster connect shop -- -e INCR probe"
+    until("a write succeeds", lambda: m1.attempt(write)[0] == 0)
+    for machine in [m2, m3]:
+        machine.lose()
+    heading = "When a majority is lost for good"
+    m1.run(block("operate/log.md", heading) + block("operate/log.md", heading, index=1).replace("--unsafe", "--unsafe --yes"))
+    until("the survivor serves", lambda: m1.attempt(write)[0] == 0)
+    load.check()
+    load = Load(url, ca_pem)
+    for machine in [Machine(4), Machine(5)]:
+        machine.run(f"apt install ./tenure.deb; {join(machine, m1)}")
+    m1.run("tenure leave m2 --yes; tenure leave m3 --yes", "3 copies")
+    m1.wait_until_healthy()
+    assert m1.voters() == ["log-1", "log-4", "log-5"]
+    load.check()
+
+
+def machines_get_other_addresses():
+    (m1, m2, m3), url, ca_pem = three_machines()
+    load = Load(url, ca_pem)
+
+    def move(machine, index):
+        machine.run(f"ip address delete {machine.address}/24 dev eth0; ip address add {machine.address.replace('.1', '.2')}/24 dev eth0")
+        run_lines(block("operate/addresses.md", "A node gets another address", index=index), [m1, m2, m3])
+        m1.wait_until_healthy()
+        m1.run("tenure cluster failover shop --wait")
+
+    load.during("m3 gets another address", lambda: move(m3, 0))
+    load.during("the machine of the control plane gets another address", lambda: move(m1, 1))
+    for machine in [m1, m2, m3]:
+        machine.run("tenure doctor")
+    load.check()
+
+
+def broken_package(version):
+    """Makes a package whose servers end at once. Its version differs in the first digit: the compiler copies the last ones into code."""
+    other, folder = "9" + version[1:], WORK / "broken"
     sh(f"dpkg-deb --raw-extract {DIST}/*.deb {folder}; sed -i 's/{version}/{other}/' {folder}/DEBIAN/control")
     program = folder / "usr/bin/tenure"
-    program.write_bytes(change(program.read_bytes().replace(version.encode(), other.encode())))
-    sh(f"dpkg-deb -Znone --build {folder} {WORK}/share/{name}.deb")
+    program.write_bytes(program.read_bytes().replace(version.encode(), other.encode()).replace(b"info,openraft=warn", b"info,openraft=nope"))
+    sh(f"dpkg-deb -Znone --build {folder} {WORK}/share/broken.deb")
     return other
 
 
 def upgrade_and_rollback():
-    machines, url, ca_pem = three_machines()
-    m1, load = machines[0], Load(url, ca_pem)
-    old = m1.run("tenure --version").split()[1]
-    new = package(old, "8", "new", lambda program: program)
-    # Its servers end at once, and everything else works.
-    broken = package(old, "9", "broken", lambda program: program.replace(b"info,openraft=warn", b"info,openraft=nope"))
+    sh(f"mkdir {WORK}/share; cp {CACHE}/previous/*.deb {WORK}/share/old.deb; cp {DIST}/*.deb {WORK}/share/new.deb")
+    old, new = (sh(f"dpkg-deb --field {WORK}/share/{name}.deb Version").strip() for name in ["old", "new"])
+    machines, url, ca_pem = three_machines("ln -sf /share/old.deb tenure.deb")
+    m1, load, broken = machines[0], Load(url, ca_pem), broken_package(new)
+    # The new version has to read a snapshot of the old one, and the old one a snapshot of the new one.
+    m1.run("tenure snapshot create shop --wait")
 
     def install(file, where=machines):
         for machine in where:
@@ -237,15 +288,52 @@ def upgrade_and_rollback():
         m1.run(f"tenure operation cancel {running['id']}")
         upgrade.wait()
         assert versions()["data-3"] == old and versions()["control"] == new
+        m1.run("tenure snapshot create shop --wait; tenure cluster create meanwhile --wait")
         install("./tenure.deb")
         m1.run("tenure upgrade", f"all processes run {old}")
 
     _, errors = load.during("an upgrade is rolled back halfway", halfway_and_back)
     assert not errors and set(versions().values()) == {old}
     install("/share/new.deb")
-    _, errors = load.during("an upgrade", lambda: m1.run("tenure upgrade", f"all processes run {new}"))
+    _, errors = load.during(f"an upgrade from {old} to {new}", lambda: m1.run("tenure upgrade", f"all processes run {new}"))
     assert not errors and set(versions().values()) == {new}
     assert {node["policy"] for node in m1.json("tenure node list")["items"]} == {"ACTIVE"}
+    m1.run("tenure doctor; tenure cluster fork meanwhile --wait")
+    load.check()
+
+
+def certificates_renew():
+    folder = "/etc/systemd/system/tenure@control.service.d"
+    machines, url, ca_pem = three_machines(f"mkdir -p {folder}; printf '[Service]\\nEnvironment=TENURE__LIMITS__CERTIFICATE_SECONDS=60' >{folder}/short.conf")
+    m1, load, seen = machines[0], Load(url, ca_pem), {}
+
+    def expiry(trusted):
+        """Opens a new connection to the cluster, as the clients of the load seldom do. Returns the end of its certificate."""
+        connection = socket.create_connection((HOST, int(re.search(r":(\d+)/", url)[1])), 3)
+        with ssl.create_default_context(cadata=trusted).wrap_socket(connection, server_hostname=HOST) as tls:
+            return ssl.cert_time_to_seconds(tls.getpeercert()["notAfter"])
+
+    def all_were_renewed_three_times():
+        nodes = {item["node"]: item["expires_at"] for item in m1.json("tenure certificate list")["items"]}
+        for name, end in {**nodes, "shop": expiry(ca_pem)}.items():
+            seen.setdefault(name, set()).add(end)
+        assert max(seen["shop"]) <= time.time() + 61
+        return len(seen) == 10 and all(len(ends) > 3 for ends in seen.values()) and min(seen["shop"]) < time.time()
+
+    def without_error(what, action):
+        # The failover makes clients and nodes open new connections.
+        _, errors = load.during(what, lambda: (action(), m1.run("tenure cluster failover shop --wait")))
+        assert not errors
+
+    without_error("the certificates of nine nodes and of the cluster renew three times", lambda: until("renewals", all_were_renewed_three_times, 150))
+    without_error("the CA for nodes is changed", lambda: m1.run(block("operate/certificates.md", "Replace a CA")))
+    load.check()
+    prepare, _, rotate = block("operate/certificates.md", "Replace a CA", index=1).split("\n", 2)
+    m1.run(prepare)
+    load = Load(url, m1.run("cat both.pem"))
+    without_error("the CA for clients is changed", lambda: m1.run(rotate))
+    assert expiry(m1.run("cat new.pem")) and not has(m1.run("cat new.pem"), " ".join(ca_pem.split()))
+    without_error("all processes restart", lambda: m1.run("tenure upgrade --all"))
     m1.run("tenure doctor")
     load.check()
 
@@ -270,6 +358,8 @@ def doctor_names_the_fix():
         (m2, f"systemctl stop tenure@data; systemd-run --unit busy systemd-socket-activate --listen 7431 --accept true; sleep 1; {restart('data')}",
          m2, ["could not listen on 0.0.0.0:7431", "stop the process that uses the port"], "systemctl stop busy"),
         (m2, f"{small}; cp -a /root/snapshot /var/lib/tenure", m2, ["are free in /var/lib/tenure", "enlarge the disk"], "umount /var/lib/tenure/snapshot"),
+        (m2, "sed -i 's/^cap_bytes = /&1000/' /etc/tenure/log.toml", m2, ["the log may grow to", "lower cap_bytes"],
+         "sed -i 's/^cap_bytes = 1000/cap_bytes = /' /etc/tenure/log.toml"),
         (m2, f"install -D skewed.conf {skewed}; systemctl daemon-reload; {restart('snapshot')}", m1, ["the clock of m2 is", "s ahead", "timedatectl set-ntp true"],
          f"rm {skewed}; systemctl daemon-reload; {restart('snapshot')}"),
         (m3, "ip rule add sport 7501-7999 to 10.0.0.12 blackhole", m2, ["port 7501 of 10.0.0.13 are blocked", "open the ports"],
@@ -293,6 +383,8 @@ def doctor_names_the_fix():
         machine.run(repair or expected[-1])
         until("the doctor finds nothing", lambda: all(one.attempt("tenure doctor")[0] == 0 for one in {doctor, machine, m1}))
 
+    m1.run(block("operate/log.md", "Look for damage before somebody needs the data", index=1) + "systemctl start tenure-verify; tenure operation list", "verify-log")
+    m1.run("cd /usr/share; test -e doc/tenure/operate/checklist.md -a -e tenure/prometheus/alerts.yml -a -e tenure/grafana/tenure-log.json")
     m1.run("tenure support-bundle --out /share/bundle.tar.gz")
     with tarfile.open(WORK / "share/bundle.tar.gz") as bundle:
         files = {member.name.split("/", 1)[1]: bundle.extractfile(member).read().decode() for member in bundle}
@@ -303,8 +395,8 @@ def doctor_names_the_fix():
     say(f"the support bundle has {len(files)} files, and none of {len(secrets) + 2} secrets")
 
 
-SCENARIOS = [one_machine_grows_and_shrinks, machines_are_lost, upgrade_and_rollback, doctor_names_the_fix]
-SCENARIOS += [compose, kubernetes_under_load, kubernetes_resources]
+SCENARIOS = [one_machine_grows_and_shrinks, machines_are_lost, most_machines_are_lost, machines_get_other_addresses, upgrade_and_rollback]
+SCENARIOS += [certificates_renew, doctor_names_the_fix, compose, kubernetes_under_load, kubernetes_resources]
 
 if len(sys.argv) == 1:
     print(*(scenario.__name__ for scenario in SCENARIOS))
