@@ -56,7 +56,7 @@ enum Task {
     Book,
     /// Make the Debian package, the tarball, the image and the chart, with checksums, in target/dist.
     Dist(dist::Options),
-    /// Install on machines, with compose and in Kubernetes, and break them under load. Needs root, and takes 45 minutes after the builds.
+    /// Install on machines, with compose and in Kubernetes, and break them under load. Needs root, and takes 40 minutes after the builds.
     DeployTest(dist::TestOptions),
 }
 
