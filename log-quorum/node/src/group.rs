@@ -45,7 +45,7 @@ use crate::raft::group_snapshot::{GroupSnapshot, SnapshotFiles};
 use crate::raft::log_store::LogStore;
 use crate::raft::network::{Network, Peers};
 use crate::raft::state_machine::StateMachine;
-use crate::raft::timing::{LeaderContact, run_clock};
+use crate::raft::timing::{LeaderContact, send_heartbeats};
 use crate::raft::types::{LeaderId, LogId, TypeConfig};
 use crate::zones::{Announcements, Primaries};
 
@@ -167,14 +167,7 @@ impl Group {
         );
         let leader_changes = Arc::default();
         tasks.spawn(until_stopped(raft.clone(), Arc::clone(&leader_changes)));
-        let leader_contact = LeaderContact::default();
-        let heartbeat = Duration::from_millis(raft.config().heartbeat_interval);
-        tasks.spawn(run_clock(
-            raft.clone(),
-            heartbeat,
-            leader_contact.clone(),
-            network.backoff.clone(),
-        ));
+        tasks.spawn(send_heartbeats(raft.clone(), network.backoff.clone()));
         Self {
             id,
             raft,
@@ -190,7 +183,7 @@ impl Group {
             trim_check: Arc::default(),
             old_reads: Arc::new(Semaphore::new(OLD_READS_MAX)),
             leader_changes,
-            leader_contact,
+            leader_contact: LeaderContact::default(),
             missed_requests: MissedRequests::default(),
             stopping: Arc::new(watch::Sender::new(false)),
             primaries: Arc::default(),

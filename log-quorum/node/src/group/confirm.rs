@@ -3,11 +3,8 @@
 //! A caller gets the confirmed term only from a round that began after its request. By then this node has applied
 //! everything that was committed before the request. No clock is involved: neither a lease nor the age of a response.
 //!
-//! openraft's own round is not used. It counts a response to replicated entries also as one to a later request that
-//! ends at the same entry, and so as newer than it is (InflightAppendQueue, alpha.37). An old leader could take a
-//! voter's response from before an election for one from after it. Here each voter is asked for its newest vote. If a
-//! majority, asked after the request, has given no later vote than that of this leader's term, no other node has led
-//! until then.
+//! Each voter is asked for its newest vote. If a majority, asked after the request, has given no later vote than that of this leader's
+//! term, no other node has led until then. openraft's own round is not used: it asks all voters, and orders responses by a clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -26,12 +26,12 @@ use self::contents::{Head, SnapshotReader};
 use super::format::Formats;
 use super::log_store::LogStore;
 use super::stored::Unreadable;
-use super::types::{LeaderId, LogId, Voter};
+use super::types::{LeaderId, LogId, Membership};
 use crate::disk_budget::{CountedBytes, DiskBudget};
 use crate::group::index::BlockRun;
 
 /// Last entry covered by a snapshot, and the members as of that entry.
-pub(crate) type Meta = SnapshotMeta<LeaderId, u64, Voter>;
+pub(crate) type Meta = SnapshotMeta<LeaderId, Membership>;
 
 /// Error while making, reading or receiving a group snapshot.
 #[derive(Debug, thiserror::Error)]

@@ -19,8 +19,8 @@ use openraft::network::{
     NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use tenure_types::{GroupId, NodeId};
@@ -33,7 +33,7 @@ use super::format::Formats;
 use super::log_store::ColdReads;
 use super::snapshot_parts::{SILENCE_MAX, Sending};
 use super::state_machine::SnapshotData;
-use super::types::{LeaderId, LogId, TypeConfig, Vote, Voter};
+use super::types::{LeaderId, LogId, Membership, TypeConfig, Vote, Voter};
 use super::{lone_commits, stored};
 use crate::generated::raft_client::RaftClient;
 use crate::identity::Caller;
@@ -93,7 +93,7 @@ impl Cutoff {
     }
 
     /// Whether the voter that sent this response lacks the entry. A conflict says nothing about its speed.
-    fn is_missed_by(&self, answer: &StreamAppendResult<TypeConfig>) -> bool {
+    fn is_missed_by(&self, answer: &AppendResult<TypeConfig>) -> bool {
         let entry = self.0.load(Ordering::Relaxed);
         matches!(answer, Ok(Some(last)) if last.index < entry)
     }
@@ -224,15 +224,21 @@ impl Peer {
     }
 }
 
-/// Runs a call to a voter. It goes on after openraft's timeout, so that the backoff learns whether the voter is slow or down.
+/// Runs a call to a voter, with a timeout. The call goes on after that, so that the backoff learns whether the voter is slow or down.
 async fn measured<T: Send + 'static>(
     backoff: &Backoff,
     option: &RPCOption,
     call: impl Future<Output = Result<T, RPCError<TypeConfig>>> + Send + 'static,
 ) -> Result<T, RPCError<TypeConfig>> {
-    let (backoff, timeout) = (backoff.clone(), option.hard_ttl());
-    let answered = tokio::spawn(async move { backoff.measure(timeout, call).await }).await;
-    answered.ok().flatten().ok_or_else(|| silent(timeout))?
+    let (measuring, timeout) = (backoff.clone(), option.hard_ttl());
+    let call = tokio::spawn(async move { measuring.measure(timeout, call).await });
+    // openraft sends no other heartbeat until this returns.
+    let answered = tokio::time::timeout(backoff.extend(timeout), call).await;
+    answered
+        .ok()
+        .and_then(Result::ok)
+        .flatten()
+        .ok_or_else(|| silent(timeout))?
 }
 
 impl NetStreamAppend<TypeConfig> for Peer {
@@ -242,7 +248,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -297,13 +303,13 @@ impl NetStreamAppend<TypeConfig> for Peer {
 struct Heartbeats<A = tonic::Streaming<wire::RaftAppendResponse>>(Option<(mpsc::Sender<wire::RaftAppendRequest>, A)>);
 
 impl<A: Stream<Item = Result<wire::RaftAppendResponse, tonic::Status>> + Unpin> Heartbeats<A> {
-    /// Sends a heartbeat and returns the response. The stream is reused only after the response has arrived: openraft
-    /// cancels this call on a timeout, and a late response must not be taken for that of the next heartbeat.
+    /// Sends a heartbeat and returns the response. The stream is reused only after the response has arrived: the
+    /// caller may have timed out, and a late response must not be taken for that of the next heartbeat.
     async fn send<O: Future<Output = Result<A, tonic::Status>>>(
         &mut self,
         heartbeat: wire::RaftAppendRequest,
         open: impl FnOnce(mpsc::Receiver<wire::RaftAppendRequest>) -> O,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if let Some((mut requests, mut answers)) = self.0.take()
             && requests.try_send(heartbeat.clone()).is_ok()
             && let Some(Ok(answer)) = answers.next().await
@@ -385,10 +391,7 @@ impl Answers {
     }
 
     /// Replaces the response of a voter that is too slow by an error, which ends the stream.
-    fn in_reach(
-        &self,
-        answer: StreamAppendResult<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    fn in_reach(&self, answer: AppendResult<TypeConfig>) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if self.cutoff.is_missed_by(&answer) {
             return Err(RPCError::Unreachable(Unreachable::from_string(TOO_SLOW)));
         }
@@ -398,7 +401,7 @@ impl Answers {
     fn stream(
         self,
         inbound: tonic::Streaming<wire::RaftAppendResponse>,
-    ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
+    ) -> impl Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         futures::stream::unfold(Some((self, inbound)), |state| async move {
             let (mut answers, mut inbound) = state?;
             let received = match answers.in_time(inbound.message()).await {
@@ -473,7 +476,7 @@ impl NetSnapshot<TypeConfig> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<LeaderId, u64, Voter, Self::SnapshotData>,
+        snapshot: Snapshot<LeaderId, Membership, Self::SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -591,14 +594,15 @@ fn append_to_wire(
     }
 }
 
-fn append_from_wire(
-    response: wire::RaftAppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+fn append_from_wire(response: wire::RaftAppendResponse) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
     use wire::raft_append_response::Outcome;
     match response.outcome.ok_or_else(|| missing("outcome"))? {
         Outcome::Matching(matching) => Ok(Ok(matching.log_id.as_ref().map(log_id_from_wire))),
-        Outcome::Conflict(log_id) => Ok(Err(StreamAppendError::Conflict(log_id_from_wire(&log_id)))),
-        Outcome::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(raft_vote_from_wire(&vote)))),
+        Outcome::Conflict(log_id) => Ok(Err(AppendError::Conflict {
+            log_id: log_id_from_wire(&log_id),
+            hint: None,
+        })),
+        Outcome::HigherVote(vote) => Ok(Err(AppendError::HigherVote(raft_vote_from_wire(&vote)))),
     }
 }
 
@@ -607,7 +611,7 @@ fn vote_to_wire(request: &VoteRequest<TypeConfig>, caller: wire::RaftCaller) -> 
         caller: Some(caller),
         vote: Some(raft_vote_to_wire(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
@@ -700,6 +704,9 @@ mod tests {
         assert!(cutoff.set(Some(7)) && !cutoff.set(Some(7)));
         assert!(cutoff.is_missed_by(&Ok(Some(at(6)))));
         assert!(!cutoff.is_missed_by(&Ok(Some(at(7)))));
-        assert!(!cutoff.is_missed_by(&Err(StreamAppendError::Conflict(at(6)))));
+        assert!(!cutoff.is_missed_by(&Err(AppendError::Conflict {
+            log_id: at(6),
+            hint: None
+        })));
     }
 }

@@ -32,6 +32,14 @@ impl openraft::Instant for Instant {
     fn now() -> Self {
         Self(tokio::time::Instant::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration.checked_mul(factor())?).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration.checked_mul(factor())?).map(Self)
+    }
 }
 
 impl Add<Duration> for Instant {

@@ -19,7 +19,7 @@ use super::group_snapshot::{
     BuiltSnapshot, CapturedState, GroupSnapshot, Meta, Received, SnapshotError, SnapshotFiles,
 };
 use super::log_store::LogStore;
-use super::types::{Applied, LeaderId, LogId, StoredMembership, TypeConfig, Voter};
+use super::types::{Applied, LeaderId, LogId, Membership, StoredMembership, TypeConfig};
 use crate::group::state::SharedState;
 
 /// State machine of one group.
@@ -163,13 +163,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<Snapshot<LeaderId, u64, Voter, SnapshotData>>, io::Error> {
+    ) -> Result<Option<Snapshot<LeaderId, Membership, SnapshotData>>, io::Error> {
         let snapshot = self.state.lock().snapshot.clone();
         Ok(snapshot.map(to_openraft))
     }
 }
 
-fn to_openraft(snapshot: Arc<GroupSnapshot>) -> Snapshot<LeaderId, u64, Voter, SnapshotData> {
+fn to_openraft(snapshot: Arc<GroupSnapshot>) -> Snapshot<LeaderId, Membership, SnapshotData> {
     Snapshot {
         meta: snapshot.meta().clone(),
         snapshot: SnapshotData::Current(snapshot),
@@ -243,7 +243,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     /// never shorten its journal would refuse writes forever once it reaches its cap, although other nodes have space.
     /// If only disk space is missing, the group keeps its entries, and openraft gets an empty snapshot, which has no
     /// effect.
-    async fn build_snapshot(&mut self) -> Result<Snapshot<LeaderId, u64, Voter, SnapshotData>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<LeaderId, Membership, SnapshotData>, io::Error> {
         match self.0.make().await {
             Ok(Some(snapshot)) => return Ok(to_openraft(snapshot)),
             Ok(None) => {}

@@ -1,4 +1,4 @@
-//! Timing of a group's Raft: the profiles, the resulting openraft configuration, and the pauses of openraft's clock.
+//! Timing of a group's Raft: the profiles, the resulting openraft configuration, and the interval of heartbeats.
 //! Settings that are essential for safety are fixed here and cannot be configured.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config, ConfigError, SnapshotPolicy};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::backoff::Backoff;
 use crate::group::GroupRaft;
+
+/// Interval at which the backoff of a follower is checked.
+const RECOVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Raft timers of the groups. The fast profile needs disks without long stalls; the conservative one survives a stall
 /// of half a second without an election. While votes arrive too late, a node extends its timeouts up to 16 times.
@@ -57,6 +59,8 @@ impl Profile {
             election_timeout_max,
             // Without this a partially partitioned leader can prevent the election of another one (openraft #2080).
             quorum_loss_probe_interval: Some(2 * election_timeout_max),
+            // See `send_heartbeats`.
+            enable_tick: false,
             enable_pre_vote: Some(true),
             // Enabled only after the other members confirmed that this node was not removed (`members`).
             enable_elect: false,
@@ -79,50 +83,38 @@ impl Profile {
 
 /// Time of the last append from the leader, on a follower. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct LeaderContact(Arc<(Notify, Mutex<Option<Instant>>)>);
+pub(crate) struct LeaderContact(Arc<Mutex<Option<Instant>>>);
 
 impl LeaderContact {
     /// Records an accepted append from the leader.
     pub(crate) fn note(&self) {
-        *self.0.1.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-        self.0.0.notify_one();
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// Whether there was an append within this time.
     pub(crate) fn within(&self, time: Duration) -> bool {
-        let at = *self.0.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         at.is_some_and(|at| at.elapsed() < time)
-    }
-
-    /// Waits for the next append.
-    async fn next(&self) {
-        self.0.0.notified().await;
     }
 }
 
-/// Sends the heartbeats of a leader, and pauses openraft's clock while no election can be due: on a leader, and on a
-/// follower that hears from one. That clock ticks about five times per heartbeat interval, which is most of the work
-/// of an idle node. Heartbeats keep their interval whatever the backoff, because that of a follower may be smaller.
-pub(crate) async fn run_clock(raft: GroupRaft, heartbeat: Duration, leader_contact: LeaderContact, backoff: Backoff) {
+/// Sends heartbeats while this node leads, and lets the backoff recover. Ends with the group. openraft's own timer would grow with the
+/// backoff, but that of a follower may be smaller.
+pub(crate) async fn send_heartbeats(raft: GroupRaft, backoff: Backoff) {
+    let (heartbeat, mut metrics) = (
+        Duration::from_millis(raft.config().heartbeat_interval),
+        raft.server_metrics(),
+    );
     loop {
         backoff.recover();
-        let leads = raft.server_metrics().borrow_watched().state.is_leader();
-        let is_paused = if leads {
+        if metrics.borrow_watched().state.is_leader() {
             // A stopped group reports its error elsewhere.
             let _ = raft.trigger().heartbeat().await;
             sleep(heartbeat).await;
-            true
-        } else {
-            timeout(silence(heartbeat), leader_contact.next()).await.is_ok()
-        };
-        raft.runtime_config().tick(!is_paused);
+        } else if let Ok(Err(_)) = timeout(RECOVER_INTERVAL, metrics.changed()).await {
+            return;
+        }
     }
-}
-
-/// Time without an append after which a follower's clock runs again. Shorter than the minimum election timeout, even
-/// together with a heartbeat interval: a leader that was replaced may notice it that much later.
-fn silence(heartbeat: Duration) -> Duration {
-    heartbeat * 3 / 2
 }
 
 #[cfg(test)]
@@ -133,46 +125,30 @@ mod tests {
     use crate::group::Group;
     use crate::group::voters::tests::{first_of, with_a_group_of_one};
 
-    #[test]
-    fn the_clock_runs_again_before_an_election_can_be_due() {
-        for profile in [Profile::Fast, Profile::Conservative] {
-            let config = profile.config().unwrap();
-            // openraft's interval between ticks.
-            let tick_millis = u128::from(config.heartbeat_interval) * 13 / 64;
-            let pause = profile.heartbeat() + silence(profile.heartbeat());
-            assert!(
-                pause.as_millis() + tick_millis < u128::from(config.election_timeout_min),
-                "{profile:?}"
-            );
-        }
-    }
-
-    /// Measures ten ticks: openraft publishes its metrics with each one.
-    async fn time_of_ten_ticks(group: &Group, after_each: impl Fn()) -> Duration {
-        let (mut metrics, begun) = (group.raft().metrics(), Instant::now());
-        for _ in 0..10 {
-            metrics.changed().await.unwrap();
-            after_each();
-        }
-        begun.elapsed()
+    /// Whether openraft runs fewer than ten times in five heartbeat intervals. It publishes its metrics each time.
+    async fn is_quiet(group: &Group) -> bool {
+        let mut metrics = group.raft().metrics();
+        let ten_runs = async {
+            for _ in 0..10 {
+                metrics.changed().await.unwrap();
+            }
+        };
+        timeout(5 * Profile::Fast.heartbeat(), ten_runs).await.is_err()
     }
 
     #[tokio::test]
-    async fn the_clock_of_a_leader_is_paused_between_heartbeats() {
+    async fn an_idle_leader_runs_only_for_its_heartbeats() {
         with_a_group_of_one(Arc::new(ManualClock::new()), async |group| {
-            // The first ticks may be from before the node became the leader.
-            time_of_ten_ticks(group, || ()).await;
-            time_of_ten_ticks(group, || ()).await;
-            assert!(time_of_ten_ticks(group, || ()).await > 5 * Profile::Fast.heartbeat());
+            // The first runs may be those of the election.
+            is_quiet(group).await;
+            assert!(is_quiet(group).await);
         })
         .await;
     }
 
     #[tokio::test]
-    async fn the_clock_of_a_follower_is_paused_while_it_receives_appends() {
+    async fn an_idle_follower_does_not_poll_its_timers() {
         let node = first_of(3, 1, Arc::new(ManualClock::new())).await;
-        let group = &node.groups()[0];
-        let leader_contact = group.leader_contact();
-        assert!(time_of_ten_ticks(group, || leader_contact.note()).await > 5 * Profile::Fast.heartbeat());
+        assert!(is_quiet(&node.groups()[0]).await);
     }
 }

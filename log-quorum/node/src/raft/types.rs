@@ -20,11 +20,11 @@ pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
 /// One entry of a group's Raft log.
 pub(crate) type Entry = openraft::impls::Entry<LeaderId, Payload>;
 /// Content of an entry.
-pub(crate) type Payload = EntryPayload<Batch, u64, Voter>;
+pub(crate) type Payload = EntryPayload<Batch, Membership>;
 /// Members and voters of a group.
 pub(crate) type Membership = openraft::Membership<u64, Voter>;
 /// Members and voters of a group, with the entry that contains them.
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Voter>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 
 /// Type configuration of a log group's Raft.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +38,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, Voter>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = super::runtime::Runtime;

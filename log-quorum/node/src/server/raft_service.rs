@@ -10,7 +10,7 @@ use futures::stream::{BoxStream, Stream, StreamExt};
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use tenure_types::{GroupId, NodeId};
 use tenure_wire::log_v1::{self as wire, RaftStage};
@@ -167,7 +167,7 @@ impl Raft for RaftService {
     async fn vote(&self, request: Request<wire::RaftVoteRequest>) -> Result<Response<wire::RaftVoteResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let group = self.admit(&extensions, request.caller.as_ref())?;
-        let vote_request = vote_from_wire(&request)?;
+        let vote_request = vote_from_wire(&request, group.raft())?;
         if !group.may_vote_for(vote_request.last_log_id) {
             return refuse_vote(group).await;
         }
@@ -181,7 +181,7 @@ impl Raft for RaftService {
     ) -> Result<Response<wire::RaftVoteResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let group = self.admit(&extensions, request.caller.as_ref())?;
-        let vote_request = vote_from_wire(&request)?;
+        let vote_request = vote_from_wire(&request, group.raft())?;
         if !group.may_vote_for(vote_request.last_log_id) {
             return refuse_vote(group).await;
         }
@@ -315,23 +315,26 @@ fn append_from_wire(
     })
 }
 
-fn append_to_wire(result: StreamAppendResult<TypeConfig>) -> wire::RaftAppendResponse {
+fn append_to_wire(result: AppendResult<TypeConfig>) -> wire::RaftAppendResponse {
     use wire::raft_append_response::Outcome;
     let outcome = match result {
         Ok(matching) => Outcome::Matching(wire::RaftMatching {
             log_id: matching.as_ref().map(log_id_to_wire),
         }),
-        Err(StreamAppendError::Conflict(log_id)) => Outcome::Conflict(log_id_to_wire(&log_id)),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(raft_vote_to_wire(&vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id_to_wire(&log_id)),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(raft_vote_to_wire(&vote)),
     };
     wire::RaftAppendResponse { outcome: Some(outcome) }
 }
 
-fn vote_from_wire(request: &wire::RaftVoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+fn vote_from_wire(request: &wire::RaftVoteRequest, raft: &GroupRaft) -> Result<VoteRequest<TypeConfig>, Status> {
     let vote = request.vote.as_ref().ok_or_else(|| missing("vote"))?;
     let last = request.last_log_id.as_ref().map(log_id_from_wire);
     let mut vote_request = VoteRequest::new(raft_vote_from_wire(vote), last);
-    vote_request.leadership_transfer = request.leadership_transfer;
+    // A transfer counts as one from the leader that this node follows. A late one from an earlier leader then causes an election, which is
+    // harmless because nothing relies on openraft's leases.
+    let followed = || raft.server_metrics().borrow_watched().vote;
+    vote_request.leadership_transfer_from = request.leadership_transfer.then(followed);
     Ok(vote_request)
 }
 

@@ -27,6 +27,7 @@ use crate::raft::replay::Replay;
 use crate::raft::snapshot_parts::Sending;
 use crate::raft::state_machine::{SnapshotData, StateMachine};
 use crate::raft::stored::{self, BatchWriter};
+use crate::raft::types::Voter;
 use crate::raft::types::{Entry, Membership, StoredMembership};
 
 const GROUP: GroupId = GroupId::new(0);
