@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Kind of Redis server that the clients of a cluster see. `standalone`: a server without cluster support, where any keys can be used
 /// together. It has one shard. `cluster`: Redis Cluster with any number of shards, where the keys of a request must be in one slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClusterMode {
     /// Redis without cluster support.

@@ -6,41 +6,40 @@ use serde::{Deserialize, Serialize};
 use crate::{ClusterMode, EvictionPolicy};
 
 /// Settings of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 pub struct ClusterSpec {
     /// Number of shards.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub shards: u16,
     /// Kind of Redis server that clients see. Absent only for clusters of earlier builds: `standalone` with one shard, else `cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<ClusterMode>,
     /// Number of replicas of each shard, in addition to its primary.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub replicas: u8,
     /// Memory limit for the keys of each shard, in bytes.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub memory_bytes: u64,
     /// Maximum size of a request, and of a value, in bytes.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub request_bytes_max: u64,
     /// Built-in eviction policy. If one of the cluster's `plugins` is an eviction policy, the built-in policy is used only while the plugin
     /// cannot run.
-    #[cfg_attr(feature = "openapi", schema(value_type = String, required = true))]
+    #[schema(value_type = String, required = true)]
     pub eviction_policy: EvictionPolicy,
     /// Whether clients connect with TLS.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub tls: bool,
     /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub restore_window_seconds: u64,
     /// Maximum size of the archive of each shard, in bytes: the snapshots and records that only the restore window needs. At the limit,
     /// the window gets shorter. Absent: 100 times `memory_bytes`, and at least 256 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive_bytes_max: Option<u64>,
     /// Maximum number of connections to each replica.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub connections_max: u64,
     /// Memory limit for all connections to a replica, in bytes: incomplete requests, queued transactions, watched keys and unread replies.
     /// Beyond it, the connection that uses most is closed. Absent: the larger of 256 MiB, five of the largest requests, and a quarter of

@@ -4,21 +4,20 @@
 use serde::{Deserialize, Serialize};
 
 /// Settings of a tenant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 pub struct TenantSpec {
     /// Whether the tenant's clusters compile and run Lua scripts and functions.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub scripts: bool,
     /// Whether the tenant's clusters run their plugins.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub plugins: bool,
     /// Maximum number of primaries and replicas of all of the tenant's clusters together. Each takes a port, files and memory of a node.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub replicas_max: u32,
     /// Maximum memory that nodes reserve for these primaries and replicas together, in bytes.
-    #[cfg_attr(feature = "openapi", schema(required = true))]
+    #[schema(required = true)]
     pub memory_bytes_max: u64,
 }
 

@@ -7,6 +7,7 @@ mod deny;
 mod docs;
 mod doors;
 mod edges;
+mod features;
 mod fmt;
 mod generated;
 mod links;
@@ -99,6 +100,11 @@ pub(crate) const ALL: &[Check] = &[
         name: "pure-source",
         rule: "pure packages use no clocks, sockets, files or threads",
         run: Run::Tree(pure_source::run),
+    },
+    Check {
+        name: "features",
+        rule: "our programs compile shared packages with the same features",
+        run: Run::Tree(features::run),
     },
     Check {
         name: "lints",
