@@ -2,7 +2,7 @@
 //! All servers run each load in every round, in an order that alternates, so that other processes on the machine affect
 //! all of them alike. Ratios compare results of the same round.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,15 +11,16 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 
 use crate::channel::Channel;
-use crate::dev;
 use crate::fill::{benchmark_keys, fill};
-use crate::load::{KEYS, Load, Seen, VALUE_BYTES, Verb};
+use crate::latency::{self, Curve, Mix};
+use crate::load::{KEYS, Load, Seen, VALUE_BYTES};
 use crate::machine::{Machine, Others, load_average};
 use crate::memory::{self, BytesPerKey};
 use crate::peer::{Peers, Shape};
+use crate::platform;
 use crate::redis_raft::RedisRaft;
 use crate::server::{Kind, Member, Server};
-use crate::target::{Section, Target, all_loads, targets};
+use crate::target::{Section, Target, targets};
 use crate::three_copies::{self, ThreeCopies};
 use crate::usage::{Cpu, scheduling};
 
@@ -37,6 +38,7 @@ pub(crate) struct Options {
     /// Targets to measure. Empty: all of them.
     pub(crate) only: Vec<Section>,
     pub(crate) quick: bool,
+    pub(crate) channel: Channel,
     pub(crate) tenure: Option<PathBuf>,
     pub(crate) valkey: Option<PathBuf>,
     pub(crate) redis_raft: Option<RedisRaft>,
@@ -58,6 +60,7 @@ pub(crate) struct Compared {
     pub(crate) idle: Vec<Idle>,
     pub(crate) targets: Vec<Target>,
     pub(crate) samples: Vec<Sample>,
+    pub(crate) curves: Vec<Curve>,
     pub(crate) three_copies: Vec<ThreeCopies>,
     pub(crate) bytes_per_key: Vec<BytesPerKey>,
 }
@@ -66,7 +69,6 @@ pub(crate) struct Compared {
 #[derive(Debug, Serialize)]
 pub(crate) struct Idle {
     pub(crate) kind: Kind,
-    pub(crate) channel: Channel,
     /// CPU seconds per second, summed over all processes of the server.
     pub(crate) cpu: f64,
     /// Scheduling classes of the threads, by process.
@@ -87,33 +89,37 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// CPU seconds per 100,000 requests, of the server's processes that `of` selects.
-    pub(crate) fn server_cpu_per_100k(&self, of: impl Fn(&str) -> bool) -> f64 {
-        let of = self.server_cpu.iter().filter(|(name, _)| of(name));
-        self.per_100k(of.map(|(_, cpu)| cpu.seconds()).sum())
+    /// Processor time per request in microseconds, of the server's processes that `of` selects by their index and name.
+    pub(crate) fn server_micros(&self, of: impl Fn(usize, &str) -> bool) -> f64 {
+        let of = self
+            .server_cpu
+            .iter()
+            .enumerate()
+            .filter(|(index, (name, _))| of(*index, name));
+        self.micros(of.map(|(_, (_, cpu))| cpu.seconds()).sum())
     }
 
-    pub(crate) fn load_cpu_per_100k(&self) -> f64 {
-        self.per_100k(self.load_cpu.seconds())
+    pub(crate) fn load_micros(&self) -> f64 {
+        self.micros(self.load_cpu.seconds())
     }
 
     #[allow(clippy::cast_precision_loss, reason = "requests of a run are far below 2^52")]
-    fn per_100k(&self, seconds: f64) -> f64 {
-        seconds * 100_000.0 / self.seen.requests as f64
+    fn micros(&self, seconds: f64) -> f64 {
+        seconds * 1e6 / self.seen.requests as f64
     }
 }
 
 /// Runs a comparison.
 pub(crate) async fn compare(options: Options) -> Result<Compared> {
     let peers = Peers::find(options.valkey.clone(), options.redis_raft.clone())?;
-    let binary = dev::find(options.tenure.clone())?;
+    let binary = platform::find(options.tenure.clone())?;
     let within = options.data_dir.clone().unwrap_or_else(std::env::temp_dir);
     std::fs::create_dir_all(&within).with_context(|| format!("could not create {}", within.display()))?;
     let machine = Machine::read()?;
     let before = Others::read()?;
     let figure = if options.quick { FIGURE_QUICK } else { FIGURE };
     let wanted = |section: Section| options.only.is_empty() || options.only.contains(&section);
-    let mut targets = targets(peers.valkey.is_some(), peers.redis_raft.is_some());
+    let mut targets = targets(peers.in_memory(), peers.redis_raft.is_some());
     targets.retain(|target| wanted(target.section));
     let mut run = Run {
         peers: &peers,
@@ -121,14 +127,19 @@ pub(crate) async fn compare(options: Options) -> Result<Compared> {
         within: &within,
         rounds: options.rounds,
         figure,
+        channel: options.channel,
         ours: vec![std::process::id()],
+        servers: BTreeMap::new(),
         idle: Vec::new(),
         samples: Vec::new(),
     };
-    for channel in [Channel::Plain, Channel::Tls] {
-        run.channel(&run.schedule(channel, &targets, options.only.is_empty()))
-            .await?;
+    run.loads(&targets).await?;
+    run.servers.remove(&Kind::Distant);
+    let mut curves = Vec::new();
+    if wanted(Section::S7) {
+        curves = run.curves().await?;
     }
+    run.servers.clear();
     let mut three_copies = Vec::new();
     if wanted(Section::S5) && peers.valkey.is_some() {
         three_copies = run.three_copies().await?;
@@ -151,6 +162,7 @@ pub(crate) async fn compare(options: Options) -> Result<Compared> {
         idle,
         targets,
         samples,
+        curves,
         three_copies,
         bytes_per_key,
     })
@@ -162,91 +174,92 @@ struct Run<'a> {
     within: &'a Path,
     rounds: u32,
     figure: Duration,
+    channel: Channel,
     /// Ids of processes that belong to the benchmark.
     ours: Vec<u32>,
+    /// Running servers, with all keys.
+    servers: BTreeMap<Kind, Server>,
     idle: Vec<Idle>,
     samples: Vec<Sample>,
 }
 
-/// Loads of one channel, with the servers that run them.
-type Schedule = BTreeMap<Load, Vec<Kind>>;
-
 impl Run<'_> {
-    fn schedule(&self, channel: Channel, targets: &[Target], everything: bool) -> Schedule {
-        let mut schedule = Schedule::new();
+    /// Runs the load of each target on all servers that targets compare for it.
+    async fn loads(&mut self, targets: &[Target]) -> Result<()> {
+        let mut schedule = BTreeMap::<Load, BTreeSet<Kind>>::new();
         for target in targets {
-            let kinds = schedule.entry(target.load).or_insert_with(|| vec![Kind::Tenure]);
-            if !kinds.contains(&target.against) {
-                kinds.push(target.against);
-            }
-        }
-        if everything {
-            for load in all_loads() {
-                schedule.insert(load, self.all_kinds(load));
-            }
-        }
-        schedule.retain(|load, _| load.channel == channel);
-        schedule
-    }
-
-    fn all_kinds(&self, load: Load) -> Vec<Kind> {
-        let mut kinds = vec![Kind::Tenure, Kind::Redis];
-        if load.verb.writes() {
-            kinds.push(Kind::RedisAlways);
-            // RedisRaft may have been built without TLS.
-            if load.verb == Verb::Set && load.channel == Channel::Plain && self.peers.redis_raft.is_some() {
-                kinds.push(Kind::RedisRaft);
-            }
-        }
-        if self.peers.valkey.is_some() {
-            kinds.push(Kind::Valkey);
-        }
-        kinds
-    }
-
-    async fn channel(&mut self, schedule: &Schedule) -> Result<()> {
-        let Some(channel) = schedule.keys().next().map(|load| load.channel) else {
-            return Ok(());
-        };
-        let mut kinds: Vec<Kind> = schedule.values().flatten().copied().collect();
-        kinds.sort_unstable();
-        kinds.dedup();
-        let mut servers = BTreeMap::new();
-        for kind in kinds {
-            print_progress(&format!("starting {kind}"));
-            let server = self.start(kind, channel).await?;
-            fill(&server.endpoint, benchmark_keys(KEYS, VALUE_BYTES)).with_context(|| format!("filling {kind}"))?;
-            servers.insert(kind, server);
-        }
-        for server in servers.values() {
-            self.watch_idle(server, channel)?;
+            schedule
+                .entry(target.load)
+                .or_default()
+                .extend([target.ours, target.against]);
         }
         for (load, kinds) in schedule {
-            let selected: Vec<&Server> = kinds.iter().filter_map(|kind| servers.get(kind)).collect();
-            self.rounds(*load, &selected)?;
+            if !kinds.contains(&Kind::Distant) {
+                // Even an idle platform disturbs the others.
+                self.servers.remove(&Kind::Distant);
+            }
+            for kind in &kinds {
+                self.need(*kind).await?;
+            }
+            let servers: Vec<_> = kinds.iter().filter_map(|kind| self.servers.get(kind)).collect();
+            self.samples.extend(rounds(load, &servers, self.rounds, self.figure)?);
         }
         Ok(())
     }
 
-    async fn start(&mut self, kind: Kind, channel: Channel) -> Result<Server> {
-        let server = match kind {
-            Kind::Tenure => dev::start(self.binary, channel, self.within).await?,
-            Kind::Redis | Kind::RedisAlways | Kind::Valkey | Kind::ValkeyThreeCopies | Kind::RedisRaft => {
-                let shape = Shape {
-                    kind,
-                    channel,
-                    in_cluster_mode: false,
-                };
-                self.peers.start(shape, self.within).await?
+    async fn curves(&mut self) -> Result<Vec<Curve>> {
+        let mut curves = Vec::new();
+        for mix in Mix::ALL {
+            print_progress(&format!("latency of {mix}"));
+            let peer = if mix == Mix::Get {
+                self.peers.in_memory()
+            } else {
+                Kind::RedisAlways
+            };
+            for kind in [Kind::Tenure, Kind::Forwarded, peer] {
+                self.need(kind).await?;
+                let curve = latency::curve(&self.servers[&kind], mix, self.figure * self.rounds);
+                curves.push(curve.with_context(|| format!("{mix} on {kind}"))?);
             }
-        };
-        self.ours.extend(server.processes.iter().map(|member| member.pid));
-        self.ours
-            .extend(server.running.iter().map(tenure_devcluster::Process::id));
-        Ok(server)
+        }
+        Ok(curves)
     }
 
-    fn watch_idle(&mut self, server: &Server, channel: Channel) -> Result<()> {
+    /// Starts and fills a server, unless it runs.
+    async fn need(&mut self, kind: Kind) -> Result<()> {
+        if self.servers.contains_key(&kind) {
+            return Ok(());
+        }
+        let kind = if kind == Kind::Forwarded { Kind::Tenure } else { kind };
+        print_progress(&format!("starting {kind}"));
+        let (server, forwarded) = self.start(kind, self.channel).await?;
+        fill(&server.endpoint, benchmark_keys(KEYS, VALUE_BYTES)).with_context(|| format!("filling {kind}"))?;
+        if self.idle.iter().all(|idle| idle.kind != kind) {
+            self.watch_idle(&server)?;
+        }
+        let servers = forwarded.into_iter().filter(|_| kind == Kind::Tenure).chain([server]);
+        self.servers.extend(servers.map(|server| (server.kind, server)));
+        Ok(())
+    }
+
+    /// Starts a server. Returns Tenure also at another node.
+    async fn start(&mut self, kind: Kind, channel: Channel) -> Result<(Server, Option<Server>)> {
+        let (server, forwarded) = if matches!(kind, Kind::Tenure | Kind::Distant) {
+            let [server, forwarded] = platform::start(self.binary, kind, channel, self.within).await?;
+            (server, Some(forwarded))
+        } else {
+            let shape = Shape {
+                kind,
+                channel,
+                in_cluster_mode: false,
+            };
+            (self.peers.start(shape, self.within).await?, None)
+        };
+        self.ours.extend(server.processes.iter().map(|member| member.pid));
+        Ok((server, forwarded))
+    }
+
+    fn watch_idle(&mut self, server: &Server) -> Result<()> {
         let before = cpu_of(&server.processes)?;
         std::thread::sleep(IDLE);
         let used = used_since(&before, &server.processes)?;
@@ -256,37 +269,35 @@ impl Run<'_> {
             .map(|member| Ok((member.name.clone(), scheduling(member.pid)?)));
         self.idle.push(Idle {
             kind: server.kind,
-            channel,
             cpu: used.iter().map(|(_, cpu)| cpu.seconds()).sum::<f64>() / IDLE.as_secs_f64(),
             scheduling: scheduling.collect::<Result<_>>()?,
         });
         Ok(())
     }
 
-    fn rounds(&mut self, load: Load, servers: &[&Server]) -> Result<()> {
-        print_progress(&format!("{load}"));
-        let mut sized = Vec::new();
-        for server in servers {
-            let requests = load.requests_for(&server.endpoint, self.figure);
-            sized.push((*server, requests.with_context(|| format!("{load} on {}", server.kind))?));
-        }
-        for round in 0..self.rounds {
-            for (server, requests) in &sized {
-                let sample = measure(server, load, round, *requests);
-                self.samples
-                    .push(sample.with_context(|| format!("{load} on {}", server.kind))?);
-            }
-            sized.reverse();
-        }
-        Ok(())
-    }
-
     async fn three_copies(&mut self) -> Result<Vec<ThreeCopies>> {
         print_progress("SET and WAITAOF on three copies");
-        let tenure = self.start(Kind::Tenure, Channel::Plain).await?;
-        let valkey = self.start(Kind::ValkeyThreeCopies, Channel::Plain).await?;
+        let (tenure, _) = self.start(Kind::Tenure, Channel::Plain).await?;
+        let (valkey, _) = self.start(Kind::ValkeyThreeCopies, Channel::Plain).await?;
         three_copies::compare(&tenure, &valkey, self.rounds, self.figure)
     }
+}
+
+fn rounds(load: Load, servers: &[&Server], rounds: u32, figure: Duration) -> Result<Vec<Sample>> {
+    print_progress(&format!("{load}"));
+    let (mut sized, mut samples) = (Vec::new(), Vec::new());
+    for server in servers {
+        let requests = load.requests_for(&server.endpoint, figure);
+        sized.push((*server, requests.with_context(|| format!("{load} on {}", server.kind))?));
+    }
+    for round in 0..rounds {
+        for (server, requests) in &sized {
+            let sample = measure(server, load, round, *requests);
+            samples.push(sample.with_context(|| format!("{load} on {}", server.kind))?);
+        }
+        sized.reverse();
+    }
+    Ok(samples)
 }
 
 /// Runs a load on a server and measures both.

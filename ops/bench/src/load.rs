@@ -3,8 +3,7 @@
 //! they don't count as fast replies.
 
 use std::fmt;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{self, BufReader, Read};
 use std::process::{Command, Output, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -12,7 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
 
-use crate::channel::{Channel, Endpoint};
+use crate::channel::Endpoint;
+use crate::server::ask;
 
 /// Number of keys that the loads use.
 pub(crate) const KEYS: u32 = 100_000;
@@ -26,8 +26,15 @@ const REQUESTS_EACH_MIN: u64 = 20;
 /// Number of connections that wait for the elements of [`Verb::HandOver`].
 const WORKERS: u16 = 100;
 
-/// Timeout of the subscriber of [`Verb::Publish`] for each message.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Size of the values of [`Verb::SetLarge`] in bytes, and the number of its keys.
+const LARGE_BYTES: usize = 16 << 10;
+const LARGE_KEYS: u32 = 1000;
+
+/// Number of elements that [`Verb::Lrange`] reads.
+const RANGE: usize = 100;
+
+/// Key of the collection that a load uses. It exists only during the load.
+const COLLECTION: &str = "collection";
 
 /// Request of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -35,6 +42,10 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum Verb {
     Get,
     Set,
+    SetLarge,
+    Lrange,
+    Hset,
+    Lpush,
     /// Script of one line that calls GET.
     EvalGet,
     /// Script of one line that calls SET.
@@ -43,23 +54,65 @@ pub(crate) enum Verb {
     HandOver,
     /// PUBLISH to a channel with one subscriber.
     Publish,
+    /// Script with a loop over one kind of work.
+    Loop(Work),
+}
+
+/// Work of a script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Work {
+    Calls,
+    Json,
+    Bits,
+    Arithmetic,
+}
+
+impl Work {
+    pub(crate) const ALL: [Self; 4] = [Self::Calls, Self::Json, Self::Bits, Self::Arithmetic];
+
+    const fn name_and_script(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Calls => ("redis.call", "for i = 1, 200 do redis.call('get', KEYS[1]) end"),
+            Self::Json => (
+                "cjson",
+                "local job = {id = 'job-12345', attempts = 3, delay = 1.5, tags = {'a', 'b', 'c'}, data = {user = 42, text = 'hello, world'}} \
+                 for i = 1, 50 do job = cjson.decode(cjson.encode(job)) end return job.attempts",
+            ),
+            Self::Bits => (
+                "bit",
+                "local x = 1 for i = 1, 1000 do x = bit.bxor(bit.lshift(x, 1), bit.band(i, 255)) end return x",
+            ),
+            Self::Arithmetic => (
+                "arithmetic",
+                "local x = 0 for i = 1, 10000 do x = (x + i * 3) % 1000003 end return x",
+            ),
+        }
+    }
 }
 
 impl Verb {
     pub(crate) fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::EvalGet | Self::Publish)
+        !matches!(
+            self,
+            Self::Get | Self::Lrange | Self::EvalGet | Self::Publish | Self::Loop(_)
+        )
     }
 
-    /// Returns the last arguments of redis-benchmark.
-    fn arguments(self, value: &str) -> Vec<&str> {
+    /// Returns the request for redis-benchmark.
+    fn request(self, value: &str) -> Vec<&str> {
         const KEY: &str = "key:__rand_int__";
         match self {
-            Self::Get => vec!["-t", "get"],
-            Self::Set => vec!["-t", "set"],
+            Self::Get => vec!["GET", KEY],
+            Self::Set => vec!["SET", KEY, value],
+            Self::SetLarge => vec!["SET", "large:__rand_int__", value],
+            Self::Lrange => vec!["LRANGE", COLLECTION, "0", "-1"],
+            Self::Hset => vec!["HSET", COLLECTION, "field:__rand_int__", value],
+            Self::Lpush | Self::HandOver => vec!["LPUSH", COLLECTION, value],
             Self::EvalGet => vec!["EVAL", "return redis.call('get', KEYS[1])", "1", KEY],
             Self::EvalSet => vec!["EVAL", "return redis.call('set', KEYS[1], ARGV[1])", "1", KEY, value],
-            Self::HandOver => vec!["LPUSH", "jobs", value],
             Self::Publish => vec!["PUBLISH", "news", value],
+            Self::Loop(work) => vec!["EVAL", work.name_and_script().1, "1", KEY],
         }
     }
 }
@@ -67,7 +120,6 @@ impl Verb {
 /// Type of load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Load {
-    pub(crate) channel: Channel,
     pub(crate) verb: Verb,
     pub(crate) connections: u16,
     pub(crate) pipeline: u16,
@@ -89,22 +141,31 @@ impl fmt::Display for Load {
         let verb = match self.verb {
             Verb::Get => "GET",
             Verb::Set => "SET",
+            Verb::SetLarge => "SET of 16 KiB",
+            Verb::Lrange => "LRANGE of 100",
+            Verb::Hset => "HSET",
+            Verb::Lpush => "LPUSH",
+            Verb::Loop(work) => return write!(f, "script: {}", work.name_and_script().0),
             Verb::EvalGet => "EVAL of GET",
             Verb::EvalSet => "EVAL of SET",
             Verb::HandOver => "LPUSH to BRPOP",
             Verb::Publish => "PUBLISH",
         };
-        let channel = match self.channel {
-            Channel::Plain => "plain",
-            Channel::Tls => "TLS",
-        };
-        write!(f, "{verb} c{} P{} {channel}", self.connections, self.pipeline)
+        write!(f, "{verb}, c{} P{}", self.connections, self.pipeline)
     }
 }
 
 impl Load {
     /// Runs the load with this number of requests.
     pub(crate) fn run(&self, endpoint: &Endpoint, requests: u64) -> Result<Seen> {
+        let value = "x".repeat(if self.verb == Verb::SetLarge {
+            LARGE_BYTES
+        } else {
+            VALUE_BYTES
+        });
+        if self.verb == Verb::Lrange {
+            ask(endpoint, &[&["RPUSH", COLLECTION][..], &[&*value; RANGE]].concat())?;
+        }
         let workers = (self.verb == Verb::HandOver).then(|| {
             let workers = Self {
                 connections: WORKERS,
@@ -113,17 +174,16 @@ impl Load {
             };
             workers
                 .command(endpoint, requests)
-                .args(["BRPOP", "jobs", "10"])
+                .args(["BRPOP", COLLECTION, "10"])
                 .spawn()
         });
         let subscriber = (self.verb == Verb::Publish)
             .then(|| subscribe(endpoint, requests))
             .transpose()?;
         let begun = Instant::now();
-        let value = "x".repeat(VALUE_BYTES);
         let output = self
             .command(endpoint, requests)
-            .args(self.verb.arguments(&value))
+            .args(self.verb.request(&value))
             .output();
         let took = begun.elapsed();
         let seen = read(endpoint, output);
@@ -136,8 +196,9 @@ impl Load {
         }
         if let Some(subscriber) = subscriber.filter(|_| seen.is_ok()) {
             let received = subscriber.join().is_ok_and(|received| received.is_ok());
-            ensure!(received, "the subscriber at port {} has missed messages", endpoint.port);
+            ensure!(received, "the subscriber at {} has missed messages", endpoint.address);
         }
+        ask(endpoint, &["UNLINK", COLLECTION])?;
         Ok(Seen {
             requests,
             seconds: took.as_secs_f64(),
@@ -152,8 +213,10 @@ impl Load {
             ("-n", requests),
             ("-c", u64::from(self.connections)),
             ("-P", u64::from(self.pipeline)),
-            ("-d", VALUE_BYTES as u64),
-            ("-r", u64::from(KEYS)),
+            (
+                "-r",
+                u64::from(if self.verb == Verb::SetLarge { LARGE_KEYS } else { KEYS }),
+            ),
         ] {
             command.arg(flag).arg(value.to_string());
         }
@@ -181,22 +244,12 @@ fn scaled(per_second: f64, over: Duration) -> u64 {
     (per_second * over.as_secs_f64()) as u64
 }
 
-/// Subscribes without TLS to the channel of [`Verb::Publish`]. Returns a thread that fails unless it gets this many messages. redis-cli would
+/// Subscribes to the channel of [`Verb::Publish`]. Returns a thread that fails unless it gets this many messages. redis-cli would
 /// take more time to print them than the server takes to send them.
 fn subscribe(endpoint: &Endpoint, messages: u64) -> Result<JoinHandle<io::Result<()>>> {
-    let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, endpoint.port))?;
-    socket.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
-    if let Some(password) = &endpoint.password {
-        write!(socket, "AUTH {password}\r\n")?;
-    }
-    socket.write_all(b"SUBSCRIBE news\r\n")?;
-    let mut socket = BufReader::with_capacity(64 << 10, socket);
-    for line in socket.by_ref().lines() {
-        match line?.as_str() {
-            ":1" => break,
-            line => ensure!(!line.starts_with('-'), "could not subscribe: {line}"),
-        }
-    }
+    let mut connection = endpoint.connect()?;
+    connection.expect(b"SUBSCRIBE news\r\n", b"*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n")?;
+    let mut socket = BufReader::with_capacity(64 << 10, connection.stream);
     let head = format!("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n${VALUE_BYTES}\r\n");
     let mut message = vec![0; head.len() + VALUE_BYTES + 2];
     Ok(thread::spawn(move || {
@@ -211,8 +264,8 @@ fn read(endpoint: &Endpoint, output: io::Result<Output>) -> Result<Seen> {
     // redis-benchmark continues after errors and counts them as replies.
     ensure!(
         output.status.success() && !printed.contains("Error from server"),
-        "redis-benchmark against port {} failed: {printed}",
-        endpoint.port
+        "redis-benchmark against {} failed: {printed}",
+        endpoint.address
     );
     parse(&printed).with_context(|| format!("redis-benchmark printed: {printed}"))
 }

@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use crate::channel::Channel;
 use crate::compare::print_progress;
-use crate::dev;
 use crate::fill::fill;
 use crate::peer::{Peers, Shape};
+use crate::platform;
 use crate::server::{Kind, Server};
 use crate::usage::resident_bytes;
 
@@ -66,10 +66,7 @@ pub(crate) struct BytesPerKey {
 
 /// Measures all types of values on all servers. Other servers run in cluster mode.
 pub(crate) async fn compare(peers: &Peers, binary: &Path, within: &Path, quick: bool) -> Result<Vec<BytesPerKey>> {
-    let mut kinds = vec![Kind::Tenure, Kind::Redis];
-    if peers.valkey.is_some() {
-        kinds.push(Kind::Valkey);
-    }
+    let kinds = [Kind::Tenure, peers.in_memory()];
     let mut compared = Vec::new();
     for of in SHAPES {
         print_progress(&format!("bytes per key: {}", of.name()));
@@ -87,7 +84,8 @@ pub(crate) async fn compare(peers: &Peers, binary: &Path, within: &Path, quick: 
 
 async fn start(kind: Kind, peers: &Peers, binary: &Path, within: &Path) -> Result<Server> {
     if kind == Kind::Tenure {
-        return dev::start(binary, Channel::Plain, within).await;
+        let [server, _] = platform::start(binary, kind, Channel::Plain, within).await?;
+        return Ok(server);
     }
     let shape = Shape {
         kind,

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -59,6 +60,15 @@ impl Peers {
         })
     }
 
+    /// Returns the server without persistence: Valkey, or else Redis.
+    pub(crate) fn in_memory(&self) -> Kind {
+        if self.valkey.is_some() {
+            Kind::Valkey
+        } else {
+            Kind::Redis
+        }
+    }
+
     /// Returns the version of each server.
     pub(crate) fn versions(&self) -> Result<Vec<String>> {
         let raft = self.redis_raft.iter().filter_map(|raft| raft.server.as_ref());
@@ -75,10 +85,8 @@ impl Peers {
     /// Starts a server and waits until it is ready.
     pub(crate) async fn start(&self, shape: Shape, within: &Path) -> Result<Server> {
         let files = tempfile::Builder::new().prefix("tenure-bench-").tempdir_in(within)?;
-        let copies = match shape.kind {
-            Kind::ValkeyThreeCopies | Kind::RedisRaft => 3,
-            Kind::Tenure | Kind::Redis | Kind::RedisAlways | Kind::Valkey => 1,
-        };
+        let is_replicated = matches!(shape.kind, Kind::ValkeyThreeCopies | Kind::RedisRaft);
+        let copies = if is_replicated { 3 } else { 1 };
         let authority = match shape.channel {
             Channel::Plain => None,
             Channel::Tls => Some(write_certificates(&files)?),
@@ -88,7 +96,7 @@ impl Peers {
             // The first port is for clients, the second for other nodes in cluster mode.
             let (port, bus) = (Port::claim()?, Port::claim()?);
             let endpoint = Endpoint {
-                port: port.number(),
+                address: port.address(),
                 password: None,
                 authority: authority.clone(),
             };
@@ -98,7 +106,7 @@ impl Peers {
             let mut command = self.command(shape, &endpoint, bus.number(), files.path())?;
             command.arg("--dir").arg(&folder);
             if let Some(first) = first.as_ref().filter(|_| shape.kind == Kind::ValkeyThreeCopies) {
-                command.args(["--replicaof", "127.0.0.1", &first.port.to_string()]);
+                command.args(["--replicaof", "127.0.0.1", &first.address.port().to_string()]);
             }
             let process = Process::start(&name, command, &files.path().join(format!("{name}.log")))?;
             wait_until_ready(&process, &endpoint)?;
@@ -125,15 +133,13 @@ impl Peers {
                 Ok(ask(&endpoint, &["WAITAOF", "1", "2", "100"])?.lines().eq(["1", "2"]))
             })?,
             Kind::RedisRaft => wait_until("all nodes are voters", || redis_raft::is_complete(&endpoint, copies))?,
-            Kind::Tenure | Kind::Redis | Kind::RedisAlways | Kind::Valkey => {}
+            Kind::Tenure | Kind::Forwarded | Kind::Distant | Kind::Redis | Kind::RedisAlways | Kind::Valkey => {}
         }
         Ok(Server {
             kind: shape.kind,
             endpoint,
             processes,
-            running,
-            _ports: ports,
-            _files: files,
+            _running: Rc::new((running, ports, files)),
         })
     }
 
@@ -150,13 +156,13 @@ impl Peers {
                 .as_ref()
                 .context("valkey-server is not on the PATH\nhint: set --valkey-server FILE")?,
             Kind::RedisRaft => self.raft()?.server.as_ref().unwrap_or(&self.redis),
-            Kind::Tenure => bail!("Tenure is started by `tenure dev`"),
+            Kind::Tenure | Kind::Forwarded | Kind::Distant => bail!("{} is not a single process", shape.kind),
         };
         // The servers cannot stop with their parent by themselves. setpriv configures it in the kernel and then
         // executes the server.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--"]).arg(binary);
-        let port = endpoint.port.to_string();
+        let port = endpoint.address.port().to_string();
         match shape.channel {
             Channel::Plain => command.args(["--port", &port]),
             Channel::Tls => {
@@ -172,12 +178,9 @@ impl Peers {
             }
         };
         command.args(["--bind", "127.0.0.1", "--save", "", "--daemonize", "no"]);
-        command.args(match shape.kind {
-            Kind::RedisAlways | Kind::ValkeyThreeCopies => {
-                ["--appendonly", "yes", "--appendfsync", "always"].as_slice()
-            }
-            Kind::Tenure | Kind::Redis | Kind::Valkey | Kind::RedisRaft => ["--appendonly", "no"].as_slice(),
-        });
+        if matches!(shape.kind, Kind::RedisAlways | Kind::ValkeyThreeCopies) {
+            command.args(["--appendonly", "yes", "--appendfsync", "always"]);
+        }
         if shape.kind == Kind::RedisRaft {
             self.raft()?.configure(&mut command, endpoint);
         }

@@ -20,7 +20,7 @@ pub(crate) struct RedisRaft {
 impl RedisRaft {
     /// Adds the flags that a redis-server with this endpoint needs.
     pub(crate) fn configure(&self, command: &mut Command, endpoint: &Endpoint) {
-        let address = address(endpoint);
+        let address = endpoint.address.to_string();
         command.arg("--loadmodule").arg(&self.module);
         command.args(["--raft.addr", &address]);
         command.args(["--raft.log-filename", "raft.log", "--raft.log-fsync", "yes"]);
@@ -31,7 +31,7 @@ impl RedisRaft {
 pub(crate) fn join(endpoint: &Endpoint, first: Option<&Endpoint>) -> Result<()> {
     let reply = match first {
         None => ask(endpoint, &["RAFT.CLUSTER", "INIT"])?,
-        Some(first) => ask(endpoint, &["RAFT.CLUSTER", "JOIN", &address(first)])?,
+        Some(first) => ask(endpoint, &["RAFT.CLUSTER", "JOIN", &first.address.to_string()])?,
     };
     ensure!(reply.starts_with("OK"), "RedisRaft replied {reply}");
     Ok(())
@@ -43,8 +43,4 @@ pub(crate) fn is_complete(endpoint: &Endpoint, nodes: usize) -> Result<bool> {
     Ok(ask(endpoint, &["INFO", "raft"])?
         .lines()
         .any(|line| line.trim() == voting))
-}
-
-fn address(endpoint: &Endpoint) -> String {
-    format!("127.0.0.1:{}", endpoint.port)
 }

@@ -1,15 +1,14 @@
 //! Formats the results as Markdown tables, as in ops/docs/design/benchmarks.
 //! Ratios are always shown with the measurements behind them. Missing measurements are left out.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use crate::compare::{Compared, Sample};
 use crate::figures::Spread;
 use crate::load::Load;
 use crate::server::Kind;
-use crate::target::{BYTES_PER_KEY, ENOUGH, Measure, Target};
-
-const PEERS: [Kind; 4] = [Kind::Redis, Kind::RedisAlways, Kind::RedisRaft, Kind::Valkey];
+use crate::target::{BYTES_PER_KEY, Measure, THREE_COPIES};
 
 /// Formats all tables.
 pub(crate) fn tables(compared: &Compared) -> String {
@@ -18,6 +17,7 @@ pub(crate) fn tables(compared: &Compared) -> String {
     let _ = conditions(&mut text, compared);
     let _ = targets(&mut text, compared);
     let _ = loads(&mut text, compared);
+    let _ = curves(&mut text, compared);
     let _ = bytes_per_key(&mut text, compared);
     text
 }
@@ -61,9 +61,8 @@ fn conditions(text: &mut String, compared: &Compared) -> std::fmt::Result {
             .collect();
         writeln!(
             text,
-            "- {} over {:?}, idle: {:.3} CPU seconds per second; threads: {}",
+            "- {}, idle: {:.3} CPU seconds per second; threads: {}",
             idle.kind,
-            idle.channel,
             idle.cpu,
             scheduling.join("; ")
         )?;
@@ -76,127 +75,131 @@ fn conditions(text: &mut String, compared: &Compared) -> std::fmt::Result {
 }
 
 fn targets(text: &mut String, compared: &Compared) -> std::fmt::Result {
+    if compared.samples.is_empty() && compared.three_copies.is_empty() {
+        return Ok(());
+    }
     writeln!(
         text,
-        "| # | load | against | ratio (lowest to highest) | target | {ENOUGH} of the target | |"
+        "| # | load | server | against | ratio (lowest to highest) | target | | processor time per request, µs |"
     )?;
-    writeln!(text, "|---|---|---|---|---|---|---|")?;
+    writeln!(text, "|---|---|---|---|---|---|---|---|")?;
     for target in &compared.targets {
-        let figure = |sample: &Sample| match target.measure {
-            Measure::Throughput => sample.seen.per_second,
-            Measure::P50 => sample.seen.p50_millis,
+        let (figure, sign, suffix): (fn(&Sample) -> f64, _, _) = match target.measure {
+            Measure::Throughput => (|sample| sample.seen.per_second, "≥", ""),
+            Measure::P50 => (|sample| sample.seen.p50_millis, "≤", ", median latency"),
+            Measure::Cpu => (
+                |sample| sample.server_micros(|index, _| index == 0),
+                "≤",
+                ", processor time",
+            ),
         };
-        if let Some(ratio) = ratio(compared, target.load, target.against, figure) {
-            target_row(text, &target.load.to_string(), target, ratio)?;
-        }
+        let [ours, theirs] = [target.ours, target.against].map(|kind| samples(compared, target.load, kind));
+        let ratios = ours
+            .iter()
+            .zip(&theirs)
+            .map(|(ours, theirs)| figure(ours) / figure(theirs));
+        let Some(ratio) = Spread::of(ratios) else { continue };
+        let (wanted, verdict) = match target.ratio {
+            Some(wanted) => (
+                format!("{sign} {wanted:.2}"),
+                verdict(target.is_reached_by(ratio.median)),
+            ),
+            None => Default::default(),
+        };
+        let [our_micros, their_micros] =
+            [ours, theirs].map(|of| median(&of, |sample| sample.server_micros(|_, _| true)));
+        writeln!(
+            text,
+            "| {:?} | {}{suffix} | {} | {} | {} | {wanted} | {verdict} | {our_micros:.1} against {their_micros:.1} |",
+            target.section,
+            target.load,
+            target.ours,
+            target.against,
+            spread(ratio),
+        )?;
     }
-    for (pipeline, wanted) in crate::target::THREE_COPIES {
+    for (pipeline, wanted) in THREE_COPIES {
         let of = compared.three_copies.iter().filter(|round| round.pipeline == pipeline);
         if let Some(ratio) = Spread::of(of.map(|round| round.tenure_per_second / round.valkey_per_second)) {
-            let verdict = verdict(ratio.median >= wanted, ratio.median >= wanted * ENOUGH);
             writeln!(
                 text,
-                "| S5 | SET c50 P{pipeline} plain | Valkey, 3 copies, WAITAOF 1 2 | {} | ≥ {wanted:.2} | {:.2} | {verdict} |",
+                "| S5 | SET, c50 P{pipeline}, no TLS | Tenure | Valkey, 3 copies, WAITAOF 1 2 | {} | ≥ {wanted:.2} | {} | |",
                 spread(ratio),
-                wanted * ENOUGH
+                verdict(ratio.median >= wanted)
             )?;
         }
     }
     writeln!(text)
 }
 
-fn target_row(text: &mut String, load: &str, target: &Target, ratio: Spread) -> std::fmt::Result {
-    let sign = match target.measure {
-        Measure::Throughput => "≥",
-        Measure::P50 => "≤",
-    };
-    let suffix = match target.measure {
-        Measure::Throughput => "",
-        Measure::P50 => ", p50",
-    };
-    let verdict = verdict(
-        target.is_reached_by(ratio.median, target.ratio),
-        target.is_reached_by(ratio.median, target.enough()),
-    );
-    writeln!(
-        text,
-        "| {:?} | {load}{suffix} | {} | {} | {sign} {:.2} | {:.2} | {verdict} |",
-        target.section,
-        target.against,
-        spread(ratio),
-        target.ratio,
-        target.enough()
-    )
-}
-
-fn verdict(is_reached: bool, is_enough: bool) -> &'static str {
-    match (is_reached, is_enough) {
-        (true, _) => "reached",
-        (false, true) => "acceptable",
-        (false, false) => "**missed**",
-    }
+fn verdict(is_reached: bool) -> &'static str {
+    if is_reached { "reached" } else { "**missed**" }
 }
 
 fn loads(text: &mut String, compared: &Compared) -> std::fmt::Result {
-    let mut loads: Vec<Load> = compared.samples.iter().map(|sample| sample.load).collect();
-    loads.sort_unstable();
-    loads.dedup();
-    if loads.is_empty() {
+    let measured: BTreeSet<_> = compared
+        .samples
+        .iter()
+        .map(|sample| (sample.load, sample.kind))
+        .collect();
+    if measured.is_empty() {
         return Ok(());
     }
     writeln!(
         text,
-        "CPU time is in seconds per 100,000 requests: of the server (all three nodes of RedisRaft), of Tenure's three log nodes, \
+        "Processor time is in µs per request: of the process that executes it, of the log nodes, of all other processes of the server, \
          and of redis-benchmark.\n"
     )?;
     writeln!(
         text,
-        "| load | server | thousand/s (lowest to highest) | ratio of Tenure to it | p50 ms | p99 ms | CPU server | log nodes | benchmark |"
+        "| load | server | thousand/s (lowest to highest) | p50 ms | p99 ms | primary | log | others | client |"
     )?;
     writeln!(text, "|---|---|---|---|---|---|---|---|---|")?;
-    for load in loads {
-        for kind in std::iter::once(Kind::Tenure).chain(PEERS) {
-            load_row(text, compared, load, kind)?;
-        }
+    for (load, kind) in measured {
+        let of = samples(compared, load, kind);
+        let Some(rate) = Spread::of(of.iter().map(|sample| sample.seen.per_second / 1000.0)) else {
+            continue;
+        };
+        let micros = |selects: fn(usize, &str) -> bool| median(&of, |sample| sample.server_micros(selects));
+        writeln!(
+            text,
+            "| {load} | {kind} | {:.1} ({:.1} to {:.1}) | {:.3} | {:.3} | {:.2} | {:.2} | {:.2} | {:.2} |",
+            rate.median,
+            rate.min,
+            rate.max,
+            median(&of, |sample| sample.seen.p50_millis),
+            median(&of, |sample| sample.seen.p99_millis),
+            micros(|index, _| index == 0),
+            micros(|_, name| name.starts_with("log-")),
+            micros(|index, name| index > 0 && !name.starts_with("log-")),
+            median(&of, Sample::load_micros),
+        )?;
     }
     writeln!(text)
 }
 
-fn load_row(text: &mut String, compared: &Compared, load: Load, kind: Kind) -> std::fmt::Result {
-    let of = || {
-        compared
-            .samples
-            .iter()
-            .filter(move |sample| sample.load == load && sample.kind == kind)
-    };
-    let median =
-        |figure: &dyn Fn(&Sample) -> f64| Spread::of(of().map(figure)).map_or(f64::NAN, |spread| spread.median);
-    let Some(rate) = Spread::of(of().map(|sample| sample.seen.per_second / 1000.0)) else {
+fn curves(text: &mut String, compared: &Compared) -> std::fmt::Result {
+    let Some(first) = compared.curves.first() else {
         return Ok(());
-    };
-    let ratio = match kind {
-        Kind::Tenure => String::new(),
-        Kind::Redis | Kind::RedisAlways | Kind::Valkey | Kind::ValkeyThreeCopies | Kind::RedisRaft => {
-            ratio(compared, load, kind, |sample| sample.seen.per_second).map_or_else(String::new, spread)
-        }
-    };
-    let is_log = |name: &str| name.starts_with("log-");
-    let logs = if kind == Kind::Tenure {
-        format!("{:.2}", median(&|sample| sample.server_cpu_per_100k(is_log)))
-    } else {
-        String::new()
     };
     writeln!(
         text,
-        "| {load} | {kind} | {:.1} ({:.1} to {:.1}) | {ratio} | {:.3} | {:.3} | {:.2} | {logs} | {:.2} |",
-        rate.median,
-        rate.min,
-        rate.max,
-        median(&|sample| sample.seen.p50_millis),
-        median(&|sample| sample.seen.p99_millis),
-        median(&|sample| sample.server_cpu_per_100k(|name| !is_log(name) && !name.starts_with("control-"))),
-        median(&Sample::load_cpu_per_100k),
-    )
+        "S7: median and 99th percentile in ms, at a part of the server's own peak rate.\n"
+    )?;
+    write!(text, "| load | server | peak, thousand/s |")?;
+    first
+        .points
+        .iter()
+        .try_for_each(|point| write!(text, " {} % |", point.percent))?;
+    writeln!(text, "\n|---|---|---|{}", "---|".repeat(first.points.len()))?;
+    for curve in &compared.curves {
+        write!(text, "| {} | {} | {:.1} |", curve.mix, curve.kind, curve.peak / 1000.0)?;
+        for point in &curve.points {
+            write!(text, " {:.2}, {:.2} |", point.p50_millis, point.p99_millis)?;
+        }
+        writeln!(text)?;
+    }
+    writeln!(text)
 }
 
 fn bytes_per_key(text: &mut String, compared: &Compared) -> std::fmt::Result {
@@ -205,9 +208,8 @@ fn bytes_per_key(text: &mut String, compared: &Compared) -> std::fmt::Result {
     }
     writeln!(
         text,
-        "S10, target ≤ {BYTES_PER_KEY:.2}, acceptable ≤ {:.2}: growth of the process per key, and growth of the memory that the \
-         server accounts for. Other servers run in cluster mode.\n",
-        BYTES_PER_KEY / ENOUGH
+        "S10, target ≤ {BYTES_PER_KEY:.2}: growth of the process per key, and growth of the memory that the \
+         server accounts for. Other servers run in cluster mode.\n"
     )?;
     writeln!(
         text,
@@ -223,9 +225,7 @@ fn bytes_per_key(text: &mut String, compared: &Compared) -> std::fmt::Result {
             .filter(|_| found.kind != Kind::Tenure)
             .map(|ours| ours.resident / found.resident);
         let ratio_text = ratio.map_or_else(String::new, |ratio| format!("{ratio:.2}"));
-        let verdict = ratio.map_or("", |ratio| {
-            verdict(ratio <= BYTES_PER_KEY, ratio <= BYTES_PER_KEY / ENOUGH)
-        });
+        let verdict = ratio.map_or("", |ratio| verdict(ratio <= BYTES_PER_KEY));
         writeln!(
             text,
             "| {} × {} | {} | {:.1} | {:.1} | {ratio_text} | {verdict} |",
@@ -235,16 +235,16 @@ fn bytes_per_key(text: &mut String, compared: &Compared) -> std::fmt::Result {
     writeln!(text)
 }
 
-/// Ratio between the results of Tenure and of another server, in each round.
-fn ratio(compared: &Compared, load: Load, against: Kind, figure: impl Fn(&Sample) -> f64) -> Option<Spread> {
-    let find = |kind: Kind, round: u32| {
-        let mut samples = compared.samples.iter();
-        samples.find(|sample| sample.load == load && sample.kind == kind && sample.round == round)
-    };
-    Spread::of((0..compared.rounds).filter_map(|round| {
-        let (ours, theirs) = (find(Kind::Tenure, round)?, find(against, round)?);
-        Some(figure(ours) / figure(theirs))
-    }))
+/// Returns the results of a load on a server, in the order of the rounds.
+fn samples(compared: &Compared, load: Load, kind: Kind) -> Vec<&Sample> {
+    let samples = compared.samples.iter();
+    samples
+        .filter(|sample| sample.load == load && sample.kind == kind)
+        .collect()
+}
+
+fn median(samples: &[&Sample], figure: impl Fn(&Sample) -> f64) -> f64 {
+    Spread::of(samples.iter().copied().map(figure)).map_or(f64::NAN, |spread| spread.median)
 }
 
 fn spread(of: Spread) -> String {

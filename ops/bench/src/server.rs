@@ -1,13 +1,13 @@
 //! Types of compared servers, and running servers.
 //! A server stops and its files are removed when it is dropped.
 
+use std::any::Any;
 use std::fmt;
 use std::process::Command;
+use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
-use tempfile::TempDir;
-use tenure_devcluster::{Port, Process};
 
 use crate::channel::Endpoint;
 
@@ -15,8 +15,12 @@ use crate::channel::Endpoint;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
-    /// `tenure dev` with three log nodes and one data node. Each write is synced three times, here on the same disk.
+    /// Tenure at its URL, for clients that reach the node of the primary. Each write is synced three times, here on the same disk.
     Tenure,
+    /// The same platform, for clients that reach another node.
+    Forwarded,
+    /// Like `Tenure`, with a round trip of 1 ms between the log nodes.
+    Distant,
     /// redis-server without persistence.
     Redis,
     /// redis-server with `appendonly yes` and `appendfsync always`. Each write is synced on one disk.
@@ -35,6 +39,8 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Tenure => "Tenure",
+            Self::Forwarded => "Tenure through another node",
+            Self::Distant => "Tenure with 1 ms between voters",
             Self::Redis => "redis",
             Self::RedisAlways => "redis always",
             Self::Valkey => "Valkey",
@@ -51,11 +57,8 @@ pub(crate) struct Server {
     pub(crate) endpoint: Endpoint,
     /// Processes of the server. The first one serves clients.
     pub(crate) processes: Vec<Member>,
-    // Dropped in this order.
-    pub(crate) running: Vec<Process>,
-    /// Reserved while the server runs.
-    pub(crate) _ports: Vec<Port>,
-    pub(crate) _files: TempDir,
+    /// Processes, claims on ports, and files.
+    pub(crate) _running: Rc<dyn Any>,
 }
 
 /// One process of a server.

@@ -4,16 +4,15 @@
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::channel::Channel::{self, Plain, Tls};
-use crate::load::{Load, Verb};
+use crate::load::{Load, Verb, Work};
 use crate::server::Kind;
 
 /// Number of a target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 pub(crate) enum Section {
-    /// GET with 50 connections, without TLS, compared with Valkey.
+    /// GET with 50 connections, compared with Valkey.
     S1,
-    /// GET with 50 connections and TLS, compared with Valkey.
+    /// LRANGE of 100 elements, HSET and LPUSH with pipeline 16, and SET of 16 KiB.
     S2,
     /// SET with 50 connections, compared with Redis with `appendfsync always`.
     S3,
@@ -23,10 +22,16 @@ pub(crate) enum Section {
     S5,
     /// Latency of SET with one connection.
     S6,
+    /// Latency at 10 to 90 % of the peak rate: of GET, of SET, and of 80 % GET with 20 % SET.
+    S7,
+    /// SET with a round trip of 1 ms between the log nodes.
+    S8,
     /// Memory usage per key.
     S10,
-    /// EVAL of one line, LPUSH to waiting workers, and PUBLISH, compared with Redis: with `appendfsync always` for writes.
+    /// EVAL of one line, LPUSH to waiting workers, and PUBLISH.
     S14,
+    /// Processor time of scripts, compared with Valkey.
+    S15,
 }
 
 /// Compared quantity.
@@ -37,6 +42,8 @@ pub(crate) enum Measure {
     Throughput,
     /// Median latency. The ratio should be below the target.
     P50,
+    /// Processor time per request, of the process that executes it. The ratio should be below the target.
+    Cpu,
 }
 
 /// Target ratio between Tenure and another server.
@@ -44,109 +51,103 @@ pub(crate) enum Measure {
 pub(crate) struct Target {
     pub(crate) section: Section,
     pub(crate) load: Load,
+    pub(crate) ours: Kind,
     pub(crate) against: Kind,
     pub(crate) measure: Measure,
-    pub(crate) ratio: f64,
+    /// `None`: the result is only reported.
+    pub(crate) ratio: Option<f64>,
 }
 
-/// Part of a target that is acceptable for now. If a result is worse, the cause has to be investigated.
-pub(crate) const ENOUGH: f64 = 0.7;
+/// Part of a target that holds for clients which reach another node than that of the primary.
+const FORWARDED: f64 = 0.7;
 
 impl Target {
-    /// Acceptable ratio.
-    pub(crate) fn enough(&self) -> f64 {
+    /// Whether a result is at least as good as the target.
+    pub(crate) fn is_reached_by(&self, ratio: f64) -> bool {
         match self.measure {
-            Measure::Throughput => self.ratio * ENOUGH,
-            Measure::P50 => self.ratio / ENOUGH,
+            Measure::Throughput => self.ratio.is_none_or(|wanted| ratio >= wanted),
+            Measure::P50 | Measure::Cpu => self.ratio.is_none_or(|wanted| ratio <= wanted),
         }
     }
 
-    /// Whether `ratio` is at least as good as `wanted`.
-    pub(crate) fn is_reached_by(&self, ratio: f64, wanted: f64) -> bool {
-        match self.measure {
-            Measure::Throughput => ratio >= wanted,
-            Measure::P50 => ratio <= wanted,
+    /// Returns the same target through another node.
+    fn forwarded(self) -> Self {
+        let factor = if self.measure == Measure::Throughput {
+            FORWARDED
+        } else {
+            1.0 / FORWARDED
+        };
+        Self {
+            ours: Kind::Forwarded,
+            ratio: self.ratio.map(|ratio| ratio * factor),
+            ..self
         }
     }
 }
 
-/// Returns all targets that redis-benchmark can measure: all but S10, and S5 compared with Valkey. Without Valkey, the
-/// targets are converted to Redis 7.0, which reaches about 0.7 of Valkey's throughput without pipelining, and 0.5 with
-/// pipeline 16.
-pub(crate) fn targets(valkey: bool, redis_raft: bool) -> Vec<Target> {
-    let reads = |section, channel: Channel, pipeline: u16, ratio: f64| {
-        let redis_reaches = if pipeline == 1 { 0.7 } else { 0.5 };
-        Target {
-            section,
-            load: load(channel, Verb::Get, 50, pipeline),
-            against: if valkey { Kind::Valkey } else { Kind::Redis },
-            measure: Measure::Throughput,
-            ratio: if valkey { ratio } else { ratio / redis_reaches },
-        }
-    };
-    let writes = |section, connections: u16, pipeline: u16, against, measure, ratio: f64| Target {
+/// Returns all targets that redis-benchmark can measure. Reads are compared with `in_memory`, and writes with Redis with
+/// `appendfsync always`.
+pub(crate) fn targets(in_memory: Kind, redis_raft: bool) -> Vec<Target> {
+    use Section::{S1, S2, S3, S4, S5, S6, S8, S14, S15};
+    let throughput = |section, verb: Verb, connections, pipeline, ratio| Target {
         section,
-        load: load(Plain, Verb::Set, connections, pipeline),
-        against,
-        measure,
-        ratio,
-    };
-    let mut targets = vec![
-        reads(Section::S1, Plain, 1, 1.0),
-        reads(Section::S1, Plain, 16, 1.0),
-        reads(Section::S2, Tls, 1, 1.1),
-        reads(Section::S2, Tls, 16, 1.1),
-        writes(Section::S3, 50, 1, Kind::RedisAlways, Measure::Throughput, 0.8),
-        writes(Section::S4, 256, 1, Kind::RedisAlways, Measure::Throughput, 1.2),
-        writes(Section::S4, 50, 16, Kind::RedisAlways, Measure::Throughput, 1.2),
-        writes(Section::S6, 1, 1, Kind::RedisAlways, Measure::P50, 2.4),
-    ];
-    targets.extend(application_loads().map(|load| Target {
-        section: Section::S14,
-        load,
-        against: if load.verb.writes() {
-            Kind::RedisAlways
-        } else {
-            Kind::Redis
+        load: Load {
+            verb,
+            connections,
+            pipeline,
         },
+        ours: Kind::Tenure,
+        against: if verb.writes() { Kind::RedisAlways } else { in_memory },
         measure: Measure::Throughput,
-        ratio: 0.8,
+        ratio: Some(ratio),
+    };
+    let lone = Target {
+        measure: Measure::P50,
+        ..throughput(S6, Verb::Set, 1, 1, 2.4)
+    };
+    let basic = [
+        throughput(S1, Verb::Get, 50, 1, 1.0),
+        throughput(S1, Verb::Get, 50, 16, 1.1),
+        throughput(S3, Verb::Set, 50, 1, 0.8),
+        throughput(S4, Verb::Set, 256, 1, 1.0),
+        throughput(S4, Verb::Set, 50, 16, 1.2),
+        lone,
+    ];
+    let mut targets: Vec<_> = basic
+        .into_iter()
+        .flat_map(|target| [target, target.forwarded()])
+        .collect();
+    targets.extend([
+        throughput(S2, Verb::Lrange, 50, 1, 1.0),
+        throughput(S2, Verb::Hset, 50, 16, 1.0),
+        throughput(S2, Verb::Lpush, 50, 16, 1.0),
+        throughput(S2, Verb::SetLarge, 50, 1, 0.8),
+        throughput(S14, Verb::EvalGet, 50, 1, 0.8),
+        throughput(S14, Verb::EvalGet, 50, 16, 0.8),
+        throughput(S14, Verb::EvalSet, 50, 1, 0.8),
+        throughput(S14, Verb::HandOver, 50, 1, 0.8),
+        throughput(S14, Verb::Publish, 50, 1, 0.8),
+        throughput(S14, Verb::Publish, 50, 16, 0.8),
+    ]);
+    targets.extend([lone, throughput(S8, Verb::Set, 50, 1, 0.0)].map(|target| Target {
+        section: S8,
+        ours: Kind::Distant,
+        against: Kind::Tenure,
+        ratio: None,
+        ..target
+    }));
+    targets.extend(Work::ALL.map(|work| Target {
+        measure: Measure::Cpu,
+        ..throughput(S15, Verb::Loop(work), 4, 1, 1.2)
     }));
     if redis_raft {
-        targets.extend([
-            writes(Section::S5, 50, 1, Kind::RedisRaft, Measure::Throughput, 2.0),
-            writes(Section::S5, 50, 16, Kind::RedisRaft, Measure::Throughput, 5.0),
-        ]);
+        targets.extend([(1, 2.0), (16, 5.0)].map(|(pipeline, ratio)| Target {
+            against: Kind::RedisRaft,
+            ..throughput(S5, Verb::Set, 50, pipeline, ratio)
+        }));
     }
+    targets.sort_by_key(|target| target.section);
     targets
-}
-
-/// Returns all loads of a complete comparison, including those of the targets.
-pub(crate) fn all_loads() -> Vec<Load> {
-    let mut loads = Vec::new();
-    for channel in [Plain, Tls] {
-        for verb in [Verb::Get, Verb::Set] {
-            for (connections, pipeline) in [(1, 1), (1, 16), (50, 1), (50, 16)] {
-                loads.push(load(channel, verb, connections, pipeline));
-            }
-        }
-    }
-    loads.push(load(Plain, Verb::Set, 256, 1));
-    loads.extend(application_loads());
-    loads
-}
-
-/// Returns the loads of S14.
-fn application_loads() -> [Load; 6] {
-    [
-        (Verb::EvalGet, 1),
-        (Verb::EvalGet, 16),
-        (Verb::EvalSet, 1),
-        (Verb::HandOver, 1),
-        (Verb::Publish, 1),
-        (Verb::Publish, 16),
-    ]
-    .map(|(verb, pipeline)| load(Plain, verb, 50, pipeline))
 }
 
 /// Target ratios of S5 compared with Valkey, for SET and WAITAOF with pipeline 1 and 16.
@@ -155,36 +156,22 @@ pub(crate) const THREE_COPIES: [(u16, f64); 2] = [(1, 10.0), (16, 20.0)];
 /// Target ratio of S10.
 pub(crate) const BYTES_PER_KEY: f64 = 1.0;
 
-const fn load(channel: Channel, verb: Verb, connections: u16, pipeline: u16) -> Load {
-    Load {
-        channel,
-        verb,
-        connections,
-        pipeline,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn lower_latency_and_higher_throughput_reach_a_target() {
-        for target in targets(true, true) {
-            let better = match target.measure {
-                Measure::Throughput => target.ratio * 1.01,
-                Measure::P50 => target.ratio * 0.99,
+        for target in targets(Kind::Valkey, true) {
+            let Some(ratio) = target.ratio else { continue };
+            let better = if target.measure == Measure::Throughput {
+                1.01
+            } else {
+                0.99
             };
-            assert!(target.is_reached_by(better, target.ratio), "{target:?}");
-            assert!(target.is_reached_by(target.ratio, target.enough()), "{target:?}");
-            assert!(!target.is_reached_by(target.enough(), target.ratio), "{target:?}");
-        }
-    }
-
-    #[test]
-    fn a_complete_comparison_includes_the_loads_of_all_targets() {
-        for target in targets(true, true) {
-            assert!(all_loads().contains(&target.load), "{}", target.load);
+            assert!(target.is_reached_by(ratio * better), "{target:?}");
+            assert!(!target.is_reached_by(ratio / better), "{target:?}");
+            assert!(target.forwarded().is_reached_by(ratio / better), "{target:?}");
         }
     }
 }

@@ -4,23 +4,20 @@
 //! between two commands, so this load is generated here, with one thread per connection. That is fast enough for the
 //! measured server.
 
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use serde::Serialize;
 
-use crate::channel::Channel;
+use crate::channel::Connection;
 use crate::compare::measure;
 use crate::load::{KEYS, Load, VALUE_BYTES, Verb};
 use crate::server::Server;
 use crate::target::THREE_COPIES;
 
 const CONNECTIONS: u16 = 50;
-/// Maximum time until a reply arrives.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Successful replies to `SET` and to `WAITAOF 1 2 0`.
 const STORED: &[u8] = b"+OK\r\n";
 const ON_THREE_DISKS: &[u8] = b"*2\r\n:1\r\n:2\r\n";
@@ -40,7 +37,6 @@ pub(crate) fn compare(tenure: &Server, valkey: &Server, rounds: u32, figure: Dur
     let mut compared = Vec::new();
     for (pipeline, target) in THREE_COPIES {
         let load = Load {
-            channel: Channel::Plain,
             verb: Verb::Set,
             connections: CONNECTIONS,
             pipeline,
@@ -51,7 +47,7 @@ pub(crate) fn compare(tenure: &Server, valkey: &Server, rounds: u32, figure: Dur
                 pipeline,
                 round,
                 tenure_per_second: measure(tenure, load, round, requests)?.seen.per_second,
-                valkey_per_second: set_and_wait(valkey.endpoint.port, pipeline, figure)?,
+                valkey_per_second: set_and_wait(valkey, pipeline, figure)?,
                 target,
             });
         }
@@ -61,11 +57,14 @@ pub(crate) fn compare(tenure: &Server, valkey: &Server, rounds: u32, figure: Dur
 
 /// Measures the number of SETs per second, each followed by a WAITAOF. Sends `pipeline` of these pairs at a time, for
 /// about the duration `figure`.
-fn set_and_wait(port: u16, pipeline: u16, figure: Duration) -> Result<f64> {
-    let begun = Instant::now();
-    let connections: Vec<_> = (0..CONNECTIONS)
-        .map(|connection| thread::spawn(move || client(port, connection, pipeline, begun, figure)))
-        .collect();
+fn set_and_wait(valkey: &Server, pipeline: u16, figure: Duration) -> Result<f64> {
+    let (begun, mut connections) = (Instant::now(), Vec::new());
+    for number in 0..CONNECTIONS {
+        let connection = valkey.endpoint.connect()?;
+        connections.push(thread::spawn(move || {
+            client(connection, number, pipeline, begun, figure)
+        }));
+    }
     let mut stored = 0;
     for connection in connections {
         stored += connection
@@ -75,13 +74,9 @@ fn set_and_wait(port: u16, pipeline: u16, figure: Duration) -> Result<f64> {
     Ok(f64::from(stored) / begun.elapsed().as_secs_f64())
 }
 
-fn client(port: u16, connection: u16, pipeline: u16, begun: Instant, figure: Duration) -> Result<u32> {
-    let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).context("could not connect")?;
-    socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+fn client(mut connection: Connection, number: u16, pipeline: u16, begun: Instant, figure: Duration) -> Result<u32> {
     let expected = [STORED, ON_THREE_DISKS].concat().repeat(usize::from(pipeline));
-    let mut reply = vec![0; expected.len()];
-    let (mut stored, mut key) = (0, u32::from(connection));
+    let (mut stored, mut key) = (0, u32::from(number));
     while begun.elapsed() < figure {
         let mut request = Vec::new();
         for _ in 0..pipeline {
@@ -94,13 +89,7 @@ fn client(port: u16, connection: u16, pipeline: u16, begun: Instant, figure: Dur
             )?;
             request.extend_from_slice(b"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n0\r\n");
         }
-        socket.write_all(&request)?;
-        socket.read_exact(&mut reply).context("the server did not reply")?;
-        ensure!(
-            reply == expected,
-            "the server replied {}",
-            String::from_utf8_lossy(&reply)
-        );
+        connection.expect(&request, &expected)?;
         stored += u32::from(pipeline);
     }
     Ok(stored)

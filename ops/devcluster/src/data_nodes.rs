@@ -35,6 +35,9 @@ pub struct DataNodesOptions {
     pub count: u16,
     /// Ports for shards. Default: any free ports.
     pub ports: Ports,
+    /// Whether each node has an address of its own, as on machines: node 2 has 127.0.0.2. Needs `control`. Default false: all share
+    /// 127.0.0.1, and the kernel chooses the node that accepts a client.
+    pub own_addresses: bool,
     /// Ports for `/metrics`. Default: none.
     pub metrics: Option<Ports>,
     /// Whether connections to the log use proxies that tests can interrupt ([`LogRoutes`]). Default false.
@@ -66,6 +69,7 @@ impl DataNodesOptions {
             binary: binary.into(),
             count: 3,
             ports: Ports::default(),
+            own_addresses: false,
             metrics: None,
             log_routes: false,
             profile: Profile::default(),
@@ -78,6 +82,12 @@ impl DataNodesOptions {
             folder,
             log_filter: None,
         }
+    }
+
+    /// Returns the address on which a node listens.
+    pub fn host_of(&self, node: NodeId) -> Result<IpAddr> {
+        let last = if self.own_addresses { node.get().try_into()? } else { 1 };
+        Ok(Ipv4Addr::new(127, 0, 0, last).into())
     }
 }
 
@@ -152,7 +162,7 @@ impl DataNodes {
                 },
                 control: Control {
                     addresses: [control],
-                    host: IpAddr::V4(Ipv4Addr::LOCALHOST),
+                    host: options.host_of(node)?,
                     zone: format!("zone-{}", node.get()),
                     ports: ports_of(node, options.count, &ports)
                         .map(|port| port.number().to_string())

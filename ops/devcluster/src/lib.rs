@@ -6,6 +6,7 @@
 mod atomic_file;
 mod control_node;
 mod data_nodes;
+mod delay;
 mod fixed_clusters;
 mod fleet;
 mod links;

@@ -15,12 +15,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use tenure_types::{LeaseLength, NodeId, NodeRole};
 
 use crate::atomic_file::{PRIVATE, make_folder, replace};
+use crate::delay::Delay;
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet};
 use crate::{Authority, Fleet, IdentitySection, Links, Port, Ports};
 
@@ -44,6 +46,8 @@ pub struct LogNodesOptions {
     pub control: Option<SocketAddr>,
     /// Whether the nodes connect to each other through [`Links`] that a test can interrupt. Default true.
     pub links: bool,
+    /// Time that is added to each round trip between two nodes. Replaces `links`. Default none.
+    pub round_trip: Option<Duration>,
     /// Number of log groups. Default 1.
     pub groups: u32,
     /// Maximum length of a lease that a fence can request. Default: the length that data nodes of this profile use. A
@@ -96,6 +100,7 @@ impl LogNodesOptions {
             authority: None,
             control: None,
             links: true,
+            round_trip: None,
             groups: 1,
             lease_max: None,
             profile: Profile::default(),
@@ -115,6 +120,7 @@ pub struct LogNodes {
     authority: Arc<Authority>,
     ports: BTreeMap<NodeId, Port>,
     links: Links,
+    _delays: BTreeMap<NodeId, Delay>,
 }
 
 controls_its_fleet!(LogNodes);
@@ -152,6 +158,10 @@ impl LogNodes {
             BTreeMap::new()
         };
         let links = Links::start(&linked).await?;
+        let delay = |(node, address): (&NodeId, &SocketAddr)| {
+            Some(Delay::start(*address, options.round_trip?).map(|delay| (*node, delay)))
+        };
+        let delays: BTreeMap<_, _> = addresses.iter().filter_map(delay).collect::<Result<_, _>>()?;
         if !bootstrap_file.exists() {
             bootstrap(&options, &addresses, &bootstrap_file)?;
         }
@@ -160,7 +170,10 @@ impl LogNodes {
             make_folder(folder)?;
             make_folder(&data_dir(folder))?;
             let is_founder = founders.contains(node);
-            let dial = links.addresses_for(*node);
+            let delayed = delays.iter().filter(|(to, _)| *to != node);
+            let dial = links
+                .addresses_for(*node)
+                .chain(delayed.map(|(to, delay)| (*to, delay.address())));
             let config = Node {
                 number: *node,
                 listen: *address,
@@ -177,6 +190,7 @@ impl LogNodes {
             authority,
             ports,
             links,
+            _delays: delays,
         })
     }
 
