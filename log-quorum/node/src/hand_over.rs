@@ -20,9 +20,12 @@ const STALLED_CHECKS: u32 = 4;
 /// Interval between checks of the journal.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Transfers the leadership of all groups to other voters, concurrently. So the others need not detect the loss of this
-/// node.
+/// Transfers the leadership of all groups to other voters, concurrently, before this node stops. So the others need not detect its loss.
 pub(crate) async fn hand_over(groups: &[Group]) {
+    // After a failed transfer, openraft would campaign again, and might win just before the end.
+    groups
+        .iter()
+        .for_each(|group| group.raft().runtime_config().elect(false));
     futures::future::join_all(groups.iter().map(hand_over_group)).await;
 }
 
