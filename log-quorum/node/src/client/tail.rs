@@ -14,6 +14,7 @@ use tenure_log::{TailBatch, TailError, Tailing, Unknown};
 use tenure_types::{Lsn, StreamId};
 use tenure_wire::log_v1 as wire;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -25,6 +26,10 @@ use crate::convert;
 /// Number of successive batches that did not reach the tail, after which a reader counts as far behind. A reader of a
 /// busy stream is sometimes one batch behind.
 const BEHIND_BATCHES: u32 = 4;
+
+/// Minimum time between a batch that has reached the tail and the request for the next one. Each batch costs the reader and the log node
+/// about as much as a commit, however few records it has. A record after a pause is not delayed.
+const BATCH_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Reader that is not connected yet.
 pub(super) struct Tail {
@@ -188,7 +193,7 @@ impl Connected {
                 },
                 () = to.closed() => return Ended::Dropped,
             };
-            let last = batch.numbered().last();
+            let (last, received_at) = (batch.numbered().last(), Instant::now());
             next = last.and_then(|(lsn, _)| lsn.next()).unwrap_or(next);
             behind = if next > batch.tail { 0 } else { behind + 1 };
             if to.send(Ok(batch)).await.is_err() {
@@ -203,6 +208,9 @@ impl Connected {
             let pace = self.pace.after(behind);
             if pace != self.pace {
                 return Ended::PaceChanged { next, pace };
+            }
+            if behind == 0 {
+                sleep_until(received_at + BATCH_INTERVAL).await;
             }
             if self.outbound.send(wire::TailRequest { open: None }).await.is_err() {
                 return Ended::Failed(interrupted(None));
