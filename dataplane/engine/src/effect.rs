@@ -219,6 +219,17 @@ encoded! {
 }
 
 impl<'a> Effect<'a> {
+    /// Returns the key of the most frequent effects, as a hint.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a missing hint is harmless")]
+    pub(crate) const fn usual_key(&self) -> Option<&'a [u8]> {
+        match self {
+            Self::Set { key, .. } | Self::Change { key, .. } | Self::Remove { key } | Self::ExpireAt { key, .. } => {
+                Some(key)
+            }
+            _ => None,
+        }
+    }
+
     /// Sets a string that doesn't expire.
     pub const fn set(key: &'a [u8], value: &'a [u8]) -> Self {
         Self::Set {

@@ -26,7 +26,7 @@ use self::undo::Undo;
 pub(crate) use self::write::Events;
 use crate::event::Event;
 use crate::eviction::{Access, Method, QueuePolicy, Sampler, Tracking};
-use crate::keyspace::{Entry, KeyPosition, Keyspace, Usage};
+use crate::keyspace::{Entry, KeyPosition, Keyspace, PREFETCHED_MAX, Usage};
 use crate::rdb::Export;
 use crate::slices::{self, OpenTurn};
 use crate::{
@@ -453,7 +453,18 @@ impl Image {
         self.pass_time(written_at);
         self.forget_lookups();
         self.within(DatabaseNumber::FIRST, |image| {
-            Effects::of(effects).try_for_each(|effect| image.apply(&effect?).map(drop))
+            let mut effects = Effects::of(effects);
+            loop {
+                let batch: Vec<_> = effects.by_ref().take(PREFETCHED_MAX).collect();
+                if batch.is_empty() {
+                    return Ok(());
+                }
+                let keys = batch.iter().filter_map(|effect| effect.as_ref().ok()?.usual_key());
+                image.keyspace.prefetch(image.selected(), keys);
+                batch
+                    .into_iter()
+                    .try_for_each(|effect| image.apply(&effect?).map(drop))?;
+            }
         })
     }
 

@@ -34,6 +34,9 @@ use crate::eviction::{Access, Candidate, Guest, Keys, Moved, QueuePolicy, Tracki
 /// Number of keys that are compared for an eviction while the queues of a new policy fill. As `maxmemory-samples` of Redis.
 const SAMPLES_BEFORE_QUEUES: usize = 5;
 
+/// Maximum number of keys that are prefetched at once. A processor waits for 10 to 16 reads at the same time.
+pub(crate) const PREFETCHED_MAX: usize = 16;
+
 /// Keys of one shard, with their values.
 #[derive(Debug, Clone)]
 pub struct Keyspace {
@@ -133,6 +136,22 @@ impl Keyspace {
     /// Returns a key's entry.
     pub fn get(&self, position: KeyPosition, key: &[u8]) -> Option<&Entry> {
         self.table(position)?.find(position.hash(), |entry| entry.key() == key)
+    }
+
+    /// Gets the first 16 of these keys into the processor's cache. Its waits for memory then overlap, as they don't when one
+    /// command runs after the other. Safe Rust has no instruction for prefetching, so this reads them.
+    pub fn prefetch<'k>(&self, database: DatabaseNumber, keys: impl Iterator<Item = &'k [u8]>) {
+        let Some(table) = self.tables.get(database.index()) else {
+            return;
+        };
+        // Three short loops, so that the processor sees many reads at once.
+        let mut hashes = [None; PREFETCHED_MAX];
+        hashes
+            .iter_mut()
+            .zip(keys)
+            .for_each(|(hash, key)| *hash = Some(hash_of(key, self.seed)));
+        let entries = hashes.map(|hash| table.find(hash?, |_| true));
+        std::hint::black_box(entries.into_iter().flatten().fold(0, |sum, entry| sum ^ entry.touch()));
     }
 
     fn table(&self, position: KeyPosition) -> Option<&SplitTable<Entry>> {

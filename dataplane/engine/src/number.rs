@@ -75,6 +75,13 @@ pub fn shortest(number: f64) -> String {
 
 /// Formats a number with up to this many significant digits, which must not be zero, as `%g` of C's `printf` does.
 pub fn significant(number: f64, digits: usize) -> String {
+    // Up to 15 digits, a shorter text that reads back as the same number is also the correctly rounded one. It is much faster to find.
+    if (1e-4..1e15).contains(&number.abs()) && digits <= 15 {
+        let text = number.to_string();
+        if text.bytes().filter(u8::is_ascii_digit).count() <= digits {
+            return text;
+        }
+    }
     let scientific = format!("{number:.*e}", digits - 1);
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
         return scientific.to_lowercase(); // inf or nan

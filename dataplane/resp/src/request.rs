@@ -355,6 +355,25 @@ impl RequestParser {
     }
 }
 
+/// Returns the first argument of the request at the start of `buffer`, which usually is a key, and advances past the request. Returns
+/// `None` unless that is complete and has 2 to 8 words. For hints only: the request may be invalid.
+pub fn peek_key<'b>(buffer: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let length = |start| {
+        let (number, next) = canonical(buffer, start + 1)?.ok()?;
+        Some((usize::try_from(number?).ok()?, next))
+    };
+    let (words, mut at) = length(0).filter(|(words, _)| (2..=8).contains(words))?;
+    let mut key = None;
+    for word in 0..words {
+        let (len, start) = length(at)?;
+        let bytes = buffer.get(start..)?.get(..len)?;
+        key = if word == 1 { Some(bytes) } else { key };
+        at = start + len + 2;
+    }
+    *buffer = buffer.get(at..)?;
+    key
+}
+
 /// Parses the number at `start` and returns it with the offset of the next line. The inner error is the offset at which
 /// the text stops being a number in canonical form. Returns `None` if more bytes are needed.
 fn canonical(buffer: &[u8], start: usize) -> Option<Result<(Option<i64>, usize), usize>> {

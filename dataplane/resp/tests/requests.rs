@@ -262,3 +262,22 @@ fn memory_of_a_large_request_is_freed() {
         assert!(parser.memory_bytes() < 4_096, "{}", parser.memory_bytes());
     }
 }
+
+#[test]
+fn keys_are_peeked_up_to_the_first_request_that_is_incomplete_or_unusual() {
+    let two = "*2\r\n$3\r\nGET\r\n$1\r\na\r\n*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\nv\r\n";
+    let huge = "*2\r\n$9223372036854775807\r\n";
+    for rest in [
+        "",
+        "GET c\r\n",
+        "*1\r\n$4\r\nPING\r\n",
+        "*2\r\n$3\r\nGET\r\n$1\r\nc",
+        "*2\r\n$-1\r\n",
+        huge,
+    ] {
+        let input = format!("{two}{rest}");
+        let mut unseen = input.as_bytes();
+        let keys: Vec<_> = std::iter::from_fn(|| tenure_resp::peek_key(&mut unseen)).collect();
+        assert_eq!((keys, unseen), (vec![&b"a"[..], b"b"], rest.as_bytes()));
+    }
+}

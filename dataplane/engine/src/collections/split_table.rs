@@ -1,11 +1,11 @@
-//! Hash table that grows leaf by leaf, by extendible hashing. Items are found by a 64-bit hash and stored in small tables (leaves), each
+//! Hash table that grows leaf by leaf, by extendible hashing. Items are found by a 64-bit hash and stored in small arrays (leaves), each
 //! for a range of hashes. A full leaf splits on its next bit; nearly empty neighbours are joined.
 //! Guarantees that no operation moves more items than a leaf holds, so that none stalls, however large the table is. Hashes may be skewed
 //! in any of their bits: only hashes that are equal in their first 63 bits have to share a leaf. The memory of removed items and of their
 //! leaves is freed.
 //!
 //! ```text
-//!   node: directory over 7 bits ──▶ leaf: hash table of at most 448 items
+//!   node: directory over 7 bits ──▶ leaf: at most 448 items
 //!                                 └▶ node: directory over the next 7 bits ──▶ …
 //! ```
 //!
@@ -15,6 +15,7 @@
 
 mod due;
 mod join;
+mod leaf;
 mod node;
 mod random;
 mod scan;
@@ -33,7 +34,7 @@ pub(crate) trait Item {
     /// Hash of the item. Must not change while the item is in a table.
     fn hash(&self, seed: u64) -> u64;
 
-    /// Bytes that the item takes outside its bucket in the table.
+    /// Bytes that the item takes outside of its leaf.
     fn heap_bytes(&self) -> usize;
 
     /// Expiry of the item.
@@ -112,7 +113,7 @@ impl<T: Item> SplitTable<T> {
         let (mut node, mut level) = (&self.root, 0);
         loop {
             match &node.child(hash, level).kind {
-                Kind::Leaf(leaf) => return leaf.find(tag(hash), is),
+                Kind::Leaf(leaf) => return leaf.find(hash, is),
                 Kind::Node(inner) => node = inner,
             }
             level += 1;
@@ -125,7 +126,7 @@ impl<T: Item> SplitTable<T> {
         let (mut node, mut level) = (&mut self.root, 0);
         loop {
             match &mut node.child_mut(hash, level).kind {
-                Kind::Leaf(leaf) => return leaf.find_mut(tag(hash), is),
+                Kind::Leaf(leaf) => return leaf.find_mut(hash, is),
                 Kind::Node(inner) => node = inner,
             }
             level += 1;
@@ -189,7 +190,7 @@ impl<T: Item> SplitTable<T> {
                     return Some(item);
                 }
                 match &ahead.pop()?.kind {
-                    Kind::Leaf(items) => leaf = Some(items.iter()),
+                    Kind::Leaf(items) => leaf = Some(items.items().iter()),
                     Kind::Node(node) => ahead.extend(node.children()),
                 }
             }
@@ -228,10 +229,4 @@ impl<T: Item> SplitTable<T> {
             level += 1;
         }
     }
-}
-
-/// Converts the hash of an item for the hashbrown table of its leaf. hashbrown uses the lowest and the highest 7 bits. The highest bits are
-/// the same within a leaf, so low ones take their place. The lowest 4 are not used, because they are 0 for all keys.
-fn tag(hash: u64) -> u64 {
-    hash.rotate_right(4 + 7)
 }

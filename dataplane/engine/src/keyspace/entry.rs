@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use tenure_types::WallTime;
 
 use super::block::{Block, Content, ContentMut, Head, Stored};
-use super::object::Object;
+use super::object::{Name, Object};
 use super::position::hash_of;
 use crate::ValueRef;
 use crate::collections::memory::{class_bytes, reserve};
@@ -18,9 +18,10 @@ use crate::collections::split_table::Item;
 use crate::eviction::Access;
 
 const EXPIRY_BYTES: usize = 8;
+const CACHE_LINE_BYTES: usize = 64;
 
-/// Bytes that an entry takes in the key table, including its share of the empty buckets.
-const PLACE_BYTES: usize = 24;
+/// Bytes that an entry takes in the key table, including its share of the unused capacity.
+const PLACE_BYTES: usize = 20;
 
 /// Key with its value, expiry and access data.
 #[derive(Debug, Clone)]
@@ -28,6 +29,7 @@ pub struct Entry(Block);
 
 impl Entry {
     /// The key.
+    #[inline]
     pub fn key(&self) -> &[u8] {
         match self.0.content() {
             Content::Inline(bytes) => {
@@ -35,7 +37,7 @@ impl Entry {
                 let start = expiry_bytes(head.is_volatile());
                 &bytes[start..start + head.key_len()]
             }
-            Content::Object(name, _) => &name.key,
+            Content::Object(name, _) => name.key(self.0.head()),
         }
     }
 
@@ -56,12 +58,26 @@ impl Entry {
         if !self.0.head().is_volatile() {
             return None;
         }
-        match self.0.content() {
-            Content::Inline(bytes) => bytes
-                .first_chunk()
-                .map(|millis| WallTime::from_unix_millis(u64::from_le_bytes(*millis))),
-            Content::Object(name, _) => Some(name.expires_at),
-        }
+        let bytes = match self.0.content() {
+            Content::Inline(bytes) => bytes,
+            Content::Object(name, _) => name.bytes(),
+        };
+        Some(WallTime::from_unix_millis(u64::from_le_bytes(*bytes.first_chunk()?)))
+    }
+
+    /// Reads the memory that a command reads first, so that the processor caches it. The result means nothing.
+    #[inline]
+    pub(super) fn touch(&self) -> u8 {
+        let bytes = match self.0.content() {
+            Content::Inline(bytes) => bytes,
+            Content::Object(name, _) => name.bytes(),
+        };
+        let byte = |index: usize| {
+            bytes
+                .get(index.min(bytes.len().saturating_sub(1)))
+                .map_or(0, |byte| *byte)
+        };
+        byte(0) ^ byte(CACHE_LINE_BYTES) ^ byte(2 * CACHE_LINE_BYTES)
     }
 
     pub(crate) fn is_expired(&self, now: WallTime) -> bool {
@@ -127,10 +143,10 @@ impl Entry {
 
     /// Returns the entry under another key.
     pub(crate) fn with_key(mut self, key: &[u8]) -> Self {
+        let (expires_at, access) = (self.expires_at(), self.access());
         match self.0.content_mut() {
-            ContentMut::Object(name) => name.key = key.into(),
+            ContentMut::Object(name) => *name = Name::new(key, expires_at),
             ContentMut::Inline(_) => {
-                let (expires_at, access) = (self.expires_at(), self.access());
                 return Self::string(key, self.as_string().unwrap_or_default(), expires_at, access);
             }
         }
@@ -158,9 +174,12 @@ impl Entry {
 
     /// Sets or removes the expiry.
     pub(crate) fn set_expires_at(&mut self, expires_at: Option<WallTime>) {
-        let (head, at) = (*self.0.head(), expires_at.unwrap_or(WallTime::from_unix_millis(0)));
+        let head = *self.0.head();
         match self.0.content_mut() {
-            ContentMut::Object(name) => name.expires_at = at,
+            ContentMut::Object(name) if head.is_volatile() == expires_at.is_some() => {
+                lay_expiry(name.bytes_mut(), expires_at)
+            }
+            ContentMut::Object(name) => *name = Name::new(name.key(&head), expires_at),
             ContentMut::Inline(bytes) if head.is_volatile() && expires_at.is_some() => {
                 lay_expiry(bytes, expires_at);
                 return;
@@ -274,7 +293,7 @@ impl Item for Entry {
     }
 }
 
-const fn expiry_bytes(volatile: bool) -> usize {
+pub(super) const fn expiry_bytes(volatile: bool) -> usize {
     if volatile { EXPIRY_BYTES } else { 0 }
 }
 
@@ -283,7 +302,7 @@ fn value_start(head: &Head) -> usize {
 }
 
 /// Writes an inline entry into a block with enough capacity.
-fn lay_out(bytes: &mut [u8], key: &[u8], value: &[u8], expires_at: Option<WallTime>) {
+pub(super) fn lay_out(bytes: &mut [u8], key: &[u8], value: &[u8], expires_at: Option<WallTime>) {
     lay_expiry(bytes, expires_at);
     let (key_part, value_part) = bytes[expiry_bytes(expires_at.is_some())..].split_at_mut(key.len());
     key_part.copy_from_slice(key);

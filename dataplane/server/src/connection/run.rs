@@ -8,7 +8,7 @@ use std::time::Duration;
 use tenure_engine::Args;
 use tenure_engine::command::Flags;
 use tenure_ownership::Ticket;
-use tenure_resp::{Parsed, RequestError, RequestParser};
+use tenure_resp::{Parsed, RequestError, RequestParser, peek_key};
 use tenure_types::BootTime;
 use tracing::debug;
 
@@ -113,7 +113,7 @@ impl<'c> Run<'c> {
             // Clients that have waited for the script go before the next request of this one.
             stop = self.finish(next, writes, &mut turn).or(Some(Stop::LimitReached));
         }
-        let mut requests = 0;
+        let (mut requests, mut prefetched_bytes) = (0, 1);
         let stop = loop {
             if let Some(stop) = stop {
                 break stop;
@@ -129,6 +129,13 @@ impl<'c> Run<'c> {
                 break Stop::LimitReached;
             }
             requests += 1;
+            // Not before the first request, which is usually the only one.
+            if input_bytes >= prefetched_bytes && !rest.is_empty() {
+                let mut unseen = rest;
+                let keys = std::iter::from_fn(|| peek_key(&mut unseen));
+                turn.image().keyspace().prefetch(self.session.database, keys);
+                prefetched_bytes = input.len() - unseen.len();
+            }
             parser.set_authenticated(self.session.user.is_some());
             match parser.parse(rest) {
                 Ok(Parsed::Incomplete { missing }) => {

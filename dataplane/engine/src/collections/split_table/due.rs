@@ -1,13 +1,13 @@
 //! Search for items that are due: expired, or with parts that may be expired.
 //! Guarantees that a call reads at most one leaf, and only one that may contain such an item.
 
-use hashbrown::HashTable;
 use tenure_types::WallTime;
 
+use super::leaf::Leaf;
 use super::node::{Kind, NODE_BITS, Node};
 use super::scan::last_alike;
 use super::summary::NEVER;
-use super::{Expiries, Item, SplitTable, tag};
+use super::{Expiries, Item, SplitTable};
 
 impl<T: Item> SplitTable<T> {
     /// Returns the item with this hash for which `is` returns true, if it is due.
@@ -23,7 +23,7 @@ impl<T: Item> SplitTable<T> {
             }
             match &branch.kind {
                 Kind::Leaf(leaf) => {
-                    let item = leaf.find(tag(hash), is)?;
+                    let item = leaf.find(hash, is)?;
                     return Some(item).filter(|item| Expiries::of(*item).first() <= now);
                 }
                 Kind::Node(inner) => node = inner,
@@ -72,7 +72,7 @@ impl<T: Item> Node<T> {
 }
 
 /// Passes the due items of a leaf to `take`. Returns the earliest expiry of the items that are not taken.
-fn take_due<T: Item>(leaf: &HashTable<T>, now: WallTime, take: &mut dyn FnMut(&T) -> bool) -> WallTime {
+fn take_due<T: Item>(leaf: &Leaf<T>, now: WallTime, take: &mut dyn FnMut(&T) -> bool) -> WallTime {
     let staying = |item| Some(Expiries::of(item).first()).filter(|at| *at > now || !take(item));
-    leaf.iter().filter_map(staying).min().unwrap_or(NEVER)
+    leaf.items().iter().filter_map(staying).min().unwrap_or(NEVER)
 }

@@ -1,10 +1,8 @@
 //! Removal of items, and joining of leaves when the table shrinks.
 //! Guarantees that a removal moves no more items than a leaf holds. A table without items consists of one empty leaf.
 
-use hashbrown::HashTable;
-
-use super::node::{Kind, LEAF_ITEMS_MAX, Node, leaf_bytes};
-use super::{Costs, Expiries, Item, tag};
+use super::node::{Kind, LEAF_ITEMS_MAX, Node};
+use super::{Costs, Expiries, Item};
 use crate::collections::memory::class_bytes;
 
 /// Maximum number of items in two neighbours that are joined into one leaf. Far below the size at which a leaf splits, so that one item
@@ -22,7 +20,11 @@ impl<T: Item> Node<T> {
     ) -> Option<T> {
         let branch = self.child_mut(hash, level);
         let item = match &mut branch.kind {
-            Kind::Leaf(leaf) => remove_from(leaf, hash, is, costs)?,
+            Kind::Leaf(leaf) => {
+                let (before, item) = (leaf.heap_bytes(), leaf.remove(hash, is)?);
+                costs.table_bytes = costs.table_bytes - before + leaf.heap_bytes();
+                item
+            }
             Kind::Node(node) => node.remove(hash, level + 1, is, costs)?,
         };
         branch.summary.subtract(Expiries::of(&item));
@@ -97,29 +99,10 @@ impl<T: Item> Node<T> {
         branch.depth -= 1;
         branch.summary = branch.summary.and(emptied.summary);
         if let (Kind::Leaf(leaf), Kind::Leaf(items)) = (&mut branch.kind, emptied.kind) {
-            let seed = costs.seed;
-            costs.table_bytes -= leaf_bytes(leaf) + leaf_bytes(&items);
-            for item in items {
-                leaf.insert_unique(tag(item.hash(seed)), item, |item| tag(item.hash(seed)));
-            }
-            costs.table_bytes += leaf_bytes(leaf);
+            costs.table_bytes -= leaf.heap_bytes() + items.heap_bytes();
+            leaf.append(items);
+            costs.table_bytes += leaf.heap_bytes();
         }
         Some(count)
     }
-}
-
-/// Removes an item from a leaf, and shrinks the leaf if few of its buckets are in use.
-fn remove_from<T: Item>(
-    leaf: &mut HashTable<T>,
-    hash: u64,
-    is: &mut dyn FnMut(&T) -> bool,
-    costs: &mut Costs,
-) -> Option<T> {
-    let (item, _) = leaf.find_entry(tag(hash), is).ok()?.remove();
-    if leaf.len() * 5 < leaf.num_buckets() {
-        let (before, seed) = (leaf_bytes(leaf), costs.seed);
-        leaf.shrink_to(leaf.len() * 2, |item| tag(item.hash(seed)));
-        costs.table_bytes = costs.table_bytes - before + leaf_bytes(leaf);
-    }
-    Some(item)
 }

@@ -2,16 +2,15 @@
 //! The directory doubles when a child needs more bits than it has, up to 128 bytes.
 //! Guarantees that a node has at most 128 children, each a leaf, or a node with a single directory entry.
 
-use hashbrown::HashTable;
-
-use super::{Costs, Expiries, Item, Summary, tag};
+use super::leaf::Leaf;
+use super::{Costs, Expiries, Item, Summary};
 use crate::collections::memory::class_bytes;
 
 /// Bits of the hash that a node distinguishes.
 pub(super) const NODE_BITS: u32 = 7;
 /// Last level. Its nodes distinguish bits 57 to 63; bit 64 is not used.
 const LEVEL_MAX: u32 = 8;
-/// Maximum number of items in a leaf: the capacity of 512 hashbrown buckets.
+/// Maximum number of items in a leaf. 7 KiB of keys, which is a size class.
 pub(super) const LEAF_ITEMS_MAX: usize = 448;
 
 #[derive(Debug, Clone)]
@@ -33,13 +32,13 @@ pub(super) struct Branch<T> {
 
 #[derive(Debug, Clone)]
 pub(super) enum Kind<T> {
-    Leaf(HashTable<T>),
+    Leaf(Leaf<T>),
     Node(Box<Node<T>>),
 }
 
 impl<T> Node<T> {
     pub(super) fn new() -> Self {
-        Self::over(Summary::default(), Kind::Leaf(HashTable::new()))
+        Self::over(Summary::default(), Kind::Leaf(Leaf::default()))
     }
 
     fn over(summary: Summary, kind: Kind<T>) -> Self {
@@ -122,7 +121,7 @@ impl<T> Node<T> {
     }
 
     /// Takes out the leaf if it is the only child.
-    pub(super) fn take_only_leaf(&mut self) -> Option<HashTable<T>> {
+    pub(super) fn take_only_leaf(&mut self) -> Option<Leaf<T>> {
         match self.children.as_mut_slice() {
             [
                 Branch {
@@ -139,7 +138,7 @@ impl<T: Item> Node<T> {
     pub(super) fn is_full(&self, hash: u64, level: u32) -> bool {
         let branch = self.child(hash, level);
         let can_split = level < LEVEL_MAX || branch.depth < NODE_BITS;
-        can_split && matches!(&branch.kind, Kind::Leaf(leaf) if leaf.len() >= LEAF_ITEMS_MAX)
+        can_split && matches!(&branch.kind, Kind::Leaf(leaf) if leaf.items().len() >= LEAF_ITEMS_MAX)
     }
 
     /// Splits the leaf of this hash on its next bit. `differing` caches the bits in which its items differ: items of one hash tag agree in
@@ -182,7 +181,7 @@ impl<T: Item> Node<T> {
     /// Inserts a node between this one and a leaf, because this node has no more bits to split the leaf on.
     fn lower(&mut self, index: usize, costs: &mut Costs) {
         let branch = &mut self.children[index];
-        let kind = std::mem::replace(&mut branch.kind, Kind::Leaf(HashTable::new()));
+        let kind = std::mem::replace(&mut branch.kind, Kind::Leaf(Leaf::default()));
         let node = Box::new(Self::over(branch.summary, kind));
         costs.table_bytes += node.heap_bytes() + class_bytes(size_of::<Self>());
         branch.kind = Kind::Node(node);
@@ -190,54 +189,44 @@ impl<T: Item> Node<T> {
 }
 
 /// Adds an item to a leaf.
-pub(super) fn insert_into<T: Item>(leaf: &mut HashTable<T>, hash: u64, item: T, costs: &mut Costs) {
-    let (before, seed) = (leaf_bytes(leaf), costs.seed);
-    leaf.insert_unique(tag(hash), item, |item| tag(item.hash(seed)));
-    costs.table_bytes = costs.table_bytes - before + leaf_bytes(leaf);
-}
-
-/// Bytes of a leaf's buckets.
-pub(super) fn leaf_bytes<T>(leaf: &HashTable<T>) -> usize {
-    class_bytes(leaf.allocation_size())
+pub(super) fn insert_into<T: Item>(leaf: &mut Leaf<T>, hash: u64, item: T, costs: &mut Costs) {
+    let before = leaf.heap_bytes();
+    leaf.insert(hash, item);
+    costs.table_bytes = costs.table_bytes - before + leaf.heap_bytes();
 }
 
 /// Splits the items of a leaf by one bit of their hashes.
-fn divide<T: Item>(leaf: HashTable<T>, bit: u64, differing: &mut Option<u64>, costs: &mut Costs) -> [HashTable<T>; 2] {
+fn divide<T: Item>(leaf: Leaf<T>, bit: u64, differing: &mut Option<u64>, costs: &mut Costs) -> [Leaf<T>; 2] {
     let seed = costs.seed;
     if differing.is_some_and(|bits| bits & bit == 0) {
         return all_on_one_side(leaf, bit, seed);
     }
-    let hashes: Vec<u64> = leaf.iter().map(|item| item.hash(seed)).collect();
+    let hashes: Vec<u64> = leaf.items().iter().map(|item| item.hash(seed)).collect();
     let first = hashes.first().copied().unwrap_or(0);
     let bits = hashes.iter().fold(0, |bits, hash| bits | (hash ^ first));
     *differing = Some(bits);
     if bits & bit == 0 {
         return all_on_one_side(leaf, bit, seed);
     }
-    let high = hashes.iter().filter(|hash| *hash & bit != 0).count();
-    let mut halves = [hashes.len() - high, high].map(HashTable::with_capacity);
-    costs.table_bytes -= leaf_bytes(&leaf);
-    for (item, hash) in leaf.into_iter().zip(hashes) {
-        let half = &mut halves[usize::from(hash & bit != 0)];
-        half.insert_unique(tag(hash), item, |item| tag(item.hash(seed)));
-    }
-    costs.table_bytes += halves.iter().map(leaf_bytes).sum::<usize>();
+    costs.table_bytes -= leaf.heap_bytes();
+    let halves = leaf.divide(hashes.iter().map(|hash| hash & bit != 0));
+    costs.table_bytes += halves.iter().map(Leaf::heap_bytes).sum::<usize>();
     halves
 }
 
 /// Returns the leaf unchanged as one of the halves, because all of its items agree in the bit.
-fn all_on_one_side<T: Item>(leaf: HashTable<T>, bit: u64, seed: u64) -> [HashTable<T>; 2] {
-    let high = leaf.iter().next().is_some_and(|item| item.hash(seed) & bit != 0);
+fn all_on_one_side<T: Item>(leaf: Leaf<T>, bit: u64, seed: u64) -> [Leaf<T>; 2] {
+    let high = leaf.items().first().is_some_and(|item| item.hash(seed) & bit != 0);
     if high {
-        [HashTable::new(), leaf]
+        [Leaf::default(), leaf]
     } else {
-        [leaf, HashTable::new()]
+        [leaf, Leaf::default()]
     }
 }
 
-fn summary_of<T: Item>(leaf: &HashTable<T>) -> Summary {
+fn summary_of<T: Item>(leaf: &Leaf<T>) -> Summary {
     let mut summary = Summary::default();
-    leaf.iter().for_each(|item| summary.add(Expiries::of(item)));
+    leaf.items().iter().for_each(|item| summary.add(Expiries::of(item)));
     summary
 }
 

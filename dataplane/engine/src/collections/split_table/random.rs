@@ -1,13 +1,11 @@
 //! Random selection of items.
 //! Guarantees that every item is equally likely, however skewed the hashes are.
 
-use hashbrown::HashTable;
-
 use super::Summary;
 use super::node::{Kind, Node};
 use crate::Random;
 
-/// Number of random buckets of a leaf to try before its items are scanned. Most buckets are in use.
+/// Number of random items of a leaf to try before all are scanned.
 const TRIES: usize = 8;
 
 impl<T> Node<T> {
@@ -39,7 +37,9 @@ impl<T> Node<T> {
                 Kind::Leaf(leaf) => {
                     let weight = weight(&chosen.summary);
                     for _ in 0..count {
-                        random_in(leaf, weight, &accept, random).into_iter().for_each(&mut see);
+                        random_in(leaf.items(), weight, &accept, random)
+                            .into_iter()
+                            .for_each(&mut see);
                     }
                     return;
                 }
@@ -48,17 +48,9 @@ impl<T> Node<T> {
     }
 }
 
-fn random_in<'a, T>(
-    leaf: &'a HashTable<T>,
-    weight: usize,
-    accept: impl Fn(&T) -> bool,
-    random: &mut Random,
-) -> Option<&'a T> {
-    let mut try_bucket = || {
-        leaf.get_bucket(random.below(leaf.num_buckets()))
-            .filter(|item| accept(item))
-    };
+fn random_in<'a, T>(leaf: &'a [T], weight: usize, accept: impl Fn(&T) -> bool, random: &mut Random) -> Option<&'a T> {
+    let mut try_one = || leaf.get(random.below(leaf.len())).filter(|item| accept(item));
     (0..TRIES)
-        .find_map(|_| try_bucket())
+        .find_map(|_| try_one())
         .or_else(|| leaf.iter().filter(|item| accept(item)).nth(random.below(weight)))
 }

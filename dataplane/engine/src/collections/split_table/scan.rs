@@ -2,8 +2,6 @@
 //! Guarantees that an item that exists throughout a scan is returned exactly once, whatever splits and joins meanwhile: the position of a
 //! scan is a hash, not a location in the table, and items with the same hash are returned by one call.
 
-use hashbrown::HashTable;
-
 use super::node::{Kind, NODE_BITS};
 use super::{Item, SplitTable};
 use crate::Cursor;
@@ -45,7 +43,7 @@ impl<T: Item> SplitTable<T> {
                 Kind::Leaf(leaf) => {
                     let bits = !(u64::MAX >> (levels * NODE_BITS));
                     let alike = |item: &&T| (item.hash(self.costs.seed) ^ hash) & bits == 0;
-                    return leaf.iter().filter(alike).count();
+                    return leaf.items().iter().filter(alike).count();
                 }
             }
             level += 1;
@@ -53,12 +51,12 @@ impl<T: Item> SplitTable<T> {
     }
 
     /// Returns the leaf of a hash, and the last hash that belongs to this leaf.
-    fn leaf_of(&self, hash: u64) -> (&HashTable<T>, u64) {
+    fn leaf_of(&self, hash: u64) -> (&[T], u64) {
         let (mut node, mut level) = (&self.root, 0);
         loop {
             let branch = node.child(hash, level);
             match &branch.kind {
-                Kind::Leaf(leaf) => return (leaf, last_alike(hash, level * NODE_BITS + branch.depth)),
+                Kind::Leaf(leaf) => return (leaf.items(), last_alike(hash, level * NODE_BITS + branch.depth)),
                 Kind::Node(inner) => node = inner,
             }
             level += 1;
@@ -67,13 +65,7 @@ impl<T: Item> SplitTable<T> {
 
     /// Returns the `count` items with the smallest hashes, and the others before the next cursor. If items remain, also returns the last
     /// hash before that cursor.
-    fn smallest<'a>(
-        &self,
-        leaf: &'a HashTable<T>,
-        from: u64,
-        last: u64,
-        count: usize,
-    ) -> (Vec<(u64, &'a T)>, Option<u64>) {
+    fn smallest<'a>(&self, leaf: &'a [T], from: u64, last: u64, count: usize) -> (Vec<(u64, &'a T)>, Option<u64>) {
         let hashed = leaf.iter().map(|item| (item.hash(self.costs.seed), item));
         let mut items: Vec<_> = hashed.filter(|(hash, _)| (from..=last).contains(hash)).collect();
         items.sort_unstable_by_key(|(hash, _)| *hash);

@@ -5,9 +5,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use hashbrown::HashTable;
-
-use super::node::{LEAF_ITEMS_MAX, NODE_BITS, leaf_bytes};
+use super::node::{LEAF_ITEMS_MAX, NODE_BITS};
 use super::*;
 use crate::Cursor;
 use crate::collections::memory::class_bytes;
@@ -38,7 +36,7 @@ impl<T: Item> SplitTable<T> {
 impl<T: Item> Node<T> {
     fn recount(&self) -> usize {
         let below = self.children().iter().map(|branch| match &branch.kind {
-            Kind::Leaf(leaf) => leaf_bytes(leaf),
+            Kind::Leaf(leaf) => leaf.heap_bytes(),
             Kind::Node(node) => class_bytes(size_of::<Self>()) + node.recount(),
         });
         self.heap_bytes() + below.sum::<usize>()
@@ -67,9 +65,9 @@ impl<T: Item> Node<T> {
                     node.check(level + 1, prefix | bits, seed, branch.summary);
                 }
                 Kind::Leaf(leaf) => {
-                    assert_eq!(leaf.len(), branch.summary.len);
+                    assert_eq!(leaf.items().len(), branch.summary.len);
                     let agreed = level * NODE_BITS + branch.depth;
-                    for item in leaf {
+                    for item in leaf.items() {
                         let differing = item.hash(seed) ^ (prefix | bits);
                         assert!(differing.leading_zeros() >= agreed, "an item is in the wrong leaf");
                     }
@@ -260,9 +258,13 @@ fn no_operation_moves_more_than_a_leaf() {
 fn hashes_that_agree_in_many_bits_cost_a_few_short_directories() {
     let mut world = World::new(Shape::Deep, 3);
     (0..600).for_each(|_| world.insert());
-    let mut full = HashTable::<Probe>::with_capacity(LEAF_ITEMS_MAX);
-    full.clear();
-    let rest = world.table.costs.table_bytes - 2 * leaf_bytes(&full);
+    let mut half = super::leaf::Leaf::default();
+    world
+        .table
+        .iter()
+        .take(320)
+        .for_each(|probe| half.insert(0, probe.clone()));
+    let rest = world.table.costs.table_bytes - 2 * half.heap_bytes();
     // Six levels, each with a directory and capacity for eight children, and some leaves with a single item.
     assert!(rest < 10_000, "{rest}");
 }
@@ -314,7 +316,7 @@ fn a_lookup_compares_hardly_any_other_item() {
                 item.name == *name
             });
         }
-        // hashbrown compares 7 bits of the hash first. One in 128 of the other items in a group has the same bits.
+        // A leaf compares 16 bits of the hash first.
         assert!(compared < 6_000, "{shape:?}: {compared}");
     }
 }
