@@ -134,7 +134,7 @@ impl Interpreter {
 
     fn create(options: Options<'_>) -> mlua::Result<Self> {
         let libraries = StdLib::COROUTINE | StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS | StdLib::DEBUG;
-        let lua = Lua::new_with(libraries, LuaOptions::new())?;
+        let lua = Lua::new_with(libraries | StdLib::BIT, LuaOptions::new())?;
         let limits = Rc::new(Limits::new(options.shared_memory.cloned()));
         limits.limit_memory(&lua, options.memory_bytes_max);
         lua.set_app_data(Rc::clone(&limits));

@@ -457,6 +457,57 @@ end
 for _, name in { "bit", "cjson", "cmsgpack", "struct" } do
     globals[name] = guarded_library(natives[name])
 end
+-- Usual arguments need no call of Rust: integers of 32 bits, with or without a sign. Luau's `bit32` treats others differently.
+local function is_word(value)
+    return type(value) == "number" and value == value // 1 and value >= -2 ^ 32 and value <= 2 ^ 32
+end
+
+local function signed(word)
+    return if word < 2 ^ 31 then word else word - 2 ^ 32
+end
+
+local bit, general = globals.bit, table.clone(globals.bit)
+
+function bit.band(...)
+    local one, other = ...
+    if select("#", ...) == 2 and is_word(one) and is_word(other) then
+        return signed(bit32.band(one, other))
+    end
+    return general.band(...)
+end
+
+function bit.bor(...)
+    local one, other = ...
+    if select("#", ...) == 2 and is_word(one) and is_word(other) then
+        return signed(bit32.bor(one, other))
+    end
+    return general.bor(...)
+end
+
+function bit.bxor(...)
+    local one, other = ...
+    if select("#", ...) == 2 and is_word(one) and is_word(other) then
+        return signed(bit32.bxor(one, other))
+    end
+    return general.bxor(...)
+end
+
+function bit.lshift(...)
+    local one, other = ...
+    if select("#", ...) == 2 and is_word(one) and is_word(other) then
+        return signed(bit32.lshift(one, other % 32))
+    end
+    return general.lshift(...)
+end
+
+function bit.rshift(...)
+    local one, other = ...
+    if select("#", ...) == 2 and is_word(one) and is_word(other) then
+        return signed(bit32.rshift(one, other % 32))
+    end
+    return general.rshift(...)
+end
+
 globals.os = { clock = os.clock }
 for _, library in globals do
     if type(library) == "table" then

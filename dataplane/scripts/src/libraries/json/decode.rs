@@ -1,5 +1,7 @@
 //! `cjson.decode`. As in Redis, a zero byte outside of a string ends the text, and an error names the position of its cause.
 
+use std::borrow::Cow;
+
 use mlua::{Error, Lua, Result, Table, Value};
 
 use super::{ESCAPES, ON, Options};
@@ -49,7 +51,7 @@ enum Token {
     Value(Value),
 }
 
-impl Decoder<'_> {
+impl<'a> Decoder<'a> {
     /// Returns the value that begins with a token.
     fn value(&mut self, token: Token) -> Result<Value> {
         self.interrupts.poll()?;
@@ -161,18 +163,22 @@ impl Decoder<'_> {
     }
 
     /// Reads a string. After an error, the position is that of its cause.
-    fn string(&mut self) -> std::result::Result<Vec<u8>, &'static str> {
+    fn string(&mut self) -> std::result::Result<Cow<'a, [u8]>, &'static str> {
         let mut text = Vec::new();
         self.at += 1;
         loop {
             let rest = &self.text[self.at..];
             let plain = rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0)).count();
-            text.extend_from_slice(&rest[..plain]);
             self.at += plain;
+            if text.is_empty() && rest.get(plain) == Some(&b'"') {
+                self.at += 1;
+                return Ok(rest[..plain].into());
+            }
+            text.extend_from_slice(&rest[..plain]);
             match rest[plain..] {
                 [b'"', ..] => {
                     self.at += 1;
-                    return Ok(text);
+                    return Ok(text.into());
                 }
                 [b'\\', b'u', ..] => {
                     let character = self.unicode().ok_or("invalid unicode escape code")?;

@@ -29,7 +29,7 @@ impl Encoder {
         match value {
             Value::Nil => self.out.push(b"null"),
             Value::LightUserData(pointer) if pointer.0.is_null() => self.out.push(b"null"),
-            Value::Boolean(value) => self.out.push(value.to_string().as_bytes()),
+            Value::Boolean(value) => self.out.push(if *value { b"true" } else { b"false" }),
             Value::Integer(number) => self.number(*number as f64),
             Value::Number(number) => self.number(*number),
             Value::String(text) => self.string(&text.as_bytes()),
