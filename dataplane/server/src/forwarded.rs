@@ -7,6 +7,10 @@
 //!   client's connection   Header ──▶  ◀── ACCEPTED   then the bytes of client and replica
 //!   heartbeats            Header ──▶  ALIVE or STOPPING, twice a second ──▶  ◀── MOVING, before a planned change
 //! ```
+//!
+//! A replica in the same process gets the header as an [`Offer`], and then the socket of the client itself.
+
+mod offer;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,6 +23,7 @@ use tenure_types::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
+pub(crate) use self::offer::{Entrance, Entrances, Handed, Offer};
 use crate::layout::GatewayLayout;
 
 /// Answer of a replica that serves a forwarded client. No reply in RESP or TLS begins with it.
@@ -50,7 +55,7 @@ pub(crate) async fn read_header(stream: &mut TcpStream) -> io::Result<Option<Hea
 
 /// Data nodes, which may forward clients, with the key that this node shares with each. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Forwarders(Arc<RwLock<Known>>);
+pub(crate) struct Forwarders(Arc<RwLock<Known>>, Entrances);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -62,6 +67,11 @@ impl Forwarders {
     pub(crate) fn set(&self, layout: &GatewayLayout) {
         let (peers, host) = (layout.peers.clone(), layout.host.clone());
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Known { peers, host };
+    }
+
+    /// Returns the replicas to which this node can hand its clients.
+    pub(crate) fn entrances(&self) -> &Entrances {
+        &self.1
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -4,7 +4,7 @@
 //! when this node stops or is drained.
 //!
 //! ```text
-//!   client ──▶ port ──▶ Hello ──▶ Destination ──▶ Arrived ──▶ Connected: Pipes ──▶ port of the primary
+//!   client ──▶ port ──▶ Hello ──▶ Destination ──▶ Arrived ──▶ Connected: Route ──▶ the primary, here or at its port
 //!                       server name   ▲ primary     waits for the primary
 //!                                     └── Watcher ◀── Log
 //! ```
@@ -17,6 +17,7 @@ mod hello;
 mod origin;
 mod pipes;
 mod resolver;
+mod route;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use tenure_lobby::{Lobby, Seat};
+use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -115,6 +117,11 @@ impl Gateway {
 
     pub(crate) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Relaxed)
+    }
+
+    /// Returns the stream to which the port of a cluster leads.
+    pub(crate) fn stream_at(&self, port: u16) -> Option<StreamId> {
+        self.forwarding.destinations.stream_at(port)
     }
 
     pub(crate) fn set_load_balancers(&self, networks: Vec<IpNet>) {

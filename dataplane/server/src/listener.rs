@@ -11,6 +11,7 @@ mod heartbeats;
 mod tests;
 
 use std::cell::RefCell;
+use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{self, SocketAddr};
 use std::pin::pin;
@@ -20,10 +21,10 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use socket2::{SockRef, TcpKeepalive};
-use tenure_lobby::{Lobby, Seat};
+use tenure_lobby::{Lobby, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -33,7 +34,7 @@ use tracing::{debug, error, warn};
 use self::heartbeats::{Forwarder, Heartbeats};
 use crate::client::{Client, ClientIds, Via};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::{ACCEPTED, ForwarderId, Forwarders, read_header};
+use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, read_header};
 use crate::frontend::Change;
 use crate::replica::Replica;
 use crate::session::Table;
@@ -102,6 +103,42 @@ struct Arrival {
     /// Name in the TLS handshake.
     server_name: Option<String>,
     seat: Seat,
+    /// Held for the gateway of this node, if it has handed the socket over.
+    is_open: Option<oneshot::Sender<Infallible>>,
+}
+
+/// Ways by which clients come.
+struct Port {
+    listener: TcpListener,
+    entrance: Entrance,
+}
+
+/// New connection.
+enum Source {
+    Accepted(TcpStream),
+    Offered(Box<Offer>),
+}
+
+type Socket = Replayed<TcpStream>;
+
+impl Port {
+    /// Waits for a connection. Returns it with its two addresses.
+    async fn next(&mut self) -> io::Result<(Source, Forwarded)> {
+        tokio::select! {
+            Some(offer) = self.entrance.next() => {
+                let addresses = offer.header.forwarded.ok_or(ErrorKind::ConnectionAborted)?;
+                Ok((Source::Offered(offer), addresses))
+            }
+            accepted = self.listener.accept() => {
+                let (stream, client) = accepted?;
+                // Has no peer if it was reset while it waited in the kernel's queue.
+                let connected = stream.peer_addr().and_then(|_| set_options(&stream));
+                let to = connected.and_then(|()| stream.local_addr()).map_err(|_| ErrorKind::ConnectionAborted)?;
+                let (client, to) = (canonical(client), canonical(to));
+                Ok((Source::Accepted(stream), Forwarded { client, to }))
+            }
+        }
+    }
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -109,8 +146,8 @@ struct Arrival {
 struct Running {
     connections: JoinSet<()>,
     /// Connections without TLS, which may begin with the address of a client.
-    headers: JoinSet<Option<(TcpStream, Arrival)>>,
-    handshakes: JoinSet<Option<(TlsStream<TcpStream>, Arrival)>>,
+    headers: JoinSet<Option<(Socket, Arrival)>>,
+    handshakes: JoinSet<Option<(TlsStream<Socket>, Arrival)>>,
     heartbeats: Rc<Heartbeats>,
 }
 
@@ -125,7 +162,9 @@ impl Listener {
     }
 
     async fn serve_until(self: &Rc<Self>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
-        let (mut port, mut running, mut stopping) = (Some(listener), Running::default(), stop.clone());
+        let entrance = self.forwarders.entrances().open(self.replica.stream());
+        let (mut port, mut running, mut stopping) =
+            (Some(Port { listener, entrance }), Running::default(), stop.clone());
         let mut vacated = pin!(async {
             // A dropped sender counts as a stop, too.
             let _ = stopping.wait_for(|stop| *stop).await;
@@ -139,9 +178,9 @@ impl Listener {
                 Some(ended) = running.connections.join_next() => log_panic(ended),
                 Some(read) = running.headers.join_next() => self.arrived(read, &mut running),
                 Some(done) = running.handshakes.join_next() => self.arrived(done, &mut running),
-                Some(accepted) = async { Some(port.as_ref()?.accept().await) } => match accepted {
-                    Ok((stream, address)) => {
-                        self.accepted(stream, canonical(address), &mut running);
+                Some(accepted) = async { Some(port.as_mut()?.next().await) } => match accepted {
+                    Ok((source, addresses)) => {
+                        self.accepted(source, addresses, &mut running);
                         self.lobby.pace().await;
                     }
                     // The node has closed the port. Its order to stop follows.
@@ -157,46 +196,49 @@ impl Listener {
         }
     }
 
-    fn accepted(self: &Rc<Self>, stream: TcpStream, address: SocketAddr, running: &mut Running) {
+    fn accepted(self: &Rc<Self>, source: Source, addresses: Forwarded, running: &mut Running) {
         self.replica.counters.connections_received.update(|count| count + 1);
-        // Has no peer if it was reset while it waited in the kernel's queue.
-        let connected = stream.peer_addr().and_then(|_| set_options(&stream));
-        let local_address = match connected.and_then(|()| stream.local_addr()) {
-            Ok(local_address) => canonical(local_address),
-            Err(error) => return debug!(%address, %error, "client disconnected before it was served"),
-        };
-        let seat = self.lobby.enter(address.ip());
+        let seat = self.lobby.enter(addresses.client.ip());
         let mut arrival = Arrival {
-            address,
-            local_address,
+            address: addresses.client,
+            local_address: addresses.to,
             forwarder_id: None,
             forwarder: None,
             server_name: None,
             seat: seat.clone(),
+            is_open: None,
         };
         let (this, heartbeats) = (Rc::clone(self), Rc::clone(&running.heartbeats));
-        match self.tls.now() {
-            Some(config) => {
+        match (self.tls.now(), source) {
+            (Some(config), source) => {
                 running.handshakes.spawn_local(async move {
-                    let handshake = this.handshake(config.into(), stream, &mut arrival, &heartbeats);
+                    let handshake = this.handshake(config.into(), source, &mut arrival, &heartbeats);
                     let stream = this.replica.metered(seat.unless_evicted(handshake)).await??;
                     Some((stream, arrival))
                 });
             }
-            None if !self.forwarders.is_empty() => {
+            // Nobody forwards clients here. A header would end the connection: it contains the request QUIT.
+            (None, Source::Accepted(stream)) if self.forwarders.is_empty() => {
+                self.arrived(Ok(Some((Socket::from(stream), arrival))), running);
+            }
+            (None, source) => {
                 running.headers.spawn_local(async move {
                     let identified = async {
-                        match timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await {
-                            Ok(_) => this.identify(stream, &mut arrival, &heartbeats).await,
-                            Err(_) => Some(stream),
+                        match source {
+                            Source::Accepted(stream)
+                                if timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await.is_err() =>
+                            {
+                                Some(stream.into())
+                            }
+                            source @ (Source::Accepted(_) | Source::Offered(_)) => {
+                                this.identify(source, &mut arrival, &heartbeats).await
+                            }
                         }
                     };
                     let stream = seat.unless_evicted(identified).await??;
                     Some((stream, arrival))
                 });
             }
-            // Nobody forwards clients here. A header would end the connection: it contains the request QUIT.
-            None => self.arrived(Ok(Some((stream, arrival))), running),
         }
     }
 
@@ -233,56 +275,67 @@ impl Listener {
             self.replica.frontend.send_away(&client);
         }
         self.replica.frontend.involve(&client);
-        let (replica, forwarder) = (Rc::clone(&self.replica), arrival.forwarder);
+        let (replica, forwarder) = (Rc::clone(&self.replica), (arrival.forwarder, arrival.is_open));
         running.connections.spawn_local(async move {
             replica.metered(connection.serve()).await;
             drop(forwarder);
         });
     }
 
-    /// Waits for the first bytes, and reads the header if a data node forwards a client. Only a known node is believed who the client is.
-    /// Returns `None` if the connection carries heartbeats, or if the client belongs elsewhere: the port had another shard, or the primary
-    /// changes.
-    async fn identify(
-        &self,
-        mut stream: TcpStream,
-        arrival: &mut Arrival,
-        heartbeats: &Heartbeats,
-    ) -> Option<TcpStream> {
+    /// Returns the socket of a client, after the header if a data node forwards it. Returns `None` if the connection carries heartbeats, or
+    /// if the client is not admitted.
+    async fn identify(&self, source: Source, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<Socket> {
+        let mut stream = match source {
+            Source::Accepted(stream) => stream,
+            Source::Offered(offer) => {
+                self.admit(&offer.header, arrival, heartbeats)?;
+                let handed = offer.accept().await?;
+                arrival.is_open = Some(handed.is_open);
+                let (received, stream) = (handed.socket.received, TcpStream::from_std(handed.socket.stream).ok()?);
+                return Some(Replayed { received, stream });
+            }
+        };
         // Errors are found again by whoever reads next.
         let Ok(Some(header)) = read_header(&mut stream).await else {
-            return Some(stream);
+            return Some(stream.into());
         };
-        let node = self.forwarders.sender_of(&header);
-        let Some(forwarded) = header.forwarded else {
-            if node.is_some() {
-                heartbeats.connect(header.forwarder, stream);
-            }
+        if header.forwarded.is_none() {
+            self.forwarders.sender_of(&header)?;
+            heartbeats.connect(header.forwarder, stream);
             return None;
-        };
+        }
+        self.admit(&header, arrival, heartbeats)?;
+        stream.write_u8(ACCEPTED).await.ok()?;
+        Some(stream.into())
+    }
+
+    /// Notes who a forwarded client is. Only a known node is believed. Returns `None` if the client belongs elsewhere: the port had another
+    /// shard, or the primary changes.
+    fn admit(&self, header: &Header, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
+        let forwarded = header.forwarded?;
         if header.stream != self.replica.stream() || !self.replica.accept_forwarded() {
             return None;
         }
         arrival.forwarder_id = Some(header.forwarder);
+        let node = self.forwarders.sender_of(header);
         if let Some(node) = node {
             arrival.forwarder = Some(heartbeats.watch(&self.replica, header.forwarder, node));
             (arrival.address, arrival.local_address) = (forwarded.client, forwarded.to);
             self.lobby.reseat(&arrival.seat, forwarded.client.ip());
         }
-        stream.write_u8(ACCEPTED).await.ok()?;
-        Some(stream)
+        Some(())
     }
 
     async fn handshake(
         &self,
         acceptor: TlsAcceptor,
-        stream: TcpStream,
+        source: Source,
         arrival: &mut Arrival,
         heartbeats: &Heartbeats,
-    ) -> Option<TlsStream<TcpStream>> {
+    ) -> Option<TlsStream<Socket>> {
         let address = arrival.address;
         let accepting = async {
-            let Some(stream) = self.identify(stream, arrival, heartbeats).await else {
+            let Some(stream) = self.identify(source, arrival, heartbeats).await else {
                 return Ok(None);
             };
             let stream = acceptor.accept(stream).await?;

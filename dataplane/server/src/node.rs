@@ -289,6 +289,17 @@ impl DataNode {
         move || gateway.upgrade().is_some_and(|gateway| gateway.is_open())
     }
 
+    /// Returns a function that tells whether the port of a cluster leads to a primary on this node, so that its clients aren't forwarded.
+    pub fn has_primary(&self) -> impl Fn(u16) -> bool + Send + Sync + use<> {
+        let (gateway, shared) = (Arc::downgrade(&self.gateway), Arc::downgrade(&self.shared));
+        move |port| {
+            let stream = gateway.upgrade().and_then(|gateway| gateway.stream_at(port));
+            stream
+                .zip(shared.upgrade())
+                .is_some_and(|(stream, shared)| shared.reports.is_primary(stream))
+        }
+    }
+
     /// Sets the networks from which a connection to a stable address may begin with a PROXY header. Default none.
     pub fn set_load_balancers(&self, networks: Vec<ipnet::IpNet>) {
         self.gateway.set_load_balancers(networks);

@@ -9,10 +9,12 @@
 
 mod lobby;
 mod network;
+mod replayed;
 mod seat;
 mod seated;
 
 pub use lobby::Lobby;
 pub use network::Network;
+pub use replayed::Replayed;
 pub use seat::Seat;
 pub use seated::Seated;

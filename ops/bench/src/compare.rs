@@ -96,7 +96,7 @@ impl Sample {
             .iter()
             .enumerate()
             .filter(|(index, (name, _))| of(*index, name));
-        self.micros(of.map(|(_, (_, cpu))| cpu.seconds()).sum())
+        self.micros(of.fold(0.0, |sum, (_, (_, cpu))| sum + cpu.seconds()))
     }
 
     pub(crate) fn load_micros(&self) -> f64 {

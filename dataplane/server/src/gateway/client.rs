@@ -18,7 +18,7 @@ use super::counters::{Counters, Refusal};
 use super::destinations::Destination;
 use super::heartbeat::Heartbeat;
 use super::origin::Origin;
-use super::pipes::Pipes;
+use super::route::{Reached, Route};
 use crate::budget::Share;
 use crate::forwarded::{ACCEPTED, Forwarded};
 use crate::layout::ReplicaLayout;
@@ -51,7 +51,7 @@ pub(super) struct Arrived {
 /// Client that is connected with its primary.
 #[derive(Debug)]
 pub(super) struct Connected {
-    pipes: Pipes<TcpStream>,
+    route: Route,
     node: NodeId,
     destination: Arc<Destination>,
     heartbeat: Arc<Heartbeat>,
@@ -69,7 +69,7 @@ impl Arrived {
         let (replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let Destination { heartbeats, stream, .. } = &*self.destination;
         Ok(Connected {
-            pipes: Pipes::new(self.socket, primary),
+            route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
             node: replica.node,
             heartbeat: heartbeats.join(origin, *stream, replica),
             destination: self.destination,
@@ -86,7 +86,7 @@ impl Arrived {
     }
 
     /// Returns the connection to the primary. `None`: the stable address was removed.
-    async fn reach(&self, origin: &Origin) -> Option<(ReplicaLayout, TcpStream)> {
+    async fn reach(&self, origin: &Origin) -> Option<(ReplicaLayout, Reached)> {
         let mut location = self.destination.location();
         let (began, mut may_guess, mut turn) = (Instant::now(), false, None);
         loop {
@@ -129,7 +129,13 @@ impl Arrived {
     }
 
     /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica isn't the primary.
-    async fn open(&self, replica: &ReplicaLayout, origin: &Origin) -> io::Result<TcpStream> {
+    async fn open(&self, replica: &ReplicaLayout, origin: &Origin) -> io::Result<Reached> {
+        if origin.hosts(replica, self.destination.stream) {
+            let accepted = origin.offer(replica, self.destination.stream, self.addresses).await;
+            return accepted
+                .map(Reached::Local)
+                .ok_or(io::ErrorKind::ConnectionRefused.into());
+        }
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
         let Hello { bytes, is_tls, .. } = &self.hello;
         let (early, late) = bytes.split_at(if *is_tls { bytes.len() } else { 0 });
@@ -143,7 +149,7 @@ impl Arrived {
         SockRef::from(&replica).set_linger(None)?;
         // After a failure a part may have arrived, so nothing is repeated. The pipes find the error.
         let _ = replica.write_all(late).await;
-        Ok(replica)
+        Ok(Reached::Remote(replica))
     }
 }
 
@@ -154,7 +160,7 @@ impl Connected {
         let mut location = self.destination.location();
         let node = self.node;
         tokio::select! {
-            () = self.pipes.forward_taken(&counters) => {}
+            () = self.route.forward(&counters) => {}
             _ = location.wait_for(|location| !location.may_be_on(node)) => {}
         }
         // Boxed, so that the task stays small until now.
@@ -167,13 +173,13 @@ impl Connected {
             let mut location = self.destination.location();
             let has_ended = tokio::select! {
                 biased;
-                forwarded = timeout_at(until, self.pipes.forward(counters)) => forwarded.is_ok(),
+                forwarded = timeout_at(until, self.route.forward(counters)) => forwarded.is_ok(),
                 _ = location.wait_for(|location| !location.exists()) => false,
             };
             if has_ended {
-                return self.pipes.linger().await;
+                return self.route.linger().await;
             }
         }
-        self.pipes.finish(counters, GRACE).await;
+        self.route.finish(counters, GRACE).await;
     }
 }

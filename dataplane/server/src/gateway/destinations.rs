@@ -116,6 +116,11 @@ impl Destinations {
             .retain(|_, used| used.destination.location.borrow().replicas.is_some());
     }
 
+    /// Returns the stream to which the port of a cluster leads.
+    pub(super) fn stream_at(&self, port: u16) -> Option<StreamId> {
+        self.lock().ports.get(&port).copied()
+    }
+
     /// Returns the destination of a client that connected to this port, with this server name.
     pub(super) fn find(&self, port: u16, server_name: Option<&str>) -> Result<Arc<Destination>, Refusal> {
         let mut table = self.lock();

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tenure_types::{Host, NodeId, StreamId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::resolver::Resolver;
-use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Header};
+use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Handed, Header};
 use crate::layout::ReplicaLayout;
 use crate::listener::set_options;
 
@@ -56,6 +56,29 @@ impl Origin {
         let connecting = self.resolver.connect(own.as_ref().unwrap_or(&replica.address));
         let mut socket = timeout(CONNECT_TIMEOUT, connecting).await??;
         set_options(&socket)?;
+        let header = self.header(replica, stream, forwarded);
+        // In one piece, see `read_header`.
+        socket.write_all(&[&header.encode(), first].concat()).await?;
+        Ok(socket)
+    }
+
+    /// Whether the replica runs in this process, and takes the sockets of clients.
+    pub(super) fn hosts(&self, replica: &ReplicaLayout, stream: StreamId) -> bool {
+        replica.node == self.node && self.peers.entrances().has(stream)
+    }
+
+    /// Offers a client to a replica that this process hosts. Returns the channel for its socket, or `None` if it is not accepted.
+    pub(super) async fn offer(
+        &self,
+        replica: &ReplicaLayout,
+        stream: StreamId,
+        forwarded: Forwarded,
+    ) -> Option<oneshot::Sender<Handed>> {
+        let header = self.header(replica, stream, Some(forwarded));
+        self.peers.entrances().offer(header).await
+    }
+
+    fn header(&self, replica: &ReplicaLayout, stream: StreamId, forwarded: Option<Forwarded>) -> Header {
         let header = Header {
             forwarded,
             stream,
@@ -63,10 +86,7 @@ impl Origin {
             node: self.node,
             proof: [0; 32],
         };
-        let header = self.peers.key_of(replica.node).map_or(header, |key| header.signed(key));
-        // In one piece, see `read_header`.
-        socket.write_all(&[&header.encode(), first].concat()).await?;
-        Ok(socket)
+        self.peers.key_of(replica.node).map_or(header, |key| header.signed(key))
     }
 
     /// Sets whether the node stops forwarding. Replicas then send its clients away.

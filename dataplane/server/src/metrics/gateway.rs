@@ -12,12 +12,12 @@ use crate::gateway::{Counters, Refusal};
 pub(super) const FAMILIES: &[Family<Counters>] = &[
     gauge(
         "tenure_gateway_connections",
-        "Client connections that this node forwards to a primary.",
+        "Client connections that reach a primary by a stable address of this node.",
         |gateway, to| to.add(gateway.connections() as f64),
     ),
     counter(
         "tenure_gateway_bytes_total",
-        "Bytes forwarded between clients and primaries, in both directions.",
+        "Bytes forwarded between clients and primaries on other nodes, in both directions.",
         |gateway, to| to.add(gateway.bytes() as f64),
     ),
     counter(

@@ -171,6 +171,7 @@ impl DataNode {
             if let Some(listener) = listener {
                 listener::close(&listener);
             }
+            self.shared.forwarders.entrances().close(stream);
             inventory.removals.insert(stream, done);
         }
         inventory.stop_idle_workers();

@@ -49,6 +49,13 @@ impl Reports {
         all.values().filter_map(current).collect()
     }
 
+    /// Whether the replica of a stream on this node is the primary, and answers.
+    pub(crate) fn is_primary(&self, stream: StreamId) -> bool {
+        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&stream)
+            .is_some_and(|(report, worker)| report.standing == Standing::Primary && !worker.is_stuck())
+    }
+
     /// Notifies the receivers of a change.
     pub(crate) fn notify(&self) {
         self.changed.send_replace(());

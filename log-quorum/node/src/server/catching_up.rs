@@ -7,15 +7,12 @@
 use std::any::Any;
 use std::io;
 use std::net;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::thread;
 
-use bytes::{Buf, Bytes};
 use futures::{Stream, StreamExt};
 use rustls::server::Acceptor;
 use tenure_lobby::{Seat, Seated};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::runtime;
 use tokio::sync::mpsc;
@@ -63,7 +60,9 @@ impl CatchingUp {
                     let stream: Box<dyn Io> = Box::new(connection);
                     return Some(Seated { stream, seat });
                 }
-                Ok((Purpose::CatchingUp, connection, seat)) => connection.detach().map(|detached| (detached, seat)),
+                Ok((Purpose::CatchingUp, connection, seat)) => {
+                    DetachedConnection::of(connection).map(|detached| (detached, seat))
+                }
                 Err(error) => Err(error),
             };
             match handed_over.map(|connection| self.0.try_send(connection)) {
@@ -117,19 +116,15 @@ async fn read_purpose(mut io: Box<dyn Io>) -> io::Result<(Purpose, Replayed)> {
             Err(_) => break Purpose::Other,
         }
     };
-    let received = Bytes::from(received);
-    Ok((purpose, Replayed { received, io }))
+    Ok((purpose, Replayed { received, stream: io }))
 }
 
-/// Connection that first replays data which was already read.
-struct Replayed {
-    received: Bytes,
-    io: Box<dyn Io>,
-}
+/// Connection with its first message.
+type Replayed = tenure_lobby::Replayed<Box<dyn Io>>;
 
 /// Same connection without a runtime, for the transfer to another thread.
 struct DetachedConnection {
-    received: Bytes,
+    received: Vec<u8>,
     io: Detached,
 }
 
@@ -140,23 +135,20 @@ enum Detached {
     Other(Box<dyn Io>),
 }
 
-impl Replayed {
+impl DetachedConnection {
     /// Deregisters the socket from the runtime that accepted it.
-    fn detach(self) -> io::Result<DetachedConnection> {
-        let Self { received, io } = self;
+    fn of(Replayed { received, stream: io }: Replayed) -> io::Result<Self> {
         let stream: &dyn Any = &*io;
         if !stream.is::<TcpStream>() {
             let io = Detached::Other(io);
-            return Ok(DetachedConnection { received, io });
+            return Ok(Self { received, io });
         }
         let socket: Box<dyn Any> = io;
         let socket = socket.downcast::<TcpStream>().map_err(|_| io::ErrorKind::Unsupported)?;
         let io = Detached::Socket(socket.into_std()?);
-        Ok(DetachedConnection { received, io })
+        Ok(Self { received, io })
     }
-}
 
-impl DetachedConnection {
     /// Registers the socket with the current runtime.
     fn take(self) -> io::Result<Box<dyn Io>> {
         let io: Box<dyn Io> = match self.io {
@@ -164,32 +156,7 @@ impl DetachedConnection {
             Detached::Other(io) => io,
         };
         let received = self.received;
-        Ok(Box::new(Replayed { received, io }))
-    }
-}
-
-impl AsyncRead for Replayed {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.received.has_remaining() {
-            let fits = self.received.remaining().min(buf.remaining());
-            buf.put_slice(&self.received.split_to(fits));
-            return Poll::Ready(Ok(()));
-        }
-        Pin::new(&mut self.io).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Replayed {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
+        Ok(Box::new(Replayed { received, stream: io }))
     }
 }
 

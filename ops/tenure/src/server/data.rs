@@ -132,7 +132,7 @@ async fn run_node(
     });
     metrics_port.set_problem(Arc::clone(&problem));
     if let Some(address) = config.listen_health {
-        health::open(address, problem).await?;
+        health::open(address, problem, Arc::new(data_node.has_primary())).await?;
     }
     let log = made_log
         .get()

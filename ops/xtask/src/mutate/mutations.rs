@@ -190,8 +190,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "forwarded-clients",
         file: "dataplane/server/src/listener.rs",
-        text: "let node = self.forwarders.sender_of(&header);",
-        without: "let node = self.forwarders.sender_of(&header).or(Some(tenure_types::NodeId::new(1)));",
+        text: "let node = self.forwarders.sender_of(header);",
+        without: "let node = self.forwarders.sender_of(header).or(Some(tenure_types::NodeId::new(1)));",
         target: "--package tenure-server --lib",
         test: "listener::tests::nobody_else_can_pretend_to_be_another_client",
     },

@@ -9,7 +9,7 @@ use crate::layout::{GatewayLayout, RouteLayout};
 const EMPTY: NodeId = NodeId::new(3);
 
 /// Returns the port of the first route, and the stable addresses of these clusters. Each has a port, and its name on the shared port.
-fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
+pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout) {
     let route = |cluster: &&ClusterLayout| RouteLayout {
         tenant: cluster.tenant,
         port: Some(free_address().port()),
@@ -38,7 +38,7 @@ fn without_routes(gateway: &GatewayLayout) -> GatewayLayout {
     }
 }
 
-async fn apply_all(node: &DataNode, clusters: Vec<ClusterLayout>, gateway: &GatewayLayout) {
+pub(super) async fn apply_all(node: &DataNode, clusters: Vec<ClusterLayout>, gateway: &GatewayLayout) {
     let gateway = gateway.clone();
     let unchanged = BTreeSet::new();
     let applied = node.apply(Layout { clusters, gateway }, &unchanged);
@@ -88,6 +88,33 @@ async fn a_client_reaches_the_primary_through_a_node_without_a_replica() {
     apply_all(&empty, Vec::new(), &GatewayLayout::default()).await;
     peer.expect_end().await;
     empty.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_client_at_the_node_of_its_primary_is_served_without_a_copy() {
+    let (world, cluster) = (World::new(), named("c", 1));
+    let (address, gateway) = stable(&[&cluster]);
+    let node = world.start(NODE, Vec::new()).await;
+    assert!(!node.has_primary()(address.port()));
+    apply_all(&node, vec![cluster.clone()], &gateway).await;
+    ready(&node).await;
+    assert!(node.has_primary()(address.port()));
+    let mut peer = connect(address).await;
+    // The gateway reads the first request, which must run exactly once.
+    peer.ask("INCR k", ":1\r\n").await;
+    peer.ask("INCR k", ":2\r\n").await;
+    assert_eq!(
+        listed(&mut peer, "addr").await,
+        peer.0.local_addr().unwrap().to_string()
+    );
+    assert_eq!(listed(&mut peer, "laddr").await, address.to_string());
+    assert_eq!((node.forwarded_clients(), node.gateway.counters().bytes()), (1, 0));
+    peer.ask("QUIT", "+OK\r\n").await;
+    peer.expect_end().await;
+    while node.forwarded_clients() > 0 {
+        tokio::task::yield_now().await;
+    }
     node.stop().await;
 }
 

@@ -105,6 +105,24 @@ async fn a_cluster_on_a_stuck_thread_can_be_deleted_and_its_port_be_given_to_ano
 }
 
 #[tokio::test]
+async fn the_gateway_can_end_a_connection_that_it_has_handed_to_a_stuck_thread() {
+    let (world, red, compiler) = (World::new(), named("red", 1), Arc::<Spinning>::default());
+    let (options, (address, gateway)) = (DataNodeOptions::new(NODE, 1), gateway::stable(&[&red]));
+    let node = world
+        .start_from(options, world.log.clone(), compiler.clone(), vec![red.clone()])
+        .await;
+    ready(&node).await;
+    gateway::apply_all(&node, vec![red.clone()], &gateway).await;
+    let mut peer = connect(address).await;
+    peer.send(eval("return 1")).await;
+    compiler.until_nice(|_| true).await;
+    assert_eq!(apply(&node, vec![red]).await, []);
+    peer.expect_end().await;
+    compiler.is_released.store(true, Ordering::Relaxed);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_another() {
     let (world, red, again) = (World::new(), named("red", 1), named("again", 2));
     let (node, compiler) = busy(&world, &red, Duration::MAX).await;

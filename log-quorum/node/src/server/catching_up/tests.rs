@@ -82,7 +82,7 @@ fn a_transferred_socket_does_not_need_the_runtime_that_accepted_it() {
     let handed_over = accepts.block_on(async {
         let socket = TcpStream::from_std(socket).unwrap();
         let (_, connection) = read_purpose(Box::new(socket)).await.unwrap();
-        connection.detach().unwrap()
+        DetachedConnection::of(connection).unwrap()
     });
     drop(accepts);
     caller.write_all(b", and more").unwrap();

@@ -1,5 +1,6 @@
 //! Health port of a data node, for load balancers and keepalived: any request gets the status 200 while the node should get clients, and
-//! 503 otherwise. It has no TLS, and says nothing else. Connections that send nothing can't keep a check out.
+//! 503 otherwise. For the path `/primary/PORT`, the node must also have the primary to which that port leads. It has no TLS, and says
+//! nothing else. Connections that send nothing can't keep a check out.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -24,17 +25,20 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after an error of `accept`, which may persist.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
+/// Whether the port of a cluster leads to a primary on this node.
+type HasPrimary = Arc<dyn Fn(u16) -> bool + Send + Sync>;
+
 /// Opens the port. `problem` returns the reason why the node should get no clients.
-pub(super) async fn open(address: SocketAddr, problem: Problem) -> Result<(), Failure> {
+pub(super) async fn open(address: SocketAddr, problem: Problem, has_primary: HasPrimary) -> Result<(), Failure> {
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("could not listen on {address}"));
     let listener = listener.or_hint("stop the process that uses the port, or configure another listen_health")?;
-    tokio::spawn(serve(listener, problem));
+    tokio::spawn(serve(listener, problem, has_primary));
     Ok(())
 }
 
-async fn serve(listener: TcpListener, problem: Problem) {
+async fn serve(listener: TcpListener, problem: Problem, has_primary: HasPrimary) {
     let lobby = <Lobby>::new(CONNECTIONS_MAX);
     loop {
         lobby.pace().await;
@@ -42,10 +46,13 @@ async fn serve(listener: TcpListener, problem: Problem) {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let (seat, problem) = (lobby.enter(from.ip()), Arc::clone(&problem));
+        let (seat, problem, has_primary) = (lobby.enter(from.ip()), Arc::clone(&problem), Arc::clone(&has_primary));
         let answer = async move {
-            socket.read_u8().await?;
-            let (status, text) = problem().map_or(("200 OK", "ok"), |problem| ("503 Service Unavailable", problem));
+            // Checks send their first line in one piece.
+            let mut request = Vec::with_capacity(64);
+            socket.read_buf(&mut request).await?;
+            let problem = problem().or_else(|| problem_of_path(&request, &*has_primary));
+            let (status, text) = problem.map_or(("200 OK", "ok"), |problem| ("503 Service Unavailable", problem));
             let length = text.len() + 1;
             let response =
                 format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}\n");
@@ -55,6 +62,18 @@ async fn serve(listener: TcpListener, problem: Problem) {
             tokio::io::copy(&mut socket.take(1 << 16), &mut tokio::io::sink()).await
         };
         tokio::spawn(async move { seat.unless_evicted(Box::pin(timeout(TIMEOUT, answer))).await });
+    }
+}
+
+/// Returns the reason why a healthy node fails the check that this request names.
+fn problem_of_path(request: &[u8], has_primary: &dyn Fn(u16) -> bool) -> Option<&'static str> {
+    let port = request.split(|byte| *byte == b' ').nth(1)?.strip_prefix(b"/primary")?;
+    match str::from_utf8(port)
+        .ok()
+        .and_then(|port| port.strip_prefix('/')?.parse().ok())
+    {
+        Some(port) => (!has_primary(port)).then_some("this port does not lead to a primary on this node"),
+        None => Some("name the port of a cluster, such as /primary/20000"),
     }
 }
 
@@ -78,6 +97,21 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn only_the_node_of_the_primary_passes_the_check_of_a_cluster() {
+        let passes =
+            |path: &str| problem_of_path(format!("GET {path} HTTP/1.0").as_bytes(), &|port| port == 7).is_none();
+        for (path, expected) in [
+            ("/", true),
+            ("/primary/7", true),
+            ("/primary/8", false),
+            ("/primary/shop", false),
+            ("/primary", false),
+        ] {
+            assert_eq!(passes(path), expected, "{path}");
+        }
+    }
+
     #[tokio::test]
     async fn a_check_gets_the_current_answer_while_others_send_nothing() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -86,6 +120,7 @@ mod tests {
         tokio::spawn(serve(
             listener,
             Arc::new(move || seen.load(Ordering::Relaxed).then_some("drained")),
+            Arc::new(|_| false),
         ));
         let checking = tokio::task::spawn_blocking(move || {
             let _silent = Vec::from_iter((0..=CONNECTIONS_MAX).map(|_| TcpStream::connect(address).unwrap()));

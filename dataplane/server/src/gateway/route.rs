@@ -1,0 +1,91 @@
+//! Route of a client's bytes to its primary: copied by the gateway, or read by a replica in this process from the client's own socket.
+//! Guarantees that the gateway can end the connection in both cases, also if the thread of the replica is stuck.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{self, Shutdown};
+use std::time::Duration;
+
+use tenure_lobby::Replayed;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::counters::Counters;
+use super::pipes::Pipes;
+use crate::forwarded::Handed;
+
+/// Replica that has accepted a client.
+#[derive(Debug)]
+pub(super) enum Reached {
+    /// Connection to a replica that has the client's first bytes.
+    Remote(TcpStream),
+    /// Channel for the client's socket.
+    Local(oneshot::Sender<Handed>),
+}
+
+/// Route of a connection.
+#[derive(Debug)]
+pub(super) enum Route {
+    Copied(Pipes<TcpStream>),
+    Direct {
+        /// Second handle of the client's socket. Ends the connection when it is dropped.
+        _socket: Closing,
+        /// Closed when the replica has ended the connection.
+        is_open: oneshot::Receiver<Infallible>,
+    },
+}
+
+/// Socket that is shut down when it is dropped.
+#[derive(Debug)]
+pub(super) struct Closing(net::TcpStream);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        // Fails if the connection has ended.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}
+
+impl Route {
+    /// Connects a client, from which these bytes were read.
+    pub(super) fn new(client: TcpStream, received: Vec<u8>, reached: Reached) -> io::Result<Self> {
+        let replica = match reached {
+            Reached::Remote(primary) => return Ok(Self::Copied(Pipes::new(client, primary))),
+            Reached::Local(replica) => replica,
+        };
+        let (stream, (sender, is_open)) = (client.into_std()?, oneshot::channel());
+        let _socket = Closing(stream.try_clone()?);
+        let socket = Replayed { received, stream };
+        // If the replica has stopped meanwhile, the connection ends at once.
+        let _ = replica.send(Handed {
+            socket,
+            is_open: sender,
+        });
+        Ok(Self::Direct { _socket, is_open })
+    }
+
+    /// Returns when the connection has ended. Can be cancelled and continued.
+    pub(super) async fn forward(&mut self, counters: &Counters) {
+        match self {
+            Self::Copied(pipes) => pipes.forward_taken(counters).await,
+            Self::Direct { is_open, .. } if is_open.is_terminated() => {}
+            Self::Direct { is_open, .. } => drop(is_open.await),
+        }
+    }
+
+    /// Keeps the client's socket open until the client has read the last replies. The primary has ended the connection.
+    pub(super) async fn linger(self) {
+        if let Self::Copied(pipes) = self {
+            pipes.linger().await;
+        }
+    }
+
+    /// Gives outstanding replies this time at most.
+    pub(super) async fn finish(&mut self, counters: &Counters, within: Duration) {
+        match self {
+            Self::Copied(pipes) => pipes.finish(counters, within).await,
+            Self::Direct { .. } => drop(timeout(within, self.forward(counters)).await),
+        }
+    }
+}
