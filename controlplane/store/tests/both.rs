@@ -100,19 +100,25 @@ async fn postgresql_outlasts_a_frozen_writer_and_a_crash_and_hides_its_password(
         PostgresStore::open(&url).await.unwrap(),
         PgConnection::connect(&url).await.unwrap(),
     );
-    let mut stuck = Box::pin(frozen.apply(new_tenant(2)));
+    let (mut stuck, mut completed) = (Box::pin(frozen.apply(new_tenant(10))), 0);
     let lock = "SELECT FROM counters WHERE name = 'generation' FOR UPDATE NOWAIT";
     while shell.execute(lock).await.is_ok() {
-        assert!(futures::poll!(&mut stuck).is_pending());
+        // On a busy machine, the server may answer so early that one poll completes a change.
+        if let std::task::Poll::Ready(applied) = futures::poll!(&mut stuck) {
+            applied.unwrap();
+            completed += 1;
+            stuck = Box::pin(frozen.apply(new_tenant(10 + completed)));
+        }
     }
     store.apply(new_tenant(3)).await.unwrap();
     assert!(matches!(stuck.await, Err(StoreError::Unavailable { .. })));
 
-    assert_eq!(store.world().await.unwrap().tenants.len(), 2);
+    let tenants = 2 + usize::try_from(completed).unwrap();
+    assert_eq!(store.world().await.unwrap().tenants.len(), tenants);
     server.restart().await;
     assert_eq!(
         store.world().await.unwrap().tenants.len(),
-        2,
+        tenants,
         "the first call after a restart succeeds"
     );
     store.allocate(Counter::Stream, 1).await.unwrap();

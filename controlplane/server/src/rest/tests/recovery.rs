@@ -404,6 +404,18 @@ async fn any_backup_leads_to_the_states_that_the_nodes_have() {
         worlds.push(fleet.world().await);
     }
     while !fleet.world().await.operations.is_empty() {
+        let world = fleet.world().await;
+        // With too many drained nodes, a move waits for the operator.
+        if world
+            .operations
+            .iter()
+            .flat_map(|operation| &operation.steps)
+            .any(|step| step.detail.contains("no node qualifies"))
+        {
+            for node in 1..=4 {
+                fleet.delete(&format!("/v1/admin/nodes/data-{node}/drain")).await;
+            }
+        }
         fleet.second().await;
     }
     for _ in 0..6 {
