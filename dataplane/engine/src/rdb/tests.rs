@@ -81,7 +81,7 @@ fn loaded_keys_take_as_much_memory_as_written_ones() {
 fn a_small_file_takes_no_more_memory_than_it_may() {
     let limit = 4 << 20;
     let long = vec![b'a'; 1 << 20];
-    let names: Vec<_> = (0..100_000).map(|name| format!("name:{name}").into_bytes()).collect();
+    let names: Vec<_> = (0..130_000).map(|name| format!("name:{name}").into_bytes()).collect();
     let strings: Vec<_> = (0..8).map(|key| format!("key:{key}").into_bytes()).collect();
     let string = |key| Effect::set(key, &long);
     let fields = names.iter().map(|name| (&name[..], b"value".as_slice())).collect();

@@ -379,8 +379,8 @@ async fn a_transaction_that_restores_very_many_short_fields_is_undone() {
     let (_served, mut peer) = serve_peer(with_small_transactions()).await;
     let hash = many_fields();
     peer.ask("MULTI", "+OK\r\n").await;
-    for key in ["{a}1", "{a}2", "{a}3", "{a}4", "{a}5"] {
-        peer.send(restore(key, &hash)).await;
+    for key in 1..=9 {
+        peer.send(restore(&format!("{{a}}{key}"), &hash)).await;
         peer.expect("+QUEUED\r\n").await;
     }
     peer.ask("EXEC", WRITES_TOO_MUCH).await;
@@ -402,14 +402,14 @@ async fn a_transaction_with_a_plugins_command_is_not_stopped_by_the_limit() {
     let hash = many_fields();
     peer.ask("MULTI", "+OK\r\n").await;
     peer.ask("COPY {a}0 {a}copy", "+QUEUED\r\n").await;
-    for key in ["{a}1", "{a}2", "{a}3", "{a}4"] {
-        peer.send(restore(key, &hash)).await;
+    for key in 1..=9 {
+        peer.send(restore(&format!("{{a}}{key}"), &hash)).await;
         peer.expect("+QUEUED\r\n").await;
     }
     peer.ask("T2.NOOP", "+QUEUED\r\n").await;
     peer.ask("SET {a}done 1", "+QUEUED\r\n").await;
-    let restored = "+OK\r\n".repeat(4);
-    peer.ask("EXEC", &format!("*7\r\n:1\r\n{restored}+1.0.0\r\n+OK\r\n"))
+    let restored = "+OK\r\n".repeat(9);
+    peer.ask("EXEC", &format!("*12\r\n:1\r\n{restored}+1.0.0\r\n+OK\r\n"))
         .await;
 }
 
