@@ -58,8 +58,6 @@ pub(crate) struct Limits {
     all_bytes_max: Cell<usize>,
     /// Memory that the last collection of garbage has left, in bytes.
     left_bytes: Cell<usize>,
-    /// Result of `collect_above`, which each step needs.
-    collect_above: Cell<usize>,
     /// Time of the next pause, and the script's coroutine. Other coroutines can't pause: their creator would take it for a
     /// yield of their own.
     pause: RefCell<Option<(Instant, Thread)>>,
@@ -76,7 +74,6 @@ impl Limits {
             live_bytes_max: Cell::new(0),
             all_bytes_max: Cell::new(0),
             left_bytes: Cell::new(0),
-            collect_above: Cell::new(0),
             pause: RefCell::new(None),
             deadline: Cell::new((Instant::now() + UNPAUSED_MAX, Stopped::Stuck)),
             steps_left: Cell::new(0),
@@ -95,7 +92,6 @@ impl Limits {
         let allowed_bytes = shared.map_or(usize::MAX, |shared| shared.account(lua.used_memory()));
         let bytes_max = allowed_bytes.min(self.live_bytes_max.get().saturating_mul(2));
         self.all_bytes_max.set(bytes_max);
-        self.collect_above.set(self.collect_above());
         // Zero would remove the limit. The call fails only if Lua has another allocator.
         let _ = lua.set_memory_limit(bytes_max.max(1));
     }
@@ -119,7 +115,6 @@ impl Limits {
     pub(crate) fn collect_garbage(&self, lua: &Lua) -> mlua::Result<()> {
         lua.gc_collect()?;
         self.left_bytes.set(lua.used_memory());
-        self.collect_above.set(self.collect_above());
         Ok(())
     }
 
@@ -136,7 +131,7 @@ impl Limits {
         if used_bytes > SLOW_BYTES {
             self.steps_left.set(0);
         }
-        if used_bytes <= self.collect_above.get() {
+        if used_bytes <= self.collect_above() {
             return Ok(());
         }
         self.steps_left.set(0);
