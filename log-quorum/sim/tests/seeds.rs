@@ -240,23 +240,17 @@ fn overlapping_owners_are_detected_if_clocks_run_too_far_apart() {
 
 #[test]
 fn entries_dropped_before_their_group_snapshot_is_durable_are_detected() {
-    // The power must fail at the right moment, which it does for three in four seeds.
-    let run = |seed| {
-        sim(&[
-            &format!("--seed={seed}"),
+    // Seeds in which the power fails at the right moment. Three in four do.
+    for seed in ["3", "4", "5"] {
+        let output = sim(&[
+            "--seed",
+            seed,
             "--world",
             "power-cuts",
             "--sabotage",
             "no-snapshot-sync",
-        ])
-    };
-    let failed: Vec<_> = (1..=8)
-        .map(run)
-        .filter(|output| !output.status.success())
-        .take(3)
-        .collect();
-    assert_eq!(failed.len(), 3, "too few seeds found something");
-    for output in failed {
+        ]);
+        assert!(!output.status.success(), "seed {seed} found nothing");
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(stderr.contains("cannot be restored"), "{stderr}");
     }
