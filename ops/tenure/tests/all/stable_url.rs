@@ -24,7 +24,7 @@ use crate::certificates::join;
 use crate::support::control_plane::cluster::Cluster;
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, node_of};
-use crate::support::wait::{TIMEOUT, until, until_true};
+use crate::support::wait::{until, until_true};
 
 /// Number of increments, jobs and messages by which a client shows that it goes on.
 const PROGRESS: usize = 20;
@@ -419,7 +419,6 @@ async fn the_primary_drops_the_clients_behind_a_frozen_node() {
     let (address, mut workers) = (address_of(&cluster.stable_url), JoinSet::new());
     for _ in 0..WORKERS {
         let mut worker = until("a worker connects", async || cluster.connection_to(address).await.ok()).await;
-        worker.set_response_timeout(TIMEOUT);
         workers.spawn(async move { cmd("BRPOP").arg(&["jobs", "0"]).exec_async(&mut worker).await });
     }
     until_true("all workers wait", async || blocked().await == WORKERS).await;

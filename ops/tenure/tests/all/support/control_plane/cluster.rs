@@ -15,8 +15,8 @@ use tenure_admin::ClusterChange;
 
 use crate::support::wait::{TIMEOUT, until};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of attempts that are repeated: those to connect, and the requests of a cluster client.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of requests in a batch. Several batches are in flight at a time.
 pub(crate) const BATCH: usize = 100;
 const BATCHES: usize = 8;
@@ -51,8 +51,8 @@ impl Cluster {
         let urls: Vec<_> = self.addresses.iter().map(|address| self.url(*address)).collect();
         let builder = ClusterClientBuilder::new(urls)
             .certs(self.certificates())
-            .response_timeout(RESPONSE_TIMEOUT)
-            .connection_timeout(RESPONSE_TIMEOUT);
+            .response_timeout(ATTEMPT_TIMEOUT)
+            .connection_timeout(ATTEMPT_TIMEOUT);
         let client = builder.build().unwrap();
         until("a client finds the cluster", async || {
             client.get_async_connection().await.ok()
@@ -93,8 +93,8 @@ impl Cluster {
     pub(crate) async fn connection_to(&self, address: SocketAddr) -> RedisResult<MultiplexedConnection> {
         let client = redis::Client::build_with_tls(self.url(address), self.certificates())?;
         let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIMEOUT))
-            .set_response_timeout(Some(RESPONSE_TIMEOUT));
+            .set_connection_timeout(Some(ATTEMPT_TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
         client.get_multiplexed_async_connection_with_config(&config).await
     }
 

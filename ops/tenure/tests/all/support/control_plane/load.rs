@@ -17,6 +17,8 @@ use super::cluster::Cluster;
 use crate::support::wait::{until, until_true};
 
 const CLIENTS: u32 = 3;
+/// Timeout of a new connection. Short, so that a client soon gives up on a frozen node.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two operations of a client. It is short, so that operations overlap.
@@ -275,10 +277,13 @@ impl Client {
     /// Sends a request at most once.
     async fn ask(&mut self, request: &Cmd) -> Outcome<Value> {
         let connection = match self.connection.take() {
-            Some(connection) => Ok(connection),
-            None => self.shared.cluster.connection_to(self.addresses[self.at]).await,
+            Some(connection) => Ok(Ok(connection)),
+            None => {
+                let connecting = self.shared.cluster.connection_to(self.addresses[self.at]);
+                tokio::time::timeout(CONNECT_TIMEOUT, connecting).await
+            }
         };
-        let Ok(mut connection) = connection else {
+        let Ok(Ok(mut connection)) = connection else {
             self.try_next_node().await;
             return Outcome::Refused;
         };
