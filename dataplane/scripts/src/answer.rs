@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use mlua::{Error, Table, Value};
+use mlua::{Error, Lua, Table, Value};
 use tenure_engine::{Protocol, Reply};
 
 use crate::error::Stopped;
@@ -20,17 +20,23 @@ pub struct Answer {
     /// Protocol version that the script has chosen. In RESP2, Lua's `true` is 1 and `false` is null.
     pub(crate) protocol: Protocol,
     pub(crate) limits: Rc<Limits>,
+    pub(crate) lua: Lua,
 }
 
 impl Answer {
     /// Returns the text of the error, if the result is one.
     pub fn as_error(&self) -> Option<Vec<u8>> {
-        line(self.value.as_table()?, "err")
+        let table = self.value.as_table()?;
+        self.limits.allocate(&self.lua, 0, || line(table, "err"))
     }
 
     /// Writes the result as a reply. The reply is incomplete after an error, and if it becomes too long.
     pub fn write(&self, reply: &mut dyn Reply) -> Result<(), Stopped> {
-        match self.put(&self.value, DEPTH_MAX, reply) {
+        // Creates only the names of the fields that it looks for.
+        match self
+            .limits
+            .allocate(&self.lua, 0, || self.put(&self.value, DEPTH_MAX, reply))
+        {
             Err(_) if reply.check_length().is_ok() => Err(self.limits.stopped().unwrap_or(self.limits.out_of_memory())),
             _ => Ok(()),
         }

@@ -56,7 +56,7 @@ impl Requests<'_> {
         let number = || values.front().and_then(Value::as_integer).unwrap_or_default();
         match kind {
             CALL => {
-                let mut reply = LuaReply::new(lua, *self.protocol, self.limits.memory_bytes_max());
+                let mut reply = LuaReply::new(lua, self.limits, *self.protocol);
                 match (self.host.call(args, &mut reply), reply.finish()?) {
                     (Ok(()), value) => return Ok((false, value)),
                     (Err(text), _) => return failed(&text),

@@ -48,6 +48,9 @@ const LIBRARY: (&str, &str) = ("@user_function", "function");
 /// Memory that the interpreter keeps while no script runs, in bytes, if most of it could be garbage.
 const IDLE_BYTES_MAX: usize = 4 << 20;
 
+/// Memory that a string in a table takes beside its text, in bytes, at most.
+const STRING_BYTES: usize = 128;
+
 /// Message of the interpreter when its memory is full.
 const LACKS_MEMORY: &str = "not enough memory";
 
@@ -279,7 +282,9 @@ impl Interpreter {
                 protocol: Protocol::Resp2,
             })
         };
-        begun().map_err(|_: Error| self.out_of_memory())
+        let bytes = keys.iter().chain(args.iter()).map(|arg| arg.len() + STRING_BYTES).sum();
+        let begun = self.limits.allocate(&self.lua, bytes, begun);
+        begun.map_err(|_: Error| self.out_of_memory())
     }
 
     /// Sets or removes the global variables `KEYS` and `ARGV`.
@@ -305,7 +310,8 @@ impl Interpreter {
         };
         let returned = self.lua.scope(|scope| {
             let answer = |lua: &Lua, (kind, values): (u8, MultiValue)| requests.answer(lua, kind, &values);
-            self.host.raw_seti(1, scope.create_function_mut(answer)?)?;
+            let attach = || self.host.raw_seti(1, scope.create_function_mut(answer)?);
+            self.limits.allocate(&self.lua, 0, attach)?;
             thread.resume::<(Option<bool>, Value)>(std::mem::take(&mut execution.arguments))
         });
         self.limits.end_slice();
@@ -317,6 +323,7 @@ impl Interpreter {
                     value,
                     protocol: execution.protocol,
                     limits: Rc::clone(&self.limits),
+                    lua: self.lua.clone(),
                 })
             }
             Ok((Some(false), problem)) => Err(self.raised("", &problem, Some(&execution.name))),

@@ -26,6 +26,9 @@ const RESULTS_MAX: usize = 7_900;
 /// is too small: a level takes up to 6 KiB in a debug build.
 const DEPTH_MAX: i32 = 128;
 
+/// Memory that the values in one byte of JSON or MessagePack take at most, in bytes. A single byte can be a table within a table.
+const DECODED_BYTES_MAX: usize = 256;
+
 /// Argument that is a string, or a number with the 14 digits of Lua 5.1.
 struct Text(LuaString);
 
@@ -97,6 +100,25 @@ impl Interrupts {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// Runs a function that creates values of at most this size. See [`Limits::allocate`].
+fn allocate<T>(lua: &Lua, bytes_max: usize, work: impl FnOnce() -> T) -> T {
+    match lua.app_data_ref::<Rc<Limits>>() {
+        Some(limits) => limits.allocate(lua, bytes_max, work),
+        None => work(),
+    }
+}
+
+/// Runs a function that creates the values that are encoded in this text.
+fn decoding<T>(lua: &Lua, text: &[u8], work: impl FnOnce() -> T) -> T {
+    allocate(lua, text.len().saturating_mul(DECODED_BYTES_MAX), work)
+}
+
+/// Runs a function that only reads values, and returns their encoding as a string.
+fn encoding(lua: &Lua, work: impl FnOnce() -> Result<Vec<u8>>) -> Result<LuaString> {
+    let bytes = allocate(lua, 0, work)?;
+    allocate(lua, bytes.len(), || lua.create_string(&bytes))
 }
 
 /// Returns the error for an argument, in the words of Lua.

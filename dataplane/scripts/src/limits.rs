@@ -30,6 +30,12 @@ const SLOW_BYTES: usize = 64 << 20;
 /// Garbage that is always left to Luau's own collector, in bytes. That one works in small steps, and falls behind large strings.
 const GARBAGE_BYTES_MIN: usize = 8 << 20;
 
+/// Most memory that is allocated without the allocator's limit at a time, in bytes. See [`Limits::allocate`].
+const UNCHECKED_BYTES_MAX: usize = 8 << 20;
+
+/// Memory that Luau may take for the smallest values, in bytes: a page for each of several sizes.
+const PAGES_BYTES: usize = 256 << 10;
+
 /// Name of `redis.luau` as a source.
 pub(crate) const GLOBALS_SOURCE: &str = "=tenure_redis";
 
@@ -67,6 +73,18 @@ pub(crate) struct Limits {
     stopped: Cell<Option<Stopped>>,
 }
 
+/// Restores the limit of the allocator when it is dropped.
+struct Unlimited<'l> {
+    limits: &'l Limits,
+    lua: &'l Lua,
+}
+
+impl Drop for Unlimited<'_> {
+    fn drop(&mut self) {
+        self.limits.enforce(self.lua);
+    }
+}
+
 impl Limits {
     pub(crate) fn new(shared: Option<Rc<dyn SharedMemory>>) -> Self {
         Self {
@@ -92,8 +110,26 @@ impl Limits {
         let allowed_bytes = shared.map_or(usize::MAX, |shared| shared.account(lua.used_memory()));
         let bytes_max = allowed_bytes.min(self.live_bytes_max.get().saturating_mul(2));
         self.all_bytes_max.set(bytes_max);
+        self.enforce(lua);
+    }
+
+    fn enforce(&self, lua: &Lua) {
         // Zero would remove the limit. The call fails only if Lua has another allocator.
-        let _ = lua.set_memory_limit(bytes_max.max(1));
+        let _ = lua.set_memory_limit(self.all_bytes_max.get().max(1));
+    }
+
+    /// Runs `work`, which creates values of at most `bytes_max` and runs no code of a script. It may also double one table.
+    ///
+    /// While an allocation can fail, mlua wraps each in a protected call, which takes several times as long. So the allocator has no limit
+    /// meanwhile if all of that surely fits.
+    pub(crate) fn allocate<T>(&self, lua: &Lua, bytes_max: usize, work: impl FnOnce() -> T) -> T {
+        let fits = || 3 * lua.used_memory() + bytes_max + PAGES_BYTES <= self.all_bytes_max.get();
+        if bytes_max > UNCHECKED_BYTES_MAX || !fits() {
+            return work();
+        }
+        let _ = lua.set_memory_limit(0);
+        let _unlimited = Unlimited { limits: self, lua };
+        work()
     }
 
     pub(crate) fn memory_bytes_max(&self) -> usize {
@@ -224,5 +260,30 @@ impl Limits {
             Some(false) => VmState::Yield,
             Some(true) | None => VmState::Continue,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT_BYTES: usize = 4 << 20;
+
+    #[test]
+    fn the_allocator_has_no_limit_only_during_work_that_surely_fits() {
+        let (lua, limits) = (Lua::new(), Limits::new(None));
+        limits.limit_memory(&lua, LIMIT_BYTES / 2);
+        let is_limited = || lua.create_string(vec![0; LIMIT_BYTES]).is_err();
+        assert!(limits.allocate(&lua, LIMIT_BYTES, is_limited));
+        let half = lua.create_string(vec![0; LIMIT_BYTES / 2]).unwrap();
+        assert!(
+            limits.allocate(&lua, 0, is_limited),
+            "a table of this size can't double"
+        );
+        drop(half);
+        lua.gc_collect().unwrap();
+        assert!(!limits.allocate(&lua, 0, is_limited));
+        lua.gc_collect().unwrap();
+        assert!(is_limited());
     }
 }

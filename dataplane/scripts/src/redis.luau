@@ -148,11 +148,16 @@ local function needs_script(name)
     end
 end
 
-local function ask(name, kind, ...)
-    if registered or select("#", ...) > ARGUMENTS_MAX then
+-- Fails unless the host may be asked with this many arguments.
+local function admit(name, count)
+    if registered or count > ARGUMENTS_MAX then
         needs_script(name)
         fail("a script can pass at most " .. ARGUMENTS_MAX .. " arguments to a command")
     end
+end
+
+local function ask(name, kind, ...)
+    admit(name, (select("#", ...)))
     return host[1](kind, ...)
 end
 
@@ -175,8 +180,10 @@ local function api(prefix)
         REDIS_VERSION_NUM = natives.version_number,
     }
 
+    -- Without `ask`, which would be one more call for each command.
     function redis.call(...)
-        local failed, reply = ask("call", CALL, ...)
+        admit("call", (select("#", ...)))
+        local failed, reply = host[1](CALL, ...)
         if failed then
             error(reply, 0)
         end
@@ -457,10 +464,13 @@ end
 for _, name in { "bit", "cjson", "cmsgpack", "struct" } do
     globals[name] = guarded_library(natives[name])
 end
--- Usual arguments need no call of Rust: integers of 32 bits, with or without a sign. Luau's `bit32` treats others differently.
-local function is_word(value)
-    return type(value) == "number" and value == value // 1 and value >= -2 ^ 32 and value <= 2 ^ 32
+-- Usual arguments need no call of Rust: two numbers below 2^50. Luau's `bit32` treats others differently.
+local function are_usual(one, other)
+    return type(one) == "number" and type(other) == "number" and one * one + other * other < 2 ^ 100
 end
+
+-- Adding this rounds such a number, and leaves its lowest 32 bits as they are.
+local ROUND = 2 ^ 52 + 2 ^ 51
 
 local function signed(word)
     return if word < 2 ^ 31 then word else word - 2 ^ 32
@@ -470,40 +480,40 @@ local bit, general = globals.bit, table.clone(globals.bit)
 
 function bit.band(...)
     local one, other = ...
-    if select("#", ...) == 2 and is_word(one) and is_word(other) then
-        return signed(bit32.band(one, other))
+    if select("#", ...) == 2 and are_usual(one, other) then
+        return signed(bit32.band(one + ROUND, other + ROUND))
     end
     return general.band(...)
 end
 
 function bit.bor(...)
     local one, other = ...
-    if select("#", ...) == 2 and is_word(one) and is_word(other) then
-        return signed(bit32.bor(one, other))
+    if select("#", ...) == 2 and are_usual(one, other) then
+        return signed(bit32.bor(one + ROUND, other + ROUND))
     end
     return general.bor(...)
 end
 
 function bit.bxor(...)
     local one, other = ...
-    if select("#", ...) == 2 and is_word(one) and is_word(other) then
-        return signed(bit32.bxor(one, other))
+    if select("#", ...) == 2 and are_usual(one, other) then
+        return signed(bit32.bxor(one + ROUND, other + ROUND))
     end
     return general.bxor(...)
 end
 
 function bit.lshift(...)
     local one, other = ...
-    if select("#", ...) == 2 and is_word(one) and is_word(other) then
-        return signed(bit32.lshift(one, other % 32))
+    if select("#", ...) == 2 and are_usual(one, other) then
+        return signed(bit32.lshift(one + ROUND, (other + ROUND) % 32))
     end
     return general.lshift(...)
 end
 
 function bit.rshift(...)
     local one, other = ...
-    if select("#", ...) == 2 and is_word(one) and is_word(other) then
-        return signed(bit32.rshift(one, other % 32))
+    if select("#", ...) == 2 and are_usual(one, other) then
+        return signed(bit32.rshift(one + ROUND, (other + ROUND) % 32))
     end
     return general.rshift(...)
 end

@@ -7,12 +7,15 @@ use std::cell::Cell;
 use mlua::{Error, Lua, Table, Value};
 use tenure_engine::{CommandError, Protocol, Reply, shortest};
 
+use crate::limits::Limits;
+
 /// Memory of an element of a table, in bytes.
 const ELEMENT_BYTES: usize = 16;
 
 /// Receives the reply of a command and builds a value of Lua from it.
 pub(crate) struct LuaReply<'l> {
     lua: &'l Lua,
+    limits: &'l Limits,
     protocol: Protocol,
     /// Containers whose elements are still missing, the outermost first.
     open: Vec<Open>,
@@ -37,12 +40,13 @@ enum Shape {
 }
 
 impl<'l> LuaReply<'l> {
-    pub(crate) fn new(lua: &'l Lua, protocol: Protocol, text_bytes_max: usize) -> Self {
+    pub(crate) fn new(lua: &'l Lua, limits: &'l Limits, protocol: Protocol) -> Self {
         Self {
             lua,
+            limits,
             protocol,
             open: Vec::new(),
-            text_bytes_left: Cell::new(text_bytes_max),
+            text_bytes_left: Cell::new(limits.memory_bytes_max()),
             done: None,
         }
     }
@@ -56,8 +60,14 @@ impl<'l> LuaReply<'l> {
         if matches!(self.done, Some(Err(_))) {
             return;
         }
-        if let Err(error) = value.and_then(|value| self.add(value)) {
-            self.done = Some(Err(error));
+        let (lua, limits) = (self.lua, self.limits);
+        match value {
+            Ok(value) if !self.open.is_empty() => {
+                if let Err(error) = limits.allocate(lua, 0, || self.add(value)) {
+                    self.done = Some(Err(error));
+                }
+            }
+            whole => self.done = Some(whole),
         }
     }
 
@@ -98,7 +108,8 @@ impl<'l> LuaReply<'l> {
             Shape::Array => missing.min(self.text_bytes_left.get() / ELEMENT_BYTES),
             Shape::Map { .. } | Shape::Set => 0,
         };
-        match self.lua.create_table_with_capacity(capacity, 0) {
+        let create = || self.lua.create_table_with_capacity(capacity, 0);
+        match self.limits.allocate(self.lua, capacity * ELEMENT_BYTES, create) {
             Ok(table) if missing == 0 => {
                 let (missing, present) = (0, 0);
                 let empty = Open {
@@ -122,16 +133,19 @@ impl<'l> LuaReply<'l> {
 
     /// Returns a table with one field, as which a script sees what Lua has no type for.
     fn field(&self, name: &str, value: Value) -> mlua::Result<Value> {
-        let table = self.lua.create_table_with_capacity(0, 1)?;
-        table.raw_set(name, value)?;
-        Ok(Value::Table(table))
+        self.limits.allocate(self.lua, 0, || {
+            let table = self.lua.create_table_with_capacity(0, 1)?;
+            table.raw_set(name, value)?;
+            Ok(Value::Table(table))
+        })
     }
 
     fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
         let left = self.text_bytes_left.get().checked_sub(bytes.len());
         self.text_bytes_left.set(left.unwrap_or(0));
         left.ok_or_else(|| Error::MemoryError(String::new()))?;
-        self.lua.create_string(bytes).map(Value::String)
+        let create = || self.lua.create_string(bytes).map(Value::String);
+        self.limits.allocate(self.lua, bytes.len(), create)
     }
 
     fn text(&mut self, name: &str, text: &[u8]) {

@@ -116,6 +116,22 @@ fn reply(interpreter: &Interpreter, code: &str) -> String {
         .unwrap_or_else(|error| format!("(error) {error}"))
 }
 
+/// With a third argument, the functions in Rust compute the result.
+#[test]
+fn bit_has_the_same_results_with_and_without_its_shortcut() {
+    let code = "
+        local numbers = {0, 1, 0.5, 1.5, 2.5, 31, 33, 2^31, 2^32 - 0.5, 2^49 + 7, 2^50, 2^51 + 1, 2^53 + 8, 1e300, 1/0, 0/0}
+        for index = 1, #numbers do table.insert(numbers, -numbers[index]) end
+        for name, neutral in pairs({band = -1, bor = 0, bxor = 0, lshift = 0, rshift = 0}) do
+            for _, one in ipairs(numbers) do
+                for _, other in ipairs(numbers) do
+                    if bit[name](one, other) ~= bit[name](one, other, neutral) then return name .. ' ' .. one .. ' ' .. other end
+                end
+            end
+        end";
+    assert_eq!(reply(&interpreter(), code), "(nil)");
+}
+
 #[test]
 fn results_become_the_replies_of_redis() {
     let interpreter = interpreter();

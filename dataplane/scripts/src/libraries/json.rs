@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use mlua::{IntoLua, Lua, MultiValue, Result, Table, Value, Variadic};
 
-use super::{Text, bad_argument};
+use super::{Text, bad_argument, decoding, encoding};
 
 /// Letters of escape sequences, and the bytes that they stand for.
 const ESCAPES: [(u8, u8); 8] = [
@@ -109,7 +109,7 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
 
     let shared = options.clone();
     let encode = move |lua: &Lua, values: Variadic<Value>| match values.as_slice() {
-        [value] => lua.create_string(encode::encode(lua, shared.get(), value)?),
+        [value] => encoding(lua, || encode::encode(lua, shared.get(), value)),
         _ => Err(bad_argument(1, "encode", "expected 1 argument")),
     };
     table.set("encode", lua.create_function(encode)?)?;
@@ -117,7 +117,12 @@ pub(crate) fn table(lua: &Lua) -> Result<Table> {
     array_metatable.set_readonly(true);
     let shared = options.clone();
     let decode = move |lua: &Lua, (Text(text), others): (Text, MultiValue)| match others.is_empty() {
-        true => decode::decode(lua, shared.get(), &array_metatable, &text.as_bytes()),
+        true => {
+            let text = text.as_bytes();
+            decoding(lua, &text, || {
+                decode::decode(lua, shared.get(), &array_metatable, &text)
+            })
+        }
         false => Err(bad_argument(1, "decode", "expected 1 argument")),
     };
     table.set("decode", lua.create_function(decode)?)?;

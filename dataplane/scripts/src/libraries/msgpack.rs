@@ -3,7 +3,9 @@
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::{DEPTH_MAX, Int, Interrupts, Output, RESULTS_MAX, Text, bad_argument, signed, unsigned};
+use super::{
+    DEPTH_MAX, Int, Interrupts, Output, RESULTS_MAX, Text, bad_argument, decoding, encoding, signed, unsigned,
+};
 
 /// Depth below which tables are packed as nil. Tables may contain themselves.
 const PACKED_DEPTH_MAX: i32 = 16;
@@ -36,10 +38,10 @@ fn pack(lua: &Lua, values: MultiValue) -> Result<LuaString> {
         interrupts: Interrupts::new(lua),
         out: Output::new(lua),
     };
-    for value in values {
-        packer.value(&value, 0)?;
-    }
-    lua.create_string(packer.out.bytes)
+    encoding(lua, || {
+        values.iter().try_for_each(|value| packer.value(value, 0))?;
+        Ok(packer.out.bytes)
+    })
 }
 
 struct Packer {
@@ -149,7 +151,7 @@ fn unpack(lua: &Lua, data: &LuaString, limit: i64, offset: i64) -> Result<MultiV
         if results.len() == RESULTS_MAX {
             return Err(too_deep());
         }
-        results.push_back(input.value(0)?);
+        results.push_back(decoding(lua, input.rest, || input.value(0))?);
     }
     if !all {
         let next = length - input.rest.len();

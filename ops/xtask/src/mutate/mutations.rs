@@ -460,6 +460,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::scripts::the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again",
     },
     Mutation {
+        name: "script-memory",
+        file: "dataplane/scripts/src/limits.rs",
+        text: "self.limits.enforce(self.lua);",
+        without: "",
+        target: "--package tenure-scripts --lib",
+        test: "limits::tests::the_allocator_has_no_limit_only_during_work_that_surely_fits",
+    },
+    Mutation {
         name: "stop-after-or",
         file: "dataplane/scripts/src/syntax.rs",
         text: "accesses_at_jump = accesses_at_jump.max(parser.accesses);",
