@@ -8,6 +8,7 @@ mod export;
 mod garbage;
 mod handover;
 mod held_replies;
+mod instructions;
 mod limits;
 mod monitor;
 mod pause;
