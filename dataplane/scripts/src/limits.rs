@@ -33,6 +33,9 @@ const GARBAGE_BYTES_MIN: usize = 8 << 20;
 /// Most memory that is allocated without the allocator's limit at a time, in bytes. See [`Limits::allocate`].
 const UNCHECKED_BYTES_MAX: usize = 8 << 20;
 
+/// Memory within which no table can exceed Luau's maximum of 2^26 elements, in bytes. That error, too, needs a protected call.
+const UNCHECKED_TOTAL_BYTES_MAX: usize = 1 << 30;
+
 /// Memory that Luau may take for the smallest values, in bytes: a page for each of several sizes.
 const PAGES_BYTES: usize = 256 << 10;
 
@@ -123,7 +126,8 @@ impl Limits {
     /// While an allocation can fail, mlua wraps each in a protected call, which takes several times as long. So the allocator has no limit
     /// meanwhile if all of that surely fits.
     pub(crate) fn allocate<T>(&self, lua: &Lua, bytes_max: usize, work: impl FnOnce() -> T) -> T {
-        let fits = || 3 * lua.used_memory() + bytes_max + PAGES_BYTES <= self.all_bytes_max.get();
+        let total_bytes_max = self.all_bytes_max.get().min(UNCHECKED_TOTAL_BYTES_MAX);
+        let fits = || 3 * lua.used_memory() + bytes_max + PAGES_BYTES <= total_bytes_max;
         if bytes_max > UNCHECKED_BYTES_MAX || !fits() {
             return work();
         }
