@@ -136,3 +136,25 @@ impl AsyncRuntime for Runtime {
         self.0.block_on(future)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::Instant as _;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_millis(100);
+
+    #[tokio::test(start_paused = true)]
+    async fn deadlines_in_the_tasks_of_a_group_grow_after_a_late_answer() {
+        let backoff = Backoff::new();
+        let late = async {
+            tokio::time::sleep(2 * TIMEOUT).await;
+            Ok::<(), ()>(())
+        };
+        backoff.measure(TIMEOUT, late).await;
+        let length = || async { (Instant::now() + TIMEOUT).0 - tokio::time::Instant::now() };
+        let of_group = with_backoff(backoff, async { Runtime::spawn(length()).await }).await;
+        assert_eq!((of_group.unwrap(), length().await), (2 * TIMEOUT, TIMEOUT));
+    }
+}
