@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,8 +87,15 @@ impl Endpoint {
         Ok(connection)
     }
 
-    /// Flags for redis-benchmark and redis-cli.
-    pub(crate) fn flags(&self) -> Vec<String> {
+    /// Returns the command that runs redis-cli or redis-benchmark with this server.
+    pub(crate) fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        // The user's password is for another server.
+        command.args(self.flags()).env_remove("REDISCLI_AUTH");
+        command
+    }
+
+    fn flags(&self) -> Vec<String> {
         let mut flags = vec!["-h".to_owned(), self.address.ip().to_string()];
         flags.extend(["-p".to_owned(), self.address.port().to_string()]);
         if let Some(password) = &self.password {

@@ -2,7 +2,7 @@
 //! Succeeds only if every request was answered without an error.
 
 use std::io::{BufWriter, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
@@ -10,8 +10,8 @@ use crate::channel::Endpoint;
 
 /// Sends `requests`. Each is a list of words.
 pub(crate) fn fill(endpoint: &Endpoint, requests: impl Iterator<Item = Vec<Vec<u8>>>) -> Result<()> {
-    let mut command = Command::new("redis-cli");
-    command.args(endpoint.flags()).args(["--no-auth-warning", "--pipe"]);
+    let mut command = endpoint.command("redis-cli");
+    command.args(["--no-auth-warning", "--pipe"]);
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -207,8 +207,8 @@ impl Load {
     }
 
     fn command(&self, endpoint: &Endpoint, requests: u64) -> Command {
-        let mut command = Command::new("redis-benchmark");
-        command.args(endpoint.flags()).arg("--csv");
+        let mut command = endpoint.command("redis-benchmark");
+        command.arg("--csv");
         for (flag, value) in [
             ("-n", requests),
             ("-c", u64::from(self.connections)),

@@ -3,7 +3,6 @@
 
 use std::any::Any;
 use std::fmt;
-use std::process::Command;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
@@ -87,8 +86,8 @@ impl Server {
 
 /// Runs a command with redis-cli and returns its output.
 pub(crate) fn ask(endpoint: &Endpoint, words: &[&str]) -> Result<String> {
-    let mut command = Command::new("redis-cli");
-    command.args(endpoint.flags()).arg("--no-auth-warning").args(words);
+    let mut command = endpoint.command("redis-cli");
+    command.arg("--no-auth-warning").args(words);
     let output = command
         .output()
         .context("could not start redis-cli\nhint: apt install redis-tools")?;
