@@ -430,7 +430,7 @@ async fn the_oldest_loaded_scripts_make_room_and_the_others_are_compiled_again()
     let exists = format!("SCRIPT EXISTS {} {}", name(80), name(100));
     peer.ask(&exists, "*2\r\n:0\r\n:1\r\n").await;
     peer.ask(&format!("EVALSHA {} 0", name(100)), ":100\r\n").await;
-    // Of its 12 MiB, all scripts together would take half.
+    // This string fits into the 12 MiB of the interpreter only if it has dropped most of the 6 MB of scripts.
     peer.ask("EVAL return#string.rep('x',9e6) 0", ":9000000\r\n").await;
 }
 
