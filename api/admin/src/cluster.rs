@@ -45,6 +45,9 @@ pub struct Cluster {
     /// Whether a rotation of the password has begun and is not finished, so that two passwords work.
     #[serde(default)]
     pub password_rotation: bool,
+    /// Login by client certificates. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificates: Option<crate::ClientCertificates>,
     /// Attached plugins, ordered by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plugins: Vec<ClusterPlugin>,
@@ -111,6 +114,8 @@ pub enum ConditionType {
     SnapshotsFresh,
     /// Every moment of the restore window can be restored: the limit of the archive has not shortened it.
     RestoreWindowKept,
+    /// Every replica has the current users. One whose node is cut off from the control plane keeps the earlier ones until it is back.
+    UsersApplied,
 }
 
 /// Status of a condition.

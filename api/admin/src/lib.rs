@@ -27,6 +27,7 @@ mod record;
 mod snapshot;
 mod status;
 mod tenant;
+mod user;
 
 pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, percent_encoded};
 pub use cluster::{
@@ -50,7 +51,8 @@ pub use record::{AuditEntry, Event};
 pub use snapshot::{Restorable, Restore, Snapshot};
 pub use status::{Component, Finding, HealthState, Status};
 pub use tenant::{CreateTenant, Tenant, UpdateTenant};
-pub use tenure_types::{ClusterSpec, TenantSpec};
+pub use tenure_types::{ClientCertificates, ClusterSpec, TenantSpec};
+pub use user::{CreateUser, UpdateUser, User};
 
 /// Media type of a plugin's module.
 pub const WASM: &str = "application/wasm";

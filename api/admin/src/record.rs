@@ -15,7 +15,8 @@ pub struct Event {
     /// `plugin-attaching`, `plugin-attached`, `plugin-detaching`, `plugin-detached`, `plugin-quarantined`, `plugin-released`,
     /// `node-outdated`, `log-node-lost`, `log-node-back`, `log-group-stopped`, `log-group-back`, `certificate-expiring`,
     /// `tenant-updated`, `node-crashed`, `tenant-code-blocked`, `snapshots-stale`, `snapshots-fresh`,
-    /// `restore-window-shortened`, `restore-window-kept`, `operation-cancelled`.
+    /// `restore-window-shortened`, `restore-window-kept`, `operation-cancelled`, `user-changed`, `user-deleted`,
+    /// `client-certificates-changed`.
     pub kind: String,
     /// Description, as a sentence.
     pub message: String,
@@ -43,19 +44,20 @@ pub struct AuditEntry {
     /// Time when the response was sent. Absent if the request is in progress, or if the server stopped before it answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<String>,
-    /// Id of the API key of the request.
-    pub key: String,
+    /// Id of the API key of the request. Absent for a command that a client has sent to its cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// Name of that key. Absent if it was deleted with its tenant, and for a key of the platform if a key of a tenant asks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_name: Option<String>,
     /// Id of the tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// HTTP method, such as `POST`.
+    /// HTTP method, such as `POST`, or a command, such as `ACL SETUSER`.
     pub method: String,
     /// Path. Of the query it has only `?dry_run=true`.
     pub path: String,
-    /// Address of the caller.
+    /// Address of the caller. For a command also its user, as in `10.0.0.7 as vault`.
     pub source: String,
     /// HTTP status of the response.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -36,4 +36,7 @@ pub use stream_id::{ParseStreamIdError, StreamId};
 pub use tenant_spec::{TenantCode, TenantSpec};
 pub use time::{BootTime, Clock, WallTime};
 pub use timeline::Timeline;
-pub use user::User;
+pub use user::{
+    Allowed, ClientCertificates, KeyPattern, PasswordHash, RuleError, RuleProblem, Selector, User, Vocabulary,
+    access_digest,
+};

@@ -97,6 +97,34 @@ pub mod enrolment_answer {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserChange {
+    /// Stream of the replica that the client is connected to.
+    #[prost(fixed64, tag = "1")]
+    pub stream: u64,
+    /// Address of the client, for the audit log.
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    /// User of the client, and `tenure_types::access_digest` of it alone. A node that was cut off may still accept a user that is revoked.
+    #[prost(string, tag = "3")]
+    pub caller: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "4")]
+    pub caller_digest: u64,
+    /// Whether `names` are deleted. Otherwise there is one name, whose user is created or changed.
+    #[prost(bool, tag = "5")]
+    pub is_deletion: bool,
+    #[prost(string, repeated, tag = "6")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Rules of ACL SETUSER, with hashes in place of passwords.
+    #[prost(string, repeated, tag = "7")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserChanged {
+    /// Number of users that were deleted.
+    #[prost(uint32, tag = "1")]
+    pub deleted: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ModuleRequest {
     /// SHA-256 of the module, 32 bytes.
     #[prost(bytes = "bytes", tag = "1")]
@@ -253,6 +281,9 @@ pub struct ReplicaReport {
     /// epoch. 0: never.
     #[prost(uint64, tag = "12")]
     pub snapshot_due_at_millis: u64,
+    /// `tenure_types::access_digest` of the users that the replica enforces. Older nodes send 0.
+    #[prost(fixed64, tag = "13")]
+    pub access_digest: u64,
 }
 /// Progress of reading a snapshot and the log records after it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -407,6 +438,9 @@ pub struct Cluster {
     /// Settings of the tenant, as JSON: `tenure_types::TenantSpec`. Empty: the defaults.
     #[prost(string, tag = "10")]
     pub tenant_spec: ::prost::alloc::string::String,
+    /// Login by client certificates, as JSON: `tenure_types::ClientCertificates`. Empty: there is none.
+    #[prost(string, tag = "11")]
+    pub client_certificates: ::prost::alloc::string::String,
 }
 /// Plugin that is attached to a cluster. The node fetches its module with the Module call and caches it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

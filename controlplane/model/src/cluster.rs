@@ -5,7 +5,9 @@ use std::fmt;
 // `core::net` has addresses but no sockets (ARCHITECTURE.md, "Pure packages").
 
 use serde::{Deserialize, Serialize};
-use tenure_types::{ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime};
+use tenure_types::{
+    ClientCertificates, ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime, access_digest,
+};
 
 use crate::{ClusterId, Name, Revision, ShardId, TenantKey, Write};
 
@@ -34,8 +36,10 @@ pub struct Cluster {
     pub held_memory_bytes: Option<u64>,
     /// Seed for hashing keys. Only sent to data nodes.
     pub seed: u64,
-    /// Users that can log in.
+    /// Users, ordered by name. One of them is `default`.
     pub users: Vec<User>,
+    /// Login by client certificates. `None`: there is none.
+    pub client_certificates: Option<ClientCertificates>,
     /// Certificate for client connections. `None` if the cluster does not use TLS, or if the certificate has not been issued yet.
     pub certificate: Option<Certificate>,
     /// Port on every data node for clients of this cluster. Never changes. `None` if all ports were in use: the cluster then has only its name
@@ -51,6 +55,22 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns the user with this name.
+    pub fn user(&self, name: &str) -> Option<&User> {
+        let at = self.users.binary_search_by(|user| user.name.as_str().cmp(name));
+        self.users.get(at.ok()?)
+    }
+
+    /// Returns the user with this name, to change it.
+    pub fn user_mut(&mut self, name: &str) -> Option<&mut User> {
+        self.users.iter_mut().find(|user| user.name == name)
+    }
+
+    /// Returns the digest that replicas report once they have its users and its setting for client certificates.
+    pub fn access_digest(&self) -> u64 {
+        access_digest(&self.users, self.client_certificates.as_ref())
+    }
+
     /// Returns the settings that nodes apply: those requested, but with the memory limit that is held.
     pub fn spec_of_nodes(&self) -> ClusterSpec {
         self.held_memory_bytes.map_or(self.spec, |memory_bytes| {

@@ -114,6 +114,8 @@ pub struct ReplicaSeen {
     pub slots_crossed_at: Option<WallTime>,
     /// Time when this replica last made a snapshot due: replaying its writes would take long, or its memory limit was lowered.
     pub snapshot_due_at: Option<WallTime>,
+    /// Digest of the users that the replica enforces; `None` if its node is of an earlier build.
+    pub access_digest: Option<u64>,
 }
 
 /// Progress of loading a replica's data from a snapshot and the log records after it.

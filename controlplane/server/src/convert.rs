@@ -154,6 +154,7 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         memory_bytes: replica.memory_bytes,
         clients: replica.clients,
         slots_crossed_at: time(replica.slots_crossed_at_millis),
+        access_digest: Some(replica.access_digest).filter(|digest| *digest != 0),
         snapshot_due_at: time(replica.snapshot_due_at_millis),
     })
 }

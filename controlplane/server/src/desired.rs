@@ -85,6 +85,7 @@ impl<'a> Hosted<'a> {
             tenant: self.tenant.number.get(),
             seed: self.row.seed,
             users: json(&self.row.users),
+            client_certificates: self.row.client_certificates.as_ref().map(json).unwrap_or_default(),
             spec: json(&self.row.spec_of_nodes()),
             tls: self.tls.map(server_certificate),
             shards: self.shards.iter().map(|shard| shard_of(self.world, shard)).collect(),

@@ -43,6 +43,12 @@ pub mod nodes_server {
             &self,
             request: tonic::Request<::tenure_wire::control_v1::ModuleRequest>,
         ) -> std::result::Result<tonic::Response<Self::ModuleStream>, tonic::Status>;
+        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes that the control plane reaches. Fails with
+        /// INVALID_ARGUMENT if it is refused for good. After any other error the change may have been made.
+        async fn change_users(
+            &self,
+            request: tonic::Request<::tenure_wire::control_v1::UserChange>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::UserChanged>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct NodesServer<T> {
@@ -174,6 +180,37 @@ pub mod nodes_server {
                             .apply_compression_config(accept_compression_encodings, send_compression_encodings)
                             .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.control.v1.Nodes/ChangeUsers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeUsersSvc<T: Nodes>(pub Arc<T>);
+                    impl<T: Nodes> tonic::server::UnaryService<::tenure_wire::control_v1::UserChange> for ChangeUsersSvc<T> {
+                        type Response = ::tenure_wire::control_v1::UserChanged;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<::tenure_wire::control_v1::UserChange>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Nodes>::change_users(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeUsersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -12,3 +12,4 @@ pub(crate) mod processes;
 pub(crate) mod records;
 pub(crate) mod status;
 pub(crate) mod tenants;
+pub(crate) mod users;

@@ -13,7 +13,7 @@ use tenure_control_model::World;
 use tenure_control_store::Store;
 use tenure_identity::{Credentials, IdentityError, PublicFace, Supplied, server_config};
 use tenure_log::Log;
-use tenure_types::{Clock, Timeline};
+use tenure_types::{Clock, Timeline, Vocabulary};
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -31,6 +31,7 @@ use crate::plugin_check::PluginCheck;
 use crate::processes::{OwnProcess, report_own};
 use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
+use crate::service::Service;
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
 use crate::shared::{BackupState, Shared};
 use crate::snapshots::Exchanges;
@@ -60,6 +61,8 @@ pub struct Parts {
     pub process: Arc<dyn OwnProcess>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
+    /// Names of commands, for the rules of users.
+    pub vocabulary: Vocabulary,
     /// State of the backups of the database.
     pub backups: watch::Receiver<BackupState>,
     /// Certificate that the operator has supplied for clients.
@@ -118,6 +121,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         clock: parts.clock,
         observed,
         plugin_check: parts.plugin_check,
+        vocabulary: parts.vocabulary,
         wake: Arc::new(Notify::new()),
         supplied: parts.supplied,
         options: Arc::new(parts.options),
@@ -134,6 +138,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         world: world.clone(),
         engines,
         transfers: Transfers::default(),
+        service: Service::new(shared.clone()),
     };
     let port = Port {
         shared: shared.clone(),

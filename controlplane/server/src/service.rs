@@ -24,11 +24,10 @@ pub(crate) mod rules;
 mod token;
 
 use std::future::Future;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey, World};
+use tenure_control_model::{ApiKey, ApiKeyId, OperationId, Tenant, TenantKey, World};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::error;
@@ -47,6 +46,9 @@ pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, R
 pub use self::token::{ParseTokenError, Token};
 use crate::shared::Shared;
 use crate::view::View;
+
+/// Key of requests that a client has sent to its cluster, such as ACL SETUSER. No API key has this id.
+pub(crate) const NO_KEY: ApiKeyId = ApiKeyId::new(0);
 
 /// Maximum number of requests that wait for the end of an operation. Each reads the database five times a second.
 pub(crate) const WAITING_MAX: usize = 256;
@@ -92,7 +94,7 @@ pub(crate) struct Service {
 #[derive(Debug)]
 pub(crate) struct Origin {
     /// Address of the caller.
-    pub(crate) from: Option<IpAddr>,
+    pub(crate) source: String,
     /// Name of the tenant whose resource the request names.
     pub(crate) tenant: Option<String>,
     /// Operation that the request names. The audit log of its tenant shows the request.
@@ -222,8 +224,8 @@ impl Admitted {
         };
         // The input is read before the permits are taken, so that a slow sender delays nobody.
         let received = async { Ok::<_, ApiError>((authorized?, input.await?)) }.await;
-        let _running = service.running_permit(self.key.tenant).await?;
-        let _changing = acquire(&service.changes, PERMIT_TIMEOUT).await?;
+        let running = service.running_permit(self.key.tenant).await?;
+        let changing = acquire(&service.changes, PERMIT_TIMEOUT).await?;
         let (tenant, input) = match received {
             Ok(received) => received,
             Err(error) => return Err(audit.refuse(shared, error).await),
@@ -231,8 +233,14 @@ impl Admitted {
         // 1. Write the row. 2. Make the change. 3. Write the outcome.
         // After a crash between 1 and 3 the row has no outcome. The resource shows whether the change was made.
         audit.begin(shared).await?;
-        let outcome = async { self.call(tenant, input, service.view().await?).run_once().await }.await;
+        let call = service.view().await.map(|view| self.call(tenant, input, view));
+        let outcome = async { call.as_ref().map_err(ApiError::clone)?.run_once().await }.await;
         audit.complete(shared, &outcome).await;
+        // Without the permits: a tenant can make its nodes slow.
+        drop((running, changing));
+        if let (Some(confirm), Ok(call), Ok(_)) = (self.request.confirm, call, &outcome) {
+            confirm(call).await?;
+        }
         outcome
     }
 

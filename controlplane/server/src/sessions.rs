@@ -6,6 +6,7 @@
 mod buffer;
 mod crashes;
 mod module;
+pub(crate) mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,7 @@ use crate::desired::desired;
 use crate::generated::nodes_server::Nodes;
 use crate::identity::Peer;
 use crate::observed::is_recent;
+use crate::service::Service;
 use crate::shared::Shared;
 
 /// Timeout for the first message of a node.
@@ -48,6 +50,8 @@ pub(crate) struct Sessions {
     /// Engines of all nodes, which each node is sent. `None` before the first pass of the reconcilers.
     pub(crate) engines: watch::Receiver<Option<wire::Engines>>,
     pub(crate) transfers: Transfers,
+    /// Service for changes of users. Not that of the REST API, so that no client can use up the rate with which it would be revoked.
+    pub(crate) service: Arc<Service>,
 }
 
 #[tonic::async_trait]
@@ -103,6 +107,13 @@ impl Nodes for Sessions {
             plugin.ok_or_else(|| Status::not_found("the desired state of this node has no plugin with this hash"))?;
         let stream = self.transfers.start(&self.shared, plugin).await?;
         Ok(Response::new(stream))
+    }
+
+    async fn change_users(&self, request: Request<wire::UserChange>) -> Result<Response<wire::UserChanged>, Status> {
+        let peer = Peer::of(&request);
+        let is_caller = |node| peer.is(NodeRole::Data.node(node));
+        let changed = users::change(&self.service, is_caller, request.into_inner()).await;
+        changed.map(Response::new)
     }
 }
 
@@ -393,6 +404,7 @@ mod tests {
             world: watch::channel(None).1,
             engines: watch::channel(None).1,
             transfers: Transfers::default(),
+            service: Service::new(database.shared.clone()),
         };
         let register = |first, last| {
             let registration = Registration {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tenure_control_store::{Store, StoreError};
 use tenure_identity::Supplied;
 use tenure_log::Log;
-use tenure_types::{Clock, WallTime};
+use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
 use crate::metrics::Metrics;
@@ -35,6 +35,8 @@ pub struct Shared {
     pub backups: watch::Receiver<BackupState>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
+    /// Names of commands, for the rules of users.
+    pub vocabulary: Vocabulary,
     /// Wakes the reconcilers for another pass.
     pub wake: Arc<Notify>,
     /// Certificate that the operator has supplied for clients.

@@ -30,6 +30,12 @@ use crate::plugin_check::{PluginCheck, PluginCheckError};
 use crate::view::View;
 use crate::workflow::{self, Driver, Workflow};
 
+/// Vocabulary with a few commands.
+pub(crate) const VOCABULARY: tenure_types::Vocabulary = tenure_types::Vocabulary {
+    sha256: |password| <sha2::Sha256 as sha2::Digest>::digest(password).into(),
+    knows: |name| ["get", "set", "acl", "@read"].contains(&name),
+};
+
 /// Index of `shop` in the list of clusters.
 pub(crate) const SHOP: usize = 0;
 /// Current time of the fixtures.
@@ -141,6 +147,7 @@ pub(crate) fn world() -> World {
             window_from: None,
             lowered: None,
             held_memory_bytes: None,
+            client_certificates: None,
         }]
         .into(),
         shards: vec![shard(1, 1), shard(2, 2)].into(),
@@ -424,6 +431,7 @@ pub(crate) fn seen(node: u64, shard: u32, standing: Standing) -> ReplicaSeen {
         clients: 1,
         slots_crossed_at: None,
         snapshot_due_at: None,
+        access_digest: None,
     }
 }
 

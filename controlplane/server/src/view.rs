@@ -2,7 +2,7 @@
 //! Adds to the lookups of [`World`] what depends on the time. Decisions use only recent reports; `last_…` returns them at any age, for
 //! display. Creating a view takes constant time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +123,27 @@ impl View {
                 .find(|refusal| refusal.is_of_whole(tenant, &cluster.name))
         };
         of_shard.or_else(of_cluster).map(|refusal| refusal.reason.as_str())
+    }
+
+    /// Returns the nodes whose replicas of a cluster enforced, at their last report, users with none of these digests.
+    pub(crate) fn with_other_users(&self, cluster: &Cluster, digests: &[u64]) -> BTreeSet<NodeId> {
+        let differs = |replica: &&Replica| {
+            self.shard(replica.shard).is_some_and(|shard| {
+                self.last_seen(shard, replica.node)
+                    .is_some_and(|seen| match seen.access_digest {
+                        Some(digest) => !digests.contains(&digest),
+                        // A node of an earlier build ignores certificates, and refuses users with restrictions.
+                        None => {
+                            cluster.client_certificates.is_some()
+                                || self.last_refusal(cluster, shard, replica.node).is_some()
+                        }
+                    })
+            })
+        };
+        self.members_of_cluster(cluster.id)
+            .filter(differs)
+            .map(|replica| replica.node)
+            .collect()
     }
 
     /// Whether the node of a leaving replica reports that it no longer hosts it.

@@ -26,6 +26,7 @@ SELECT
     window_from,
     lowered,
     held_memory_bytes,
+    client_certificates,
     port,
     slots_crossed_at,
     revision
@@ -51,11 +52,12 @@ INSERT INTO clusters (
     window_from,
     lowered,
     held_memory_bytes,
+    client_certificates,
     port,
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -77,8 +79,9 @@ SET
     window_from = $15,
     lowered = $16,
     held_memory_bytes = $17,
+    client_certificates = $18,
     revision = revision + 1
-WHERE id = $1 AND revision = $18";
+WHERE id = $1 AND revision = $19";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -156,6 +159,7 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         cluster.window_from,
         cluster.lowered,
         cluster.held_memory_bytes,
+        cluster.client_certificates.clone(),
     ]
 }
 
@@ -174,6 +178,7 @@ fn cluster(row: &Row) -> Result<Cluster, SqlError> {
         held_memory_bytes: row.get("held_memory_bytes")?,
         seed: row.get("seed")?,
         users,
+        client_certificates: row.get("client_certificates")?,
         certificate: certificate(row)?,
         port: row.get("port")?,
         slots_crossed_at: row.get("slots_crossed_at")?,

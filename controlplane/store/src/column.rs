@@ -242,7 +242,8 @@ macro_rules! as_json {
     )+};
 }
 
-as_json!(tenure_types::ProcessReport, ClusterSpec, TenantSpec, FinalSnapshot, Lowered, BTreeMap<String, String>);
+as_json!(tenure_types::ProcessReport, tenure_types::ClientCertificates);
+as_json!(ClusterSpec, TenantSpec, FinalSnapshot, Lowered, BTreeMap<String, String>);
 
 /// Format of stored lists. A change of the items that is incompatible with stored ones needs the next number.
 const FORMAT: u32 = 1;

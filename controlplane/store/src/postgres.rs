@@ -43,6 +43,11 @@ const MIGRATIONS: Migrations = &[
         "processes",
         include_str!("../migrations/postgres/0021_processes.sql"),
     ),
+    (
+        22,
+        "client_certificates",
+        include_str!("../migrations/postgres/0022_client_certificates.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

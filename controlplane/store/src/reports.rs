@@ -110,6 +110,7 @@ struct StoredReplica {
     slots_crossed_at: Option<u64>,
     /// In milliseconds since the Unix epoch.
     snapshot_due_at: Option<u64>,
+    access_digest: Option<u64>,
 }
 
 impl StoredReplica {
@@ -125,6 +126,7 @@ impl StoredReplica {
             memory_bytes: seen.memory_bytes,
             clients: seen.clients,
             slots_crossed_at: seen.slots_crossed_at.map(WallTime::as_unix_millis),
+            access_digest: seen.access_digest,
             snapshot_due_at: seen.snapshot_due_at.map(WallTime::as_unix_millis),
         }
     }
@@ -148,6 +150,7 @@ impl StoredReplica {
             memory_bytes: self.memory_bytes,
             clients: self.clients,
             slots_crossed_at: self.slots_crossed_at.map(WallTime::from_unix_millis),
+            access_digest: self.access_digest,
             snapshot_due_at: self.snapshot_due_at.map(WallTime::from_unix_millis),
         })
     }

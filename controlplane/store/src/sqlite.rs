@@ -74,6 +74,11 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/sqlite/0020_identities.sql"),
     ),
     (21, "processes", include_str!("../migrations/sqlite/0021_processes.sql")),
+    (
+        22,
+        "client_certificates",
+        include_str!("../migrations/sqlite/0022_client_certificates.sql"),
+    ),
 ];
 
 impl SqliteStore {

@@ -11,6 +11,7 @@
 //! [`Generator`] writes random scripts. [`Fuzzer`] compares them on two servers, and the replay test of `dataplane/server` runs them on a
 //! primary.
 
+mod access;
 mod client;
 mod compare;
 mod frame;
@@ -22,6 +23,7 @@ mod script;
 mod seeds;
 mod words;
 
+pub use access::AccessFuzzer;
 pub use client::Target;
 pub use compare::compare;
 pub use fuzz::Fuzzer;

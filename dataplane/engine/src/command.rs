@@ -1,9 +1,12 @@
 //! Commands and their specs. Dispatch, transactions, COMMAND and ACL CAT all use the same spec.
 //! [`specs`] and [`newer`] contain the specs of Redis and Valkey. A command adds its summary, its complexity and its function.
 
+mod needs;
+
 use std::ops::Range;
 use std::time::Duration;
 
+pub use self::needs::Databases;
 use crate::types::Value;
 use crate::{Args, CommandError, Image, OwnedArgs, Random, Reply};
 
@@ -152,6 +155,8 @@ pub struct OptionKeys<'a> {
     pub destination: Option<usize>,
     /// Beginnings of keys that are read but are no arguments.
     pub prefixes: Vec<&'a [u8]>,
+    /// First option that needs the permission to read all keys, such as `BY`.
+    pub pattern_option: Option<&'static str>,
 }
 
 /// Number of arguments of a command, its name included.

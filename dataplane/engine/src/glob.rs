@@ -80,7 +80,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// Matches a text. Returns `None` if the steps are used up. A step reads one byte of the pattern.
-fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
+pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // Position after the last star: the rest of the pattern, and the rest of the text if the star takes the fewest bytes not tried yet. An
     // earlier star never has to take more, because the last star can take those bytes itself.
@@ -88,6 +88,9 @@ fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool
     loop {
         if let [b'*', behind @ ..] = pattern {
             *steps = steps.checked_sub(1)?;
+            if behind.is_empty() {
+                return Some(true);
+            }
             pattern = behind;
             retry = Some((behind, text));
             continue;

@@ -239,7 +239,7 @@ impl Image {
     }
 
     /// Returns the selected database.
-    pub(crate) fn selected(&self) -> DatabaseNumber {
+    pub fn selected(&self) -> DatabaseNumber {
         self.keyspace.selected().number()
     }
 

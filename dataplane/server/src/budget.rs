@@ -157,6 +157,8 @@ pub(crate) struct Budget {
     pub(crate) uncommitted_bytes: Share,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
+    /// Permits to send a change of users to the control plane.
+    pub(crate) user_changes: Semaphore,
 }
 
 /// Uncommitted effects that each tenant can always have, in bytes: as much as one busy shard keeps in flight.
@@ -164,6 +166,9 @@ const UNCOMMITTED_BYTES_GUARANTEED: usize = 8 << 20;
 
 /// Maximum number of snapshots that one worker loads at the same time. Each load takes a thread, and a twelfth of the node's transfers.
 const LOADS_MAX: usize = 4;
+
+/// Maximum number of changes of users that one worker has in flight. All tenants share the connection to the control plane.
+const USER_CHANGES_MAX: usize = 2;
 
 /// Number of connections that each tenant can always have.
 const CONNECTIONS_GUARANTEED: usize = 16;
@@ -201,6 +206,7 @@ impl Budget {
             memory_bytes: share(&pools.memory_bytes),
             uncommitted_bytes: share(&pools.uncommitted_bytes),
             loads: Semaphore::new(LOADS_MAX),
+            user_changes: Semaphore::new(USER_CHANGES_MAX),
         })
     }
 

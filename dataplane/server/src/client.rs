@@ -18,7 +18,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use tenure_engine::DatabaseNumber;
-use tenure_types::BootTime;
+use tenure_types::{BootTime, Selector, User};
 
 pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET, STUCK_AFTER};
 use self::inbox::Inbox;
@@ -52,6 +52,14 @@ pub(crate) struct Client {
     pub(crate) commands: Cell<u64>,
     /// Further properties for CLIENT LIST, written by the session.
     pub(crate) info: RefCell<ClientInfo>,
+    /// Whether it has shown a certificate of one of the cluster's authorities.
+    pub(crate) has_certificate: Cell<bool>,
+    /// Number of its logins that have failed.
+    pub(crate) failed_logins: Cell<u8>,
+    /// Authenticated user. `None`: only AUTH, HELLO, QUIT and RESET are allowed.
+    user: RefCell<Option<Arc<User>>>,
+    /// Whether that user may do everything, so that no request needs a check.
+    is_unrestricted: Cell<bool>,
     /// Whether it has logged in at some time. From then on its connection and its memory count for the tenant.
     is_admitted: Cell<bool>,
     /// Memory of its connection, as last reported to [`Clients::account`].
@@ -77,8 +85,6 @@ pub(crate) struct ClientInfo {
     /// Name of the client library, set by CLIENT SETINFO like its version.
     pub(crate) library_name: Box<[u8]>,
     pub(crate) library_version: Box<[u8]>,
-    /// Authenticated user. `None` before authentication.
-    pub(crate) user: Option<String>,
     pub(crate) resp3: bool,
     pub(crate) readonly: bool,
     pub(crate) database: DatabaseNumber,
@@ -122,6 +128,9 @@ pub(crate) enum End {
     /// The data node that forwards the client sends no heartbeats.
     #[error("the node that forwards the client is silent")]
     ForwarderSilent,
+    /// Its user was deleted, has expired, or may no longer get what it receives. The reply to a change of users is sent first.
+    #[error("its user has lost its permissions")]
+    Revoked,
     /// CLIENT KILL by another client. A client that kills itself receives the reply first, see
     /// [`crate::session::Next::Close`].
     #[error("another client has sent CLIENT KILL")]
@@ -164,6 +173,10 @@ impl Client {
             output_bytes: Cell::new(0),
             commands: Cell::new(0),
             info: RefCell::default(),
+            has_certificate: Cell::new(false),
+            failed_logins: Cell::new(0),
+            user: RefCell::new(None),
+            is_unrestricted: Cell::new(false),
             is_admitted: Cell::new(false),
             memory_bytes: Cell::new(0),
             inbox: RefCell::default(),
@@ -188,6 +201,36 @@ impl Client {
         });
     }
 
+    /// Returns its user.
+    pub(crate) fn user(&self) -> Option<Arc<User>> {
+        self.user.borrow().clone()
+    }
+
+    /// Returns the name of its user. Before the login that is `default`, as in Redis.
+    pub(crate) fn user_name(&self) -> String {
+        self.user()
+            .map_or_else(|| User::DEFAULT.to_owned(), |user| user.name.clone())
+    }
+
+    /// Whether it is logged in.
+    #[inline]
+    pub(crate) fn has_user(&self) -> bool {
+        self.is_unrestricted.get() || self.user.borrow().is_some()
+    }
+
+    /// Whether it is logged in as a user who may do everything.
+    #[inline]
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted.get()
+    }
+
+    /// Logs it in or out.
+    pub(crate) fn set_user(&self, user: Option<Arc<User>>) {
+        let is_unrestricted = user.as_ref().is_some_and(|user| user.root == Selector::UNRESTRICTED);
+        self.is_unrestricted.set(is_unrestricted);
+        self.user.replace(user);
+    }
+
     /// Whether it has logged in at some time.
     pub(crate) fn is_admitted(&self) -> bool {
         self.is_admitted.get()
@@ -199,6 +242,11 @@ impl Client {
         if !slot.as_ref().is_some_and(|present| present.will_wake(waker)) {
             *slot = Some(waker.clone());
         }
+    }
+
+    /// Returns the waker of the connection.
+    pub(crate) fn waker(&self) -> Waker {
+        self.waker.borrow().clone().unwrap_or_else(|| Waker::noop().clone())
     }
 
     /// Wakes the connection.

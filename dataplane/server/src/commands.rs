@@ -49,6 +49,8 @@ mod unwatch;
 mod wait;
 mod watch;
 
+pub use self::acl::VOCABULARY;
+pub(crate) use self::client::list::line as client_line;
 use crate::session::{SessionCommand, Table};
 
 /// Returns the table of all commands.

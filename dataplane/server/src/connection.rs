@@ -125,10 +125,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         buffers: Rc<Buffers>,
     ) -> Self {
         let routes = Routes::of(&replica);
-        let session = Session::new(routes.cluster());
+        let session = Session::new();
+        if !client.has_user() {
+            client.set_user(routes.cluster().users.initial(&client, replica.clock().wall()));
+        }
         replica.frontend.clients.add(&client);
         let (mut output, mut phase) = (Output::default(), Phase::Serving);
-        if session.has_logged_in() {
+        if session.has_logged_in(&client) {
             match login::has_room(&replica, &mut output) {
                 true => replica.frontend.clients.admit(&client),
                 false => phase = Phase::Closing,
@@ -216,6 +219,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if end == self.handled_end {
             return Ok(());
         }
+        if end == Some(End::Revoked) && self.session.deferred.is_some() {
+            // The client may have changed its own user, and gets the reply to that.
+            self.unsubscribe();
+            return Ok(());
+        }
         self.handled_end = end;
         match end {
             None | Some(End::Leaving) => Ok(()),
@@ -235,6 +243,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             Some(
                 reason @ (End::ForwarderSilent
+                | End::Revoked
                 | End::Killed
                 | End::ExportUnread
                 | End::NoLogin
@@ -521,6 +530,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.phase = Phase::Closing;
         self.input = BytesMut::new();
         self.session.unblock(&self.replica.frontend.blocked);
+        self.unsubscribe();
+    }
+
+    /// Ends all pushes to the client.
+    fn unsubscribe(&mut self) {
         self.session.subscriber = None;
         self.replica.frontend.clients.remove_monitor(&self.client);
         self.replica.frontend.tracking.disable(&self.client);

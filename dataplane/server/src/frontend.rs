@@ -4,6 +4,7 @@
 
 mod blocked;
 mod pause;
+mod users;
 mod vacate;
 mod watch;
 
@@ -41,6 +42,8 @@ pub(crate) struct Frontend {
     pub(crate) tracking: Tracking,
     /// Last reply of TIME, in microseconds since 1970.
     pub(crate) told_micros: Cell<u64>,
+    /// Digest of the users that its clients have.
+    pub(crate) access_digest: Cell<u64>,
     watches: Rc<RefCell<Watches>>,
     pause: Pause,
     vacating: Vacating,
@@ -59,6 +62,7 @@ impl Frontend {
             links: Links::default(),
             tracking: Tracking::new(budget.memory_bytes.take_anyway(0), drop_in_background),
             told_micros: Cell::new(0),
+            access_digest: Cell::new(0),
             watches: Rc::default(),
             pause: Pause::default(),
             vacating: Vacating::default(),
@@ -67,9 +71,12 @@ impl Frontend {
         }
     }
 
-    /// Applies the current limits of the cluster.
+    /// Applies the current limits and users of the cluster.
     pub(crate) fn apply_limits(&self) {
         self.tracking.set_all_bytes_max(self.all_bytes_max());
+        if self.access_digest.get() != self.topology.layout().users.digest() {
+            self.apply_users();
+        }
     }
 
     /// Sends messages to their subscribers.

@@ -120,5 +120,22 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "Module"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes that the control plane reaches. Fails with
+        /// INVALID_ARGUMENT if it is refused for good. After any other error the change may have been made.
+        pub async fn change_users(
+            &mut self,
+            request: impl tonic::IntoRequest<::tenure_wire::control_v1::UserChange>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::UserChanged>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tenure.control.v1.Nodes/ChangeUsers");
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ChangeUsers"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use tenure_plugin_abi::Module;
 use tenure_preface::PeerKey;
 use tenure_types::{
-    Address, ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec, User,
+    Address, ClusterMode, ClusterSpec, ClusterSpecError, Epoch, NodeId, StreamId, TenantId, TenantSpec,
 };
+
+use crate::access::Users;
 
 /// Clusters of a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -63,8 +65,8 @@ pub struct ClusterLayout {
     pub tenant_spec: TenantSpec,
     /// Seed for the hashes of keys. The same on all nodes, and never shown to clients.
     pub seed: u64,
-    /// Users that can log in. Without any, nobody can.
-    pub users: Vec<User>,
+    /// Users that can log in.
+    pub users: Users,
     /// Settings.
     pub spec: ClusterSpec,
     /// Certificate for clients. `None`: no TLS, for development only.

@@ -13,6 +13,7 @@
 //! Imports point one way: `control` → `node` → `metrics` → `gateway` and `worker` → `listener` → `connection` and `commands` → `session` and
 //! `relay` → `replica` → `frontend` → `plugin` and `pubsub` → `client` → all others.
 
+mod access;
 mod background;
 mod budget;
 mod client;
@@ -50,7 +51,9 @@ mod topology;
 mod tracking;
 mod worker;
 
+pub use access::Users;
 pub use cluster_name::ClusterName;
+pub use commands::VOCABULARY;
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
 pub use crash::CrashFile;
 pub use layout::{

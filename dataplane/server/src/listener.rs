@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use tenure_lobby::{Lobby, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -32,6 +33,7 @@ use tokio_rustls::server::TlsStream;
 use tracing::{debug, error, warn};
 
 use self::heartbeats::{Forwarder, Heartbeats};
+use crate::access::{Context, Reason, log_in_by_certificate};
 use crate::client::{Client, ClientIds, Via};
 use crate::connection::{Buffers, Connection};
 use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, read_header};
@@ -102,6 +104,8 @@ struct Arrival {
     forwarder: Option<Rc<Forwarder>>,
     /// Name in the TLS handshake.
     server_name: Option<String>,
+    /// Verified certificate of the client.
+    certificate: Option<CertificateDer<'static>>,
     seat: Seat,
     /// Held for the gateway of this node, if it has handed the socket over.
     is_open: Option<oneshot::Sender<Infallible>>,
@@ -158,6 +162,7 @@ impl Listener {
         tokio::select! {
             () = this.serve_until(listener, stop) => {}
             never = this.replica.see_off() => match never {},
+            never = this.replica.frontend.expire_users() => match never {},
         }
     }
 
@@ -205,6 +210,7 @@ impl Listener {
             forwarder_id: None,
             forwarder: None,
             server_name: None,
+            certificate: None,
             seat: seat.clone(),
             is_open: None,
         };
@@ -261,6 +267,9 @@ impl Listener {
             };
             let address = arrival.forwarder.as_ref().and_then(stable_address);
             client.via.get_or_init(|| Box::new(Via { forwarder, address }));
+        }
+        if let Some(certificate) = &arrival.certificate {
+            log_in_by_certificate(&self.replica, &client, certificate);
         }
         let mut connection = Connection::new(
             stream,
@@ -333,19 +342,44 @@ impl Listener {
         arrival: &mut Arrival,
         heartbeats: &Heartbeats,
     ) -> Option<TlsStream<Socket>> {
-        let address = arrival.address;
+        let (address, local_address) = (arrival.address, arrival.local_address);
         let accepting = async {
             let Some(stream) = self.identify(source, arrival, heartbeats).await else {
                 return Ok(None);
             };
             let stream = acceptor.accept(stream).await?;
-            arrival.server_name = stream.get_ref().1.server_name().map(str::to_owned);
+            let session = stream.get_ref().1;
+            arrival.server_name = session.server_name().map(str::to_owned);
+            arrival.certificate = session.peer_certificates().and_then(<[_]>::first).cloned();
+            // The authority of the certificate may have been removed meanwhile.
+            if arrival.certificate.is_some() && !self.tls.now().is_some_and(|now| Arc::ptr_eq(&now, acceptor.config()))
+            {
+                return Ok(None);
+            }
             io::Result::Ok(Some(stream))
         };
         match timeout(HANDSHAKE_TIMEOUT, accepting).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(error)) => {
                 debug!(%address, %error, "TLS handshake failed");
+                // The client gets only an alert without a reason.
+                if let Some(rustls::Error::InvalidCertificate(fault)) =
+                    error.get_ref().and_then(|error| error.downcast_ref())
+                {
+                    let client = Client::new(
+                        self.ids.next(),
+                        arrival.address,
+                        local_address,
+                        self.replica.clock().boot(),
+                    );
+                    self.replica.note_denied(
+                        &client,
+                        Reason::Certificate,
+                        Context::Client,
+                        b"",
+                        fault.to_string().as_bytes(),
+                    );
+                }
                 None
             }
             Err(_) => {

@@ -24,6 +24,7 @@ use self::families::{Families, Family, Label, Series, counter, gauge, histogram}
 pub(crate) use self::gateway::register_gateway;
 pub(crate) use self::lobby::register_lobby;
 pub(crate) use self::plugins::register_plugins;
+use crate::access::Reason;
 use crate::commands::info::VERSION as REDIS_VERSION;
 use crate::replica::Measured;
 use crate::statistics::CommandTotals;
@@ -273,6 +274,17 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "tenure_slow_subscribers_total",
         "Subscribers that were disconnected because they had too many unread messages.",
         |shard, to| to.add(shard.tallied.slow_subscribers.get() as f64),
+    ),
+    counter(
+        "tenure_access_denied_total",
+        "Failed logins, and requests that the permissions of their user denied.",
+        |shard, to| {
+            // Most shards never have the others.
+            let counts = Reason::ALL.into_iter().zip(&shard.tallied.denials);
+            for (reason, count) in counts.filter(|(reason, count)| *reason == Reason::Login || count.get() > 0) {
+                to.add_with(&[("reason", reason.names().0)], count.get() as f64);
+            }
+        },
     ),
     counter(
         "tenure_clients_sent_away_total",

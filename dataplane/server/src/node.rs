@@ -32,6 +32,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 use self::hosted::Inventory;
 use self::service::Service;
+use crate::access::UserChanges;
 use crate::budget::Pools;
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
@@ -181,6 +182,7 @@ impl DataNode {
             reply_deadline: options.reply_deadline,
             engine_version: options.engine_version,
             engines: Engines::default(),
+            user_changes: UserChanges::default(),
             forwarders: Forwarders::default(),
             clock: Clocks::new(clock),
             leases: Arc::default(),
@@ -266,6 +268,11 @@ impl DataNode {
     /// Returns the known state of the other nodes.
     pub(crate) fn engines(&self) -> &Engines {
         &self.shared.engines
+    }
+
+    /// Returns the way by which clients change users.
+    pub(crate) fn user_changes(&self) -> &UserChanges {
+        &self.shared.user_changes
     }
 
     /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete, or their worker is stuck.

@@ -39,6 +39,8 @@ pub(crate) use natives::Natives;
 pub(crate) use running::{FoundPlugin, Plugins, Running};
 pub use tally::PluginStats;
 
+use crate::access::Denial;
+
 /// Error of a plugin's command, which has changed nothing. Errors with the code `PLUGIN` come from the server and not
 /// from the plugin.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,6 +78,9 @@ pub(crate) enum PluginError {
         "ERR plugin {name}: a native command can return at most {bytes_max} bytes to a plugin; nothing was changed"
     )]
     AnswersTooMuch { name: String, bytes_max: usize },
+    /// The plugin has called a native command that the user of its client may not.
+    #[error("NOPERM ACL failure in plugin: {}", .0.text())]
+    Denied(Box<Denial>),
     /// The reply is too long for the client.
     #[error(transparent)]
     Reply(#[from] CommandError),
@@ -94,6 +99,7 @@ impl PluginError {
             | Self::Off
             | Self::NotReady { .. }
             | Self::Removed { .. }
+            | Self::Denied(_)
             | Self::Reply(_) => return None,
         };
         Some(Fault::TooMuch { what, max })

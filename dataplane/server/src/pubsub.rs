@@ -74,6 +74,16 @@ pub(crate) enum Origin {
 }
 
 impl Channels {
+    /// Passes each subscription to `see`.
+    pub(crate) fn visit(&self, mut see: impl FnMut(Topic, &[u8], &Client)) {
+        let topics = [Topic::Channel, Topic::Pattern, Topic::ShardChannel, Topic::Relay];
+        for (topic, table) in topics.into_iter().zip(self.tables.borrow().iter()) {
+            for (name, receivers) in table {
+                receivers.values().for_each(|client| see(topic, name, client));
+            }
+        }
+    }
+
     /// Returns the number of times that clients of this replica would get a message.
     pub(crate) fn count(&self, message: Message<'_>, deadline: &mut Deadline<'_>) -> Result<usize, TooSlow> {
         let mut count = 0;

@@ -82,8 +82,13 @@ pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
     hash.update(stream.to_bits().to_le_bytes());
     hash.update(cluster.seed.to_le_bytes());
     // The order of SCAN depends on the seed, so a client could compute the seed.
-    let passwords = cluster.users.iter().filter_map(|user| user.password_sha256);
-    passwords.for_each(|password| hash.update(password));
+    match &cluster.tls {
+        Some(tls) => hash.update(&tls.key_pem),
+        None => {
+            let passwords = cluster.users.iter().flat_map(|user| user.passwords.items());
+            passwords.for_each(|password| hash.update(password));
+        }
+    }
     hash.finalize().into()
 }
 

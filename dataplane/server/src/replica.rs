@@ -57,6 +57,7 @@ use self::report::Reporting;
 use self::role::Role;
 use self::signals::Signals;
 use self::state::{State, empty_image};
+use crate::access::AccessLog;
 use crate::background::drop_in_background;
 use crate::budget::Share;
 use crate::client::Client;
@@ -159,6 +160,7 @@ pub(crate) struct Replica {
     pub(crate) counters: Counters,
     pub(crate) tallies: Tallies,
     pub(crate) statistics: Statistics,
+    pub(crate) access_log: RefCell<AccessLog>,
 }
 
 impl Replica {
@@ -183,6 +185,7 @@ impl Replica {
             counters: Counters::default(),
             tallies: Tallies::default(),
             statistics: Statistics::default(),
+            access_log: RefCell::default(),
         });
         replica.apply_limits();
         replica
@@ -326,6 +329,7 @@ impl Replica {
             memory_bytes: memory_bytes as u64,
             clients: self.frontend.clients.len() as u64,
             slots_crossed_at: self.reporting.slots_crossed_at.get(),
+            access_digest: self.frontend.access_digest.get(),
             snapshot_due_at: self
                 .statistics
                 .snapshot_due_at(memory_bytes as u64, self.clock().wall()),

@@ -1,7 +1,8 @@
-//! State of a connection between its requests: user, protocol, watched keys, queued commands and subscriptions.
+//! State of a connection between its requests: protocol, watched keys, queued commands and subscriptions.
 //! Holds plain state. `dispatch` decides what a request does with it. Leaves bytes and sockets to the connection.
 
 mod command;
+mod deferred;
 mod dispatch;
 mod error;
 mod rejection;
@@ -14,9 +15,9 @@ use std::rc::Rc;
 
 use tenure_engine::rdb::Content;
 use tenure_engine::{DatabaseNumber, Protocol};
-use tenure_types::User;
 
 pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun};
+pub(crate) use deferred::Deferred;
 pub(crate) use dispatch::Dispatch;
 pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;
@@ -27,11 +28,7 @@ pub(crate) use transaction::Transaction;
 
 use crate::client::{Client, ClientInfo, Push};
 use crate::frontend::{Blocked, BlockedRequest, Watch};
-use crate::layout::ClusterLayout;
 use crate::pubsub::{Subscriber, Topic};
-
-/// User that `AUTH password` authenticates. New connections have it if it has no password.
-pub(crate) const DEFAULT_USER: &str = "default";
 
 /// Approximate memory of a watched key in the table of its shard, in bytes.
 pub(crate) const WATCHED_KEY_BYTES: usize = 128;
@@ -39,8 +36,6 @@ pub(crate) const WATCHED_KEY_BYTES: usize = 128;
 /// The state of a connection between its requests.
 #[derive(Debug)]
 pub(crate) struct Session {
-    /// Authenticated user. `None`: only AUTH, HELLO, QUIT and RESET are allowed.
-    pub(crate) user: Option<String>,
     pub(crate) protocol: Protocol,
     /// Database of the next command, set by SELECT.
     pub(crate) database: DatabaseNumber,
@@ -59,6 +54,8 @@ pub(crate) struct Session {
     pub(crate) sync: SyncState,
     /// Request that waits for keys. Later requests wait for it.
     blocked: Option<Rc<BlockedRequest>>,
+    /// Outcome for which the first request in the input waits.
+    pub(crate) deferred: Option<Deferred>,
     /// Whether EXEC is running the queued commands.
     runs_queue: bool,
 }
@@ -89,10 +86,9 @@ pub(crate) enum Replies {
 }
 
 impl Session {
-    /// Returns the state of a new connection. It has a user only if the default user has no password.
-    pub(crate) fn new(cluster: &ClusterLayout) -> Self {
+    /// Returns the state of a new connection.
+    pub(crate) fn new() -> Self {
         Self {
-            user: initial_user(cluster),
             protocol: Protocol::default(),
             database: DatabaseNumber::FIRST,
             readonly: false,
@@ -103,13 +99,14 @@ impl Session {
             subscriber: None,
             sync: SyncState::Ready(Content::All),
             blocked: None,
+            deferred: None,
             runs_queue: false,
         }
     }
 
     /// Whether the client has proved who it is: a user, or another replica.
-    pub(crate) fn has_logged_in(&self) -> bool {
-        self.user.is_some() || self.subscriptions(Topic::Relay) > 0
+    pub(crate) fn has_logged_in(&self, client: &Client) -> bool {
+        client.has_user() || self.subscriptions(Topic::Relay) > 0
     }
 
     /// Returns the number of subscriptions of a topic.
@@ -174,9 +171,6 @@ impl Session {
 
     /// Updates the information that other connections can see.
     pub(crate) fn update_info(&self, info: &mut ClientInfo) {
-        if info.user != self.user {
-            info.user.clone_from(&self.user);
-        }
         info.resp3 = self.protocol == Protocol::Resp3;
         info.readonly = self.readonly;
         info.database = self.database;
@@ -191,9 +185,4 @@ impl Session {
 /// Returns a count in the short form that [`ClientInfo`] keeps.
 fn shown(count: usize) -> u32 {
     count.try_into().unwrap_or(u32::MAX)
-}
-
-fn initial_user(cluster: &ClusterLayout) -> Option<String> {
-    let open = |user: &&User| user.name == DEFAULT_USER && user.password_sha256.is_none();
-    cluster.users.iter().find(open).map(|user| user.name.clone())
 }

@@ -15,7 +15,7 @@ use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::Standing;
 use tenure_types::{
     BootTime, Clock, ClusterSpec, Epoch, GroupId, Incarnation, LeaseLength, NodeId, Owner, StreamId, TenantId,
-    TenantSpec, User, WallTime,
+    TenantSpec, WallTime,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpStream};
@@ -62,18 +62,13 @@ pub(crate) fn compiler() -> Arc<dyn tenure_scripts::Compiler> {
 
 /// Returns a cluster with one shard and without a password.
 pub(crate) fn cluster() -> ClusterLayout {
-    let user = User {
-        name: "default".to_owned(),
-        password_sha256: None,
-        next_password_sha256: None,
-    };
     ClusterLayout {
         name: "c".to_owned(),
         tenant: TenantId::new(1),
         tenant_name: "demo".to_owned(),
         tenant_spec: TenantSpec::default(),
         seed: 1,
-        users: vec![user],
+        users: crate::Users::of_default(None),
         spec: ClusterSpec::default(),
         tls: None,
         shards: vec![shard("0001", 1, 0, 16_383)],

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, ServerConfig, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
@@ -42,8 +43,12 @@ pub(crate) enum TlsError {
     },
 }
 
-/// Creates the TLS configuration from a cluster's certificate and key.
-pub(crate) fn server_config(shown: &ServerCertificate) -> Result<Arc<ServerConfig>, TlsError> {
+/// Creates the TLS configuration from a cluster's certificate and key, and the authorities of its clients if it has any. A client may
+/// always come without a certificate: other replicas do, and an application gets a clear error at its login.
+pub(crate) fn server_config(
+    shown: &ServerCertificate,
+    authorities_pem: Option<&str>,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = certificates(&shown.certificate_pem)?;
     let key = PrivateKeyDer::from_pem_slice(shown.key_pem.as_bytes());
     let key = key.map_err(|source| not_pem("private key", source))?;
@@ -53,10 +58,18 @@ pub(crate) fn server_config(shown: &ServerCertificate) -> Result<Arc<ServerConfi
     let mut provider = ring::default_provider();
     // Every client supports one of the others, and a handshake with this group takes twenty times as long.
     provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-    let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+    let (provider, mut verifier) = (Arc::new(provider), WebPkiClientVerifier::no_client_auth());
+    if let Some(pem) = authorities_pem {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates(pem)?);
+        // Without any usable authority, the users of the cluster must still reach this node.
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+        verifier = builder.allow_unauthenticated().build().unwrap_or(verifier);
+    }
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(unusable)?
-        .with_no_client_auth()
+        .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)
         .map_err(unusable)?;
     config.ticketer = ring::Ticketer::new().map_err(|source| TlsError::NoTickets { source })?;
@@ -154,14 +167,14 @@ mod tests {
 
     #[test]
     fn a_certificate_can_be_used_with_its_key() {
-        let config = server_config(&generated()).unwrap();
+        let config = server_config(&generated(), None).unwrap();
         // Sessions are resumed by tickets. A list of sessions would be too short for many clients.
         assert!(config.ticketer.enabled());
     }
 
     #[test]
     fn the_slow_key_exchange_is_disabled() {
-        let config = server_config(&generated()).unwrap();
+        let config = server_config(&generated(), None).unwrap();
         let groups = config.crypto_provider().kx_groups.iter().map(|group| group.name());
         let groups: Vec<_> = groups.collect();
         assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1]);
@@ -186,7 +199,7 @@ mod tests {
                 certificate_pem: certificate.to_owned(),
                 key_pem: key.to_owned(),
             };
-            assert_eq!(server_config(&shown).unwrap_err().to_string(), expected);
+            assert_eq!(server_config(&shown, None).unwrap_err().to_string(), expected);
             assert_eq!(format!("{shown:?}"), "ServerCertificate { .. }");
         }
     }

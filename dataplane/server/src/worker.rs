@@ -34,6 +34,7 @@ pub(crate) use self::heap::limit_heaps;
 use self::hosting::Hosting;
 pub(crate) use self::report::Reports;
 pub(crate) use self::watchdog::{DEMOTE_AFTER, Stuck, Watched, watch_all};
+use crate::access::UserChanges;
 use crate::budget::Pools;
 use crate::client::{ClientIds, End, LOGIN_TIMEOUT};
 use crate::clocks::Clocks;
@@ -63,6 +64,8 @@ pub(crate) struct Shared {
     pub(crate) reply_deadline: Duration,
     pub(crate) engine_version: EngineVersion,
     pub(crate) engines: Engines,
+    /// Way to the control plane for changes of users.
+    pub(crate) user_changes: UserChanges,
     pub(crate) forwarders: Forwarders,
     pub(crate) clock: Arc<Clocks>,
     pub(crate) leases: Arc<Leases>,

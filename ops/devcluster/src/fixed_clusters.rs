@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use sha2::{Digest, Sha256};
-use tenure_server::{ClusterLayout, DesiredFile, ReplicaLayout, ShardLayout, SlotRange};
-use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec, User};
+use tenure_server::{ClusterLayout, DesiredFile, ReplicaLayout, ShardLayout, SlotRange, Users};
+use tenure_types::{ClusterSpec, NodeId, TenantId, TenantSpec};
 use tenure_wire::control_v1 as wire;
 
 use crate::{Authority, Placement};
@@ -73,14 +73,12 @@ pub(crate) fn place(
             tenant_name: options.tenant.get().to_string(),
             tenant_spec: TenantSpec::default(),
             seed: options.seed,
-            users: vec![User {
-                name: "default".to_owned(),
-                password_sha256: options
+            users: Users::of_default(
+                options
                     .password
                     .as_ref()
                     .map(|password| Sha256::digest(password).into()),
-                next_password_sha256: None,
-            }],
+            ),
             spec: options.spec,
             tls: server,
             shards: placement.plan(first_stream, &mut next_port)?,
@@ -111,7 +109,8 @@ fn cluster(cluster: &ClusterLayout) -> Result<wire::Cluster> {
         tenant_name: cluster.tenant_name.clone(),
         tenant_spec: serde_json::to_string(&cluster.tenant_spec)?,
         seed: cluster.seed,
-        users: serde_json::to_string(&cluster.users)?,
+        users: serde_json::to_string(&Vec::from_iter(cluster.users.iter()))?,
+        client_certificates: String::new(),
         spec: serde_json::to_string(&cluster.spec)?,
         tls: cluster.tls.clone().map(|tls| wire::ServerCertificate {
             certificate_pem: tls.certificate_pem,

@@ -4,7 +4,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
     api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, machine, node, operation,
-    plugin, snapshot, status, tenant, top, upgrade, whoami,
+    plugin, snapshot, status, tenant, top, upgrade, user, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
@@ -56,6 +56,9 @@ pub(crate) enum Command {
     /// Manage clusters.
     #[command(subcommand)]
     Cluster(Box<cluster::Cluster>),
+    /// Manage the users of a cluster, and their permissions.
+    #[command(subcommand)]
+    User(Box<user::User>),
     /// Manage snapshots of clusters.
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
@@ -120,6 +123,7 @@ impl Command {
             Self::Machine(command) => command.run(),
             Self::Server(server) => server.run(),
             Self::Cluster(command) => command.run(),
+            Self::User(command) => command.run(),
             Self::Snapshot(command) => command.run(),
             Self::Plugin(command) => command.run(),
             Self::Tenant(command) => command.run(),

@@ -5,10 +5,11 @@ use std::time::Duration;
 use super::target::Target;
 use super::{Call, Method, Nothing};
 use crate::{
-    ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, Cluster, ClusterChange, CreateApiKey, CreateCluster,
-    CreateJoinToken, CreateTenant, DeletedCluster, DrainNode, Event, Failover, JoinToken, Lease, List, LogGroups,
-    Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin, Process, Rebalance, Restarts,
-    RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, Upgrade, WhoAmI,
+    ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
+    CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
+    JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin,
+    Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster,
+    UpdateTenant, UpdateUser, Upgrade, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -139,6 +140,56 @@ pub fn update_cluster(tenant: &str, cluster: &str, body: &UpdateCluster, options
 #[must_use]
 pub fn change_password(tenant: &str, cluster: &str, body: &ChangePassword) -> Call<ClusterChange> {
     post(Target::path(&["tenants", tenant, "clusters", cluster, "password"])).with_body(body)
+}
+
+/// `POST /v1/tenants/{tenant}/clusters/{cluster}/users`
+#[must_use]
+pub fn create_user(tenant: &str, cluster: &str, body: &CreateUser) -> Call<User> {
+    post(Target::path(&["tenants", tenant, "clusters", cluster, "users"])).with_body(body)
+}
+
+/// `GET /v1/tenants/{tenant}/clusters/{cluster}/users`
+#[must_use]
+pub fn list_users(tenant: &str, cluster: &str, page: &Page) -> Call<List<User>> {
+    list(Target::path(&["tenants", tenant, "clusters", cluster, "users"]), page)
+}
+
+/// `GET /v1/tenants/{tenant}/clusters/{cluster}/users/{user}`
+#[must_use]
+pub fn get_user(tenant: &str, cluster: &str, user: &str) -> Call<User> {
+    get(Target::path(&["tenants", tenant, "clusters", cluster, "users", user]))
+}
+
+/// `PATCH /v1/tenants/{tenant}/clusters/{cluster}/users/{user}`
+#[must_use]
+pub fn update_user(tenant: &str, cluster: &str, user: &str, body: &UpdateUser) -> Call<User> {
+    let target = Target::path(&["tenants", tenant, "clusters", cluster, "users", user]);
+    Call::new(Method::Patch, target.into_text()).with_body(body)
+}
+
+/// `DELETE /v1/tenants/{tenant}/clusters/{cluster}/users/{user}`
+#[must_use]
+pub fn delete_user(tenant: &str, cluster: &str, user: &str) -> Call<Nothing> {
+    delete(Target::path(&["tenants", tenant, "clusters", cluster, "users", user]))
+}
+
+/// `PUT /v1/tenants/{tenant}/clusters/{cluster}/client-certificates`
+#[must_use]
+pub fn put_client_certificates(tenant: &str, cluster: &str, body: &ClientCertificates) -> Call<ClientCertificates> {
+    let target = Target::path(&["tenants", tenant, "clusters", cluster, "client-certificates"]);
+    Call::new(Method::Put, target.into_text()).with_body(body)
+}
+
+/// `DELETE /v1/tenants/{tenant}/clusters/{cluster}/client-certificates`
+#[must_use]
+pub fn delete_client_certificates(tenant: &str, cluster: &str) -> Call<Nothing> {
+    delete(Target::path(&[
+        "tenants",
+        tenant,
+        "clusters",
+        cluster,
+        "client-certificates",
+    ]))
 }
 
 /// `DELETE /v1/tenants/{tenant}/clusters/{cluster}`

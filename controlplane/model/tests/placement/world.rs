@@ -105,6 +105,7 @@ fn cluster_row(id: u128, tenant: u128, memory_mib: u64) -> Cluster {
         window_from: None,
         lowered: None,
         held_memory_bytes: None,
+        client_certificates: None,
     }
 }
 

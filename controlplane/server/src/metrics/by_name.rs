@@ -258,6 +258,7 @@ tenure_cluster_condition{cluster="shop",condition="ReplicasReady",tenant="demo"}
 tenure_cluster_condition{cluster="shop",condition="RestoreWindowKept",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="Scheduled",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="SnapshotsFresh",tenant="demo"} 1
+tenure_cluster_condition{cluster="shop",condition="UsersApplied",tenant="demo"} 1
 tenure_cluster_condition{cluster="shop",condition="ZoneRedundant",tenant="demo"} 1
 tenure_cluster_memory_limit_bytes{cluster="shop",tenant="demo"} 2097152
 tenure_cluster_snapshot_timestamp_seconds{cluster="shop",tenant="demo"} 1800000000

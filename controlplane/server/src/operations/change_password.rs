@@ -1,11 +1,11 @@
-//! Operation that changes the password of a cluster, and waits until its nodes have the change.
+//! Operation that changes the password of a cluster's user `default`, and waits until its nodes have the change.
 //! Guarantees that only `finish`, `abort` and `replace` make a password stop working, and that each action can be repeated. Connections
 //! that are logged in stay open, as in Redis.
 
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange, PasswordAction};
 use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Write};
-use tenure_types::User;
+use tenure_types::{Allowed, User};
 
 use super::waits::{IRREVOCABLE, OnNode, rollout};
 use crate::service::body::Field;
@@ -18,7 +18,7 @@ const APPLY: &str = "apply on nodes";
 
 pub(crate) const REQUEST: Request = Request {
     name: "change_password",
-    doc: "Rotates or replaces the password of a cluster.\n\n\
+    doc: "Rotates or replaces the password of a cluster: that of its user `default`.\n\n\
           A new password works on all nodes when the operation has ended. Connections that are logged in stay open.",
     options: &[IF_MATCH],
     body: Body::Json(Shape::of::<api::ChangePassword>()),
@@ -51,8 +51,8 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
         return Err(ApiError::not_active(before, "its password cannot be changed"));
     }
     let mut after = before.clone();
-    let user = after.users.first_mut().ok_or_else(ApiError::internal)?;
-    let outcome = change(user, &requested)?;
+    let user = after.user_mut(User::DEFAULT).ok_or_else(ApiError::internal)?;
+    let outcome = change(user, requested.action, requested.password.as_deref())?;
     if after == *before {
         return Decision::of_cluster(view, Change::default(), before.id, view.holder_of(&lock(before.id)));
     }
@@ -72,24 +72,38 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
 }
 
 /// Changes the passwords of a user. Returns which are accepted then, as text.
-fn change(user: &mut User, requested: &api::ChangePassword) -> Result<&'static str, ApiError> {
-    let (old, next) = (user.password_sha256, user.next_password_sha256);
+pub(crate) fn change(
+    user: &mut User,
+    action: PasswordAction,
+    password: Option<&str>,
+) -> Result<&'static str, ApiError> {
     let invalid = |rule| Err(ApiError::invalid_field("/password", rule));
-    let (passwords, outcome) = match (requested.action, requested.password.as_deref().map(hash)) {
-        (PasswordAction::Rotate, new @ Some(_)) if new == old => return invalid("another one than the cluster has"),
-        (PasswordAction::Rotate, new @ Some(_)) if next.is_some() && new != next => {
+    let (passwords, outcome) = match (action, password.map(hash), user.passwords.items()) {
+        (PasswordAction::Rotate, ..) if user.passwords == Allowed::All => {
+            let detail = "the user accepts any password, so a rotation would lock its applications out: replace the password instead";
+            return Err(ApiError::new(Code::Invalid, detail));
+        }
+        (PasswordAction::Rotate, Some(new), [old, ..]) if new == *old => {
+            return invalid("another one than the current one");
+        }
+        (PasswordAction::Rotate, Some(new), all @ [_, _, ..]) if !all.contains(&new) => {
             let detail =
                 "a rotation is in progress, and applications may use either password: finish or abort it first";
             return Err(ApiError::new(Code::RotationInProgress, detail));
         }
-        (PasswordAction::Rotate, new @ Some(_)) => ((old, new), "a new password besides the old one"),
-        (PasswordAction::Replace, new @ Some(_)) => ((new, None), "only a new password"),
-        (PasswordAction::Finish, None) => ((next.or(old), None), "only the new password"),
-        (PasswordAction::Abort, None) => ((old, None), "only the old password"),
-        (PasswordAction::Rotate | PasswordAction::Replace, None) => return invalid(PASSWORD.rule),
-        (PasswordAction::Finish | PasswordAction::Abort, Some(_)) => return invalid("only with rotate and replace"),
+        (PasswordAction::Rotate, Some(new), [old]) => (vec![*old, new], "a new password besides the old one"),
+        (PasswordAction::Rotate, Some(new), []) | (PasswordAction::Replace, Some(new), _) => {
+            (vec![new], "only a new password")
+        }
+        (PasswordAction::Finish, None, [_, .., new]) => (vec![*new], "only the new password"),
+        (PasswordAction::Abort, None, [old, _, ..]) => (vec![*old], "only the old password"),
+        (PasswordAction::Rotate, Some(_), _) | (PasswordAction::Finish | PasswordAction::Abort, None, _) => {
+            return Ok("the same passwords");
+        }
+        (PasswordAction::Rotate | PasswordAction::Replace, None, _) => return invalid(PASSWORD.rule),
+        (PasswordAction::Finish | PasswordAction::Abort, Some(_), _) => return invalid("only with rotate and replace"),
     };
-    (user.password_sha256, user.next_password_sha256) = passwords;
+    user.passwords = Allowed::Only(passwords);
     Ok(outcome)
 }
 
@@ -114,7 +128,13 @@ impl Workflow for ChangePassword {
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         match run.cluster().filter(|cluster| cluster.state != ClusterState::Deleting) {
-            Some(cluster) => rollout(run, cluster, APPLY, self.generation, "have it", |_, _| OnNode::Done),
+            Some(cluster) => rollout(run, cluster, APPLY, self.generation, "have it", |report, _| {
+                let is_behind = run
+                    .view
+                    .with_other_users(cluster, &[cluster.access_digest()])
+                    .contains(&report.node);
+                if is_behind { OnNode::NotYet } else { OnNode::Done }
+            }),
             None => Progress::failed("superseded", "the cluster was deleted"),
         }
     }

@@ -73,7 +73,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         window_from: None,
         lowered: None,
         seed: rand::random(),
-        users: vec![User::new("default", Some(settings::hash(&requested.password)))],
+        users: vec![User::new(User::DEFAULT, Some(settings::hash(&requested.password)))],
         certificate: None,
         // `plan` chooses it.
         port: None,
@@ -81,6 +81,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         created_at: view.now,
         revision: Revision::FIRST,
         held_memory_bytes: None,
+        client_certificates: None,
     };
     let mut cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
     if body::gets_no_replica(&requested, view) {

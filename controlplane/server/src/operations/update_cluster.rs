@@ -17,6 +17,7 @@ use tenure_control_model::{
     Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Write, size,
 };
 use tenure_types::ClusterSpec;
+use tenure_types::{Allowed, User};
 
 use super::create_cluster::{body, create};
 use super::plugins::{attaching, detaching};
@@ -154,11 +155,12 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
                 format!("{TLS}; the cluster has {}", old.tls),
             ));
         }
-        let hash = Some(settings::hash(&requested.password));
-        for user in &mut after.users {
-            if ![user.password_sha256, user.next_password_sha256].contains(&hash) {
-                (user.password_sha256, user.next_password_sha256) = (hash, None);
-            }
+        let hash = settings::hash(&requested.password);
+        if let Some(user) = after
+            .user_mut(User::DEFAULT)
+            .filter(|user| !user.passwords.items().contains(&hash))
+        {
+            user.passwords = Allowed::Only(vec![hash]);
         }
         Ok(after)
     };

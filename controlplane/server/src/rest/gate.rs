@@ -51,7 +51,7 @@ pub(super) async fn gate(
     let names = Vec::from_iter(params.iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
     let path = parts.uri.path().to_owned();
     let origin = Origin {
-        from,
+        source: from.map_or_else(|| "unknown".to_owned(), |from| from.to_string()),
         tenant: names
             .iter()
             .find(|(name, _)| name == "tenant")

@@ -17,7 +17,13 @@ pub(super) fn of(path: &str, body: &str) -> Option<String> {
         Some(operation) => Some(operation_path(operation)),
         None => {
             let version = text("/version").map(|version| format!("/versions/{version}"));
-            text("/name").map(|name| format!("{path}/{name}{}", version.unwrap_or_default()))
+            text("/name").map(|name| {
+                format!(
+                    "{path}/{}{}",
+                    tenure_admin::percent_encoded(name),
+                    version.unwrap_or_default()
+                )
+            })
         }
     }
 }

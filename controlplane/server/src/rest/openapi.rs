@@ -26,10 +26,11 @@ const IDEMPOTENCY_KEY: &str =
     "1 to 255 visible ASCII characters. A request repeated with the same key within 24 hours is carried out only once.";
 
 /// Description of the variable part of a path that follows each collection.
-const COLLECTIONS: [(&str, &str); 8] = [
+const COLLECTIONS: [(&str, &str); 9] = [
     ("tenants", "The tenant's name."),
     ("clusters", "The cluster's name."),
     ("shards", "The shard's name, such as `0001`."),
+    ("users", "The user's name."),
     ("plugins", "The plugin's name."),
     ("versions", "The version, such as `1.0.2`."),
     ("api-keys", "The key's id, `key_…`."),

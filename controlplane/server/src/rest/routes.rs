@@ -7,7 +7,7 @@ use crate::operations::{
     rotate_authority, update_cluster, upgrade, verify_log,
 };
 use crate::requests::{
-    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants,
+    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants, users,
 };
 use crate::service::Request;
 
@@ -48,6 +48,15 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/tenants/{tenant}/clusters/{cluster}/shards"                  => clusters::LIST_SHARDS,
         POST   "/v1/tenants/{tenant}/clusters/{cluster}/shards/{shard}/failover" => failover::REQUEST,
         GET    "/v1/tenants/{tenant}/deleted-clusters"                           => clusters::LIST_DELETED,
+    }
+    "users" {
+        POST   "/v1/tenants/{tenant}/clusters/{cluster}/users"                   => users::CREATE,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/users"                   => users::LIST,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/users/{user}"            => users::GET,
+        PATCH  "/v1/tenants/{tenant}/clusters/{cluster}/users/{user}"            => users::UPDATE,
+        DELETE "/v1/tenants/{tenant}/clusters/{cluster}/users/{user}"            => users::DELETE,
+        PUT    "/v1/tenants/{tenant}/clusters/{cluster}/client-certificates"     => users::PUT_CERTIFICATES,
+        DELETE "/v1/tenants/{tenant}/clusters/{cluster}/client-certificates"     => users::DELETE_CERTIFICATES,
     }
     "plugins" {
         PUT    "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::ATTACH,

@@ -29,6 +29,7 @@ mod surface;
 mod tenants;
 mod tls;
 mod updates;
+mod users;
 mod views;
 
 use crate::testing::store;

@@ -29,9 +29,7 @@ impl Audit {
             tenant: about,
             method: origin.method,
             path: truncated(&origin.path).to_owned(),
-            source: origin
-                .from
-                .map_or_else(|| "unknown".to_owned(), |from| from.to_string()),
+            source: origin.source,
             status: None,
             problem: None,
         })

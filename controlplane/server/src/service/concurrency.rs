@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::rate::Caller;
 use super::{ApiError, Code};
 
-/// Maximum number of requests of one caller that wait for the end of an operation.
+/// Maximum number of requests of one caller that wait for the end of an operation, or for data nodes.
 pub(crate) const WAITING_PER_CALLER_MAX: usize = 16;
 
 /// Maximum number of requests of one tenant that run at the same time. Fewer than the connections to the database.

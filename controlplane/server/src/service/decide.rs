@@ -20,7 +20,8 @@ const ATTEMPTS_MAX: usize = 8;
 /// Timeout for the permit to plan.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Size of a response from which it is stored without its shards for an idempotency key. A tenant could otherwise fill the database.
+/// Size of a response from which it is stored without its shards, users and authorities for an idempotency key. A tenant could
+/// otherwise fill the database.
 const REMEMBERED_BYTES_MAX: usize = 16 << 10;
 
 /// Planned change, and its response.
@@ -62,6 +63,8 @@ impl Decision {
         let mut answer = Answer::json(if operation.is_some() { 202 } else { 200 }, &body)?;
         if answer.body.len() > REMEMBERED_BYTES_MAX {
             body.shards.clear();
+            body.cluster.users.clear();
+            body.cluster.client_certificates = None;
             answer.remembered = Some(to_json(&body)?);
         }
         Ok(Self { change, answer })

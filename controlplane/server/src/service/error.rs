@@ -75,6 +75,7 @@ codes! {
     LastOwner = "last-owner", 409, "the last permanent owner key cannot be revoked";
     TooManyKeys = "too-many-keys", 409, "the limit of API keys or join tokens is reached";
     TooManyPlugins = "too-many-plugins", 409, "the limit of plugins is reached";
+    TooManyUsers = "too-many-users", 409, "the limit of users is reached";
     QuotaExceeded = "quota-exceeded", 409, "a quota of the tenant is reached";
     PreconditionFailed = "precondition-failed", 412, "the etag does not match";
     TooLarge = "too-large", 413, "the body is too large";
@@ -87,6 +88,7 @@ codes! {
     DatabaseBehind = "database-behind", 503, "the database is an older copy";
     LogUnavailable = "log-unavailable", 503, "the log does not answer";
     CheckUnavailable = "check-unavailable", 503, "modules cannot be checked";
+    NotApplied = "not-applied", 503, "a data node has not applied the change yet";
     Busy = "busy", 503, "too many changes at once";
     NoCapacity = "no-capacity", 507, "not enough capacity";
     NoRoomToMove = "no-room-to-move", 507, "no other node has room for a replica";

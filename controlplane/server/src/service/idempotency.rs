@@ -21,11 +21,11 @@ pub(crate) struct IdempotencyKey {
 
 impl Call {
     /// Runs the handler, unless a response is stored for the idempotency key.
-    pub(super) async fn run_once(self) -> Result<Answer, ApiError> {
+    pub(super) async fn run_once(&self) -> Result<Answer, ApiError> {
         if let Some(stored) = self.stored_response().await? {
             return Ok(stored);
         }
-        match (self.request.run)(&self).await {
+        match (self.request.run)(self).await {
             // The same request may have arrived twice at the same time. The one that lost the race gets the response of the winner.
             Err(error) if error.code.status() == Code::Conflict.status() => self.stored_response().await?.ok_or(error),
             outcome => outcome,

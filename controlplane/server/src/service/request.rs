@@ -30,7 +30,12 @@ pub(crate) struct Request {
     /// Statuses of errors that most requests cannot have.
     pub(crate) problems: &'static [u16],
     pub(crate) run: for<'a> fn(&'a Call) -> BoxFuture<'a, Result<Answer, ApiError>>,
+    /// Wait between a change and its response, also if that is a repeated one.
+    pub(crate) confirm: Option<Confirm>,
 }
+
+/// Waits until a change has taken effect.
+pub(crate) type Confirm = fn(Call) -> BoxFuture<'static, Result<(), ApiError>>;
 
 /// Keys that a request accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,6 +114,7 @@ impl Request {
             replies: &[],
             problems: &[],
             run: |_| Box::pin(async { Err(ApiError::internal()) }),
+            confirm: None,
         }
     }
 

@@ -136,7 +136,15 @@ impl SessionEntry {
 
 /// Whether more changed than numbers that always change.
 fn is_changed(before: &NodeReport, after: &NodeReport) -> bool {
-    let lasting = |seen: &ReplicaSeen| (seen.stream, seen.standing, seen.incarnation, seen.epoch);
+    let lasting = |seen: &ReplicaSeen| {
+        (
+            seen.stream,
+            seen.standing,
+            seen.incarnation,
+            seen.epoch,
+            seen.access_digest,
+        )
+    };
     (before.generation, before.applied_generation) != (after.generation, after.applied_generation)
         || before.refusals != after.refusals
         || before.plugins != after.plugins

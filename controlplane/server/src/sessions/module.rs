@@ -169,6 +169,7 @@ mod tests {
             clock,
             observed,
             plugin_check: Arc::new(FakePluginCheck),
+            vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),

@@ -2,6 +2,7 @@
 
 use tenure_admin as api;
 use tenure_control_model::{Cluster, ClusterState, DeletedCluster};
+use tenure_types::{Allowed, User, WallTime};
 
 use super::conditions::conditions;
 use super::plugin::plugins_of;
@@ -36,7 +37,10 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         sni_url,
         endpoints: endpoints(view, cluster),
         users: cluster.users.iter().map(|user| user.name.clone()).collect(),
-        password_rotation: cluster.users.iter().any(|user| user.next_password_sha256.is_some()),
+        password_rotation: cluster
+            .user(User::DEFAULT)
+            .is_some_and(|user| user.passwords.items().len() > 1),
+        client_certificates: cluster.client_certificates.clone(),
         plugins: plugins_of(view, cluster),
         restorable: restorable(view, cluster),
         ca_pem: ca_pem.flatten(),
@@ -47,6 +51,20 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
             .map(|operation| operation.id.to_string()),
         created_at: time(cluster.created_at),
         etag: etag(cluster.revision),
+    }
+}
+
+/// Returns a user, without the hashes of its passwords.
+pub(crate) fn user(user: &User, now: WallTime) -> api::User {
+    api::User {
+        name: user.name.clone(),
+        enabled: user.is_enabled,
+        rules: user.permissions(),
+        passwords: user.passwords.items().len().try_into().unwrap_or(u32::MAX),
+        accepts_any_password: user.passwords == Allowed::All,
+        created_at: user.created_at.map(time),
+        expires_at: user.expires_at.map(time),
+        expired: user.is_expired(now),
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) fn conditions(view: &View, cluster: &Cluster) -> Vec<Condition> {
         condition(ConditionType::Scheduled, scheduled(view, cluster, shards)),
         condition(ConditionType::SnapshotsFresh, snapshots_fresh(view, shards)),
         condition(ConditionType::RestoreWindowKept, window_kept(view, cluster, shards)),
+        condition(ConditionType::UsersApplied, users_applied(view, cluster)),
     ]
 }
 
@@ -237,6 +238,26 @@ fn window_kept(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
             "the archive has room for the restore window".to_owned(),
         ),
     }
+}
+
+fn users_applied(view: &View, cluster: &Cluster) -> Finding {
+    let fine = (
+        ConditionStatus::True,
+        "AllReplicasCurrent",
+        "every replica has the current users".to_owned(),
+    );
+    let behind = view.with_other_users(cluster, &[cluster.access_digest()]);
+    let Some(node) = behind.iter().min_by_key(|node| view.is_alive(**node)) else {
+        return fine;
+    };
+    let (reason, state) = match view.is_alive(*node) {
+        true => ("NotAppliedYet", "has not applied the last change of users yet"),
+        false => (
+            "NodeCutOff",
+            "is not responding: if it still runs, it has the earlier users until it is back",
+        ),
+    };
+    (ConditionStatus::False, reason, format!("{} {state}", data_node(*node)))
 }
 
 fn scheduled(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {

@@ -4,6 +4,7 @@ use tenure_admin as api;
 use tenure_control_model::{AuditRow, Event};
 
 use super::{data_node, time};
+use crate::service::NO_KEY;
 
 /// Returns an event.
 pub(crate) fn event(event: &Event) -> api::Event {
@@ -25,7 +26,7 @@ pub(crate) fn audit_entry(row: &AuditRow, key_name: Option<String>) -> api::Audi
         id: row.id.to_string(),
         started_at: time(row.started_at),
         completed_at: row.completed_at.map(time),
-        key: row.key.to_string(),
+        key: Some(row.key).filter(|key| *key != NO_KEY).map(|key| key.to_string()),
         key_name,
         tenant: row.tenant.map(|id| id.to_string()),
         method: row.method.clone(),

@@ -44,6 +44,7 @@ impl TestDatabase {
             clock: clock.clone(),
             observed: watch::channel(Arc::new(Observed::default())).1,
             plugin_check: Arc::new(FakePluginCheck),
+            vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),

@@ -74,11 +74,14 @@ pub(super) fn cluster(number: u64) -> Cluster {
             clients_memory_bytes_max: Some(1 << 30),
         },
         seed: u64::MAX - number,
-        users: vec![User {
-            name: "default \"quoted\" ü".to_owned(),
-            password_sha256: Some([0xa5; 32]),
-            next_password_sha256: Some([0x5a; 32]),
-        }],
+        users: vec![
+            User::blank("ann".to_owned(), Some(at(5))),
+            User::new("default", Some([0xa5; 32])),
+        ],
+        client_certificates: Some(tenure_types::ClientCertificates {
+            authorities_pem: "authorities".to_owned(),
+            required: true,
+        }),
         certificate: Some(Certificate {
             certificate_pem: "-----BEGIN CERTIFICATE-----\n".to_owned(),
             key_pem: "-----BEGIN PRIVATE KEY-----\n".to_owned(),
@@ -195,6 +198,7 @@ pub(super) fn report(node: u64) -> NodeReport {
         memory_bytes: u64::MAX,
         clients: 1,
         slots_crossed_at: lsn.map(|_| at(1_700_000_000_001)),
+        access_digest: lsn.map(|_| u64::MAX),
         snapshot_due_at: lsn.map(|_| at(1_700_000_000_003)),
     };
     NodeReport {

@@ -1,16 +1,44 @@
-//! ACL WHOAMI and ACL CAT. Users are managed in the control plane, so the subcommands that show or change them are refused.
+//! ACL: shows and changes the users of the cluster, and what they were denied.
 
+mod change;
+mod log;
+mod show;
+
+use sha2::{Digest, Sha256};
 use tenure_engine::CommandError;
-use tenure_engine::command::{Category, specs};
+use tenure_engine::command::{Category, Command, specs};
+use tenure_types::Vocabulary;
 
-use super::argument::to_text;
+use super::argument::{integer, to_text};
 use super::container::help;
 use crate::command_name::CommandName;
-use crate::session::{DEFAULT_USER, Next, Registered, SessionCall, SessionCommand, SessionError};
+use crate::session::{Next, Registered, SessionCall, SessionCommand, SessionError};
+
+/// Maximum number of random bits of ACL GENPASS.
+const GENERATED_BITS_MAX: usize = 4096;
+
+/// Hash function and names of commands for the rules of users.
+pub const VOCABULARY: Vocabulary = Vocabulary {
+    sha256: |password| Sha256::digest(password).into(),
+    knows,
+};
 
 pub(super) const ACL: SessionCommand = SessionCommand::container(
     specs::ACL.doc("Commands about access control.", "O(1)"),
-    &[CAT, WHOAMI, help(specs::ACL_HELP)],
+    &[
+        CAT,
+        change::DELUSER,
+        show::DRYRUN,
+        GENPASS,
+        show::GETUSER,
+        show::LIST,
+        log::LOG,
+        change::SAVE,
+        change::SETUSER,
+        show::USERS,
+        WHOAMI,
+        help(specs::ACL_HELP),
+    ],
 );
 
 const CAT: SessionCommand = SessionCommand::new(
@@ -56,10 +84,7 @@ fn cat(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
             let category = find_category(name).ok_or_else(|| SessionError::UnknownCategory { name: to_text(name) })?;
             commands_of(&call.all(true), category)
         }
-        _ => {
-            let command = "acl|cat".to_owned();
-            return Err(CommandError::WrongArity { command }.into());
-        }
+        _ => return Err(too_many_arguments(call)),
     };
     call.reply.array(names.len());
     names.iter().for_each(|name| call.reply.bulk(name.as_str().as_bytes()));
@@ -81,11 +106,57 @@ fn commands_of(all: &[Registered], category: Category) -> Vec<CommandName> {
 const WHOAMI: SessionCommand = SessionCommand::new(
     specs::ACL_WHOAMI.doc("Returns the user of the connection.", "O(1)"),
     |call| {
-        let user = call.session.user.as_deref().unwrap_or(DEFAULT_USER);
-        call.reply.bulk(user.as_bytes());
+        call.reply.bulk(call.client.user_name().as_bytes());
         Ok(Next::Continue)
     },
 );
+
+const GENPASS: SessionCommand = SessionCommand::new(
+    specs::ACL_GENPASS.doc(
+        "Returns a random password: hexadecimal digits with 256 bits, or as many as given.",
+        "O(1)",
+    ),
+    |call| {
+        if call.args.len() > 3 {
+            return Err(too_many_arguments(call));
+        }
+        let bits = usize::try_from(call.args.get(2).map_or(Ok(256), integer)?).unwrap_or(0);
+        if !(1..=GENERATED_BITS_MAX).contains(&bits) {
+            let rule =
+                "ACL GENPASS argument must be the number of bits for the output password, a positive number up to";
+            return Err(CommandError::invalid(format!("{rule} {GENERATED_BITS_MAX}")).into());
+        }
+        let mut bytes = vec![0; bits.div_ceil(8)];
+        let filled = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
+        filled.map_err(|_| CommandError::invalid("the system provides no random numbers"))?;
+        call.reply.bulk(&hex(&bytes).as_bytes()[..bits.div_ceil(4)]);
+        Ok(Next::Continue)
+    },
+);
+
+/// Whether there is a category, or a command or subcommand with this name. Those that are refused to all tenants count.
+fn knows(name: &str) -> bool {
+    let of_engine = |command: &Command| command.spec.name == name;
+    let of_session = |command: &SessionCommand| command.spec.name == name;
+    name.strip_prefix('@')
+        .is_some_and(|category| find_category(category.as_bytes()).is_some())
+        || tenure_engine::commands::all().any(|command| of_engine(command) || command.subcommands.iter().any(of_engine))
+        || super::ALL
+            .iter()
+            .any(|command| of_session(command) || command.subcommands.iter().any(of_session))
+        || super::unlisted().any(of_session)
+}
+
+fn too_many_arguments(call: &SessionCall<'_, '_>) -> SessionError {
+    SessionError::SubcommandArguments {
+        command: "ACL",
+        subcommand: to_text(&call.args[1]),
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat()
+}
 
 #[cfg(test)]
 mod tests {
@@ -99,7 +170,7 @@ mod tests {
             ("ACL CAT foo", "(error) ERR Unknown category 'foo'"),
             (
                 "ACL CAT a b",
-                "(error) ERR wrong number of arguments for 'acl|cat' command",
+                "(error) ERR unknown subcommand or wrong number of arguments for 'CAT'. Try ACL HELP.",
             ),
         ]);
         assert!(server.run("ACL CAT").starts_with(r#"["keyspace" "read" "write" "#));

@@ -1,55 +1,93 @@
 //! AUTH, and the check of passwords.
-//! Guarantees that response times reveal neither user names nor passwords: every attempt hashes the given password and
-//! compares it with two hashes in constant time.
+//! Guarantees that response times reveal neither user names nor passwords: every attempt hashes the given password and compares hashes in
+//! constant time. A failure is answered late. A correct password never waits, so nobody can lock a user out by guessing.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
+use subtle::{Choice, ConstantTimeEq};
 use tenure_engine::CommandError;
 use tenure_engine::command::specs;
-use tenure_types::User;
+use tenure_types::{Allowed, User};
 
-use crate::layout::ClusterLayout;
-use crate::session::{DEFAULT_USER, Next, SessionCall, SessionCommand, SessionError};
+use crate::access::{Context, Reason};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
+
+/// Delay of the reply to a connection's first failed login. Doubles with each further one.
+const DELAY_MIN: Duration = Duration::from_millis(100);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(super) const AUTH: SessionCommand =
     SessionCommand::new(specs::AUTH.doc("Authenticates the connection.", "O(1)"), auth);
 
 fn auth(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
-    let cluster = call.replica.cluster();
-    let (name, password) = match call.args.len() {
-        2 => (DEFAULT_USER.as_bytes(), &call.args[1]),
-        3 => (&call.args[1], &call.args[2]),
+    let args = call.args;
+    let (name, password) = match args.len() {
+        2 => (User::DEFAULT.as_bytes(), &args[1]),
+        3 => (&args[1], &args[2]),
         _ => return Err(CommandError::Syntax.into()),
     };
-    if call.args.len() == 2 && find(&cluster, name).is_some_and(|user| user.password_sha256.is_none()) {
+    let is_open = |user: &Arc<User>| user.passwords == Allowed::All;
+    if args.len() == 2 && call.replica.cluster().users.get(name).is_some_and(is_open) {
         return Err(SessionError::NoPasswordConfigured);
     }
-    call.session.user = Some(check(&cluster, name, password)?);
+    if let Err(error) = log_in(call, name, password) {
+        return refuse(call, name, error);
+    }
     call.reply.ok();
     Ok(Next::Continue)
 }
 
-/// Returns the name of the user if the password is correct, or if the user has none.
-pub(super) fn check(cluster: &ClusterLayout, name: &[u8], password: &[u8]) -> Result<String, SessionError> {
-    let sent: [u8; 32] = Sha256::digest(password).into();
-    let user = find(cluster, name);
-    // An unknown user takes the same time: the hash is compared with one that no known password has.
-    let matches = |hash: fn(&User) -> Option<[u8; 32]>| sent.ct_eq(&user.and_then(hash).unwrap_or_default());
-    let is_right = bool::from(matches(|user| user.password_sha256) | matches(|user| user.next_password_sha256));
-    match user {
-        Some(user) if is_right || user.password_sha256.is_none() => Ok(user.name.clone()),
-        _ => Err(SessionError::WrongPassword),
+/// Logs the client in, if the password is one of the user's.
+pub(super) fn log_in(call: &SessionCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), SessionError> {
+    let cluster = call.replica.cluster();
+    if !cluster.users.admits(call.client) {
+        return Err(SessionError::NoCertificate);
     }
+    let sent: [u8; 32] = Sha256::digest(password).into();
+    let user = cluster.users.active(name, call.replica.clock().wall());
+    // An unknown user takes the same time: the hash is compared with one that no known password has.
+    let hashes = user.map_or(&[[0; 32]][..], |user| user.passwords.items());
+    let is_right = hashes
+        .iter()
+        .fold(Choice::from(0), |found, hash| found | sent.ct_eq(hash));
+    // A transaction can't wait, so it could try any number of passwords.
+    let may_try = !call.session.runs_queue() || call.client.failed_logins.get() == 0;
+    let user = user.filter(|user| may_try && (is_right.into() || user.passwords == Allowed::All));
+    call.client
+        .set_user(Some(Arc::clone(user.ok_or(SessionError::WrongPassword)?)));
+    Ok(())
 }
 
-fn find<'c>(cluster: &'c ClusterLayout, name: &[u8]) -> Option<&'c User> {
-    cluster.users.iter().find(|user| user.name.as_bytes() == name)
+/// Records a failed login, and delays its error.
+pub(super) fn refuse(call: &mut SessionCall<'_, '_>, name: &[u8], error: SessionError) -> Result<Next, SessionError> {
+    let failures = call.client.failed_logins.get();
+    call.client.failed_logins.set(failures.saturating_add(1));
+    let context = if call.session.runs_queue() {
+        Context::Transaction
+    } else {
+        Context::Client
+    };
+    call.replica
+        .note_denied(call.client, Reason::Login, context, name, &call.args[0]);
+    if call.session.runs_queue() {
+        return Err(error);
+    }
+    let delay = DELAY_MIN
+        .saturating_mul(2_u32.saturating_pow(failures.into()))
+        .min(DELAY_MAX);
+    Ok(call.defer(async move {
+        tokio::time::sleep(delay).await;
+        Err(error)
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Digest, Sha256};
     use crate::commands::harness::Server;
+    use tenure_types::{Allowed, User};
 
     const WRONG: &str = "(error) WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -64,7 +102,7 @@ mod tests {
             ("AUTH Alice secret", WRONG),
             ("AUTH a b c", "(error) ERR syntax error"),
         ]);
-        assert_eq!(server.session.user, None);
+        assert_eq!(server.client.user(), None);
     }
 
     #[test]
@@ -73,14 +111,15 @@ mod tests {
         server.check(&[("AUTH pass", "OK"), ("ACL WHOAMI", "\"default\"")]);
         server.check(&[("AUTH alice secret", "OK"), ("ACL WHOAMI", "\"alice\"")]);
         server.check(&[("AUTH alice wrong", WRONG), ("ACL WHOAMI", "\"alice\"")]);
-        assert_eq!(server.client.info.borrow().user.as_deref(), Some("alice"));
+        assert_eq!(server.client.user_name(), "alice");
     }
 
     #[test]
     fn both_passwords_work_during_a_rotation() {
         let mut cluster = crate::commands::harness::layout();
-        let [old, new] = ["old", "new"].map(|password| Some(Sha256::digest(password).into()));
-        (cluster.users[0].password_sha256, cluster.users[0].next_password_sha256) = (old, new);
+        let mut user = User::new(User::DEFAULT, None);
+        user.passwords = Allowed::Only(["old", "new"].map(|password| Sha256::digest(password).into()).to_vec());
+        cluster.users = crate::Users::new(vec![user], None);
         Server::of(cluster).check(&[
             ("AUTH old", "OK"),
             ("AUTH new", "OK"),

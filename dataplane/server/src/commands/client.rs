@@ -3,7 +3,7 @@
 mod filter;
 mod hints;
 mod kill;
-mod list;
+pub(super) mod list;
 mod maintenance;
 pub(super) mod name;
 mod pause;

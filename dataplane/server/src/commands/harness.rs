@@ -11,7 +11,9 @@ use tenure_engine::testing::{TextReply, words};
 use tenure_engine::{OwnedArgs, Protocol};
 use tenure_log::ManualClock;
 use tenure_types::{Clock, ClusterSpec, NodeId, StreamId, TenantId, TenantSpec, User};
+use tokio::runtime::Builder;
 
+use crate::access::Users;
 use crate::client::Client;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, SlotRange};
 use crate::replica::Replica;
@@ -48,7 +50,7 @@ pub(crate) fn layout() -> ClusterLayout {
         tenant_name: "demo".to_owned(),
         tenant_spec: TenantSpec::default(),
         seed: 7,
-        users: vec![user("default", None), user("alice", Some("secret"))],
+        users: users(None),
         spec: ClusterSpec::default(),
         tls: None,
         shards: vec![
@@ -67,12 +69,12 @@ fn replica(node: u64) -> ReplicaLayout {
     }
 }
 
-fn user(name: &str, password: Option<&str>) -> User {
-    User {
-        name: name.to_owned(),
-        password_sha256: password.map(|password| Sha256::digest(password).into()),
-        next_password_sha256: None,
-    }
+fn users(default_password: Option<&str>) -> Users {
+    let user = |name, password: Option<&str>| User::new(name, password.map(|password| Sha256::digest(password).into()));
+    Users::new(
+        vec![user("default", default_password), user("alice", Some("secret"))],
+        None,
+    )
 }
 
 impl Server {
@@ -83,7 +85,7 @@ impl Server {
     /// Connects to a cluster whose default user has the password `pass`.
     pub(crate) fn with_passwords() -> Self {
         let mut cluster = layout();
-        cluster.users[0] = user("default", Some("pass"));
+        cluster.users = users(Some("pass"));
         Self::of(cluster)
     }
 
@@ -98,7 +100,7 @@ impl Server {
 
     fn with(start: fn(ClusterLayout, Arc<dyn Clock>) -> Rc<Replica>, cluster: ClusterLayout) -> Self {
         let clock = Arc::new(ManualClock::new());
-        let session = Session::new(&cluster);
+        let session = Session::new();
         let replica = start(cluster, Arc::clone(&clock) as Arc<dyn Clock>);
         let client = connect(&replica, 7, "127.0.0.1:50007");
         session.update_info(&mut client.info.borrow_mut());
@@ -116,7 +118,7 @@ impl Server {
     /// Opens another connection.
     pub(crate) fn connect(&self, id: u64, address: &str) -> Rc<Client> {
         let client = connect(&self.replica, id, address);
-        Session::new(&self.replica.cluster()).update_info(&mut client.info.borrow_mut());
+        Session::new().update_info(&mut client.info.borrow_mut());
         client
     }
 
@@ -161,6 +163,13 @@ impl Server {
                     table: &self.table,
                     reply: &mut reply,
                 });
+                let outcome = match self.session.deferred.take() {
+                    Some(deferred) => {
+                        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+                        Err(runtime.unwrap().block_on(deferred.0).unwrap_err())
+                    }
+                    None => outcome,
+                };
                 let outcome = outcome.map_err(|error| error.to_string());
                 outcome.map(|next| self.next = next)
             }
@@ -189,6 +198,7 @@ impl Server {
 fn connect(replica: &Replica, id: u64, address: &str) -> Rc<Client> {
     let local: SocketAddr = "127.0.0.1:7001".parse().unwrap();
     let client = Client::new(id, address.parse().unwrap(), local, replica.clock().boot());
+    client.set_user(replica.cluster().users.initial(&client, replica.clock().wall()));
     replica.frontend.clients.add(&client);
     replica.frontend.clients.admit(&client);
     client

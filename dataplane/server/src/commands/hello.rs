@@ -29,15 +29,14 @@ struct HelloOptions<'a> {
 
 fn hello(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let options = parse(call)?;
-    let cluster = call.replica.cluster();
-    let user = match options.auth {
-        Some((name, password)) => Some(auth::check(&cluster, name, password)?),
-        None => call.session.user.clone(),
-    };
-    if user.is_none() {
+    if let Some((name, password)) = options.auth
+        && let Err(error) = auth::log_in(call, name, password)
+    {
+        return auth::refuse(call, name, error);
+    }
+    if !call.client.has_user() {
         return Err(SessionError::HelloBeforeAuth);
     }
-    call.session.user = user;
     if let Some(name) = options.name {
         call.client.info.borrow_mut().name = name.into();
     }

@@ -12,7 +12,13 @@ pub(super) const RESET: SessionCommand = SessionCommand::new(
 );
 
 fn reset(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
-    *call.session = Session::new(&call.replica.cluster());
+    *call.session = Session::new();
+    let user = call
+        .replica
+        .cluster()
+        .users
+        .initial(call.client, call.replica.clock().wall());
+    call.client.set_user(user);
     // The name and version of the client library stay.
     let mut info = call.client.info.borrow_mut();
     (info.name, info.notifications, info.no_evict, info.no_touch) = Default::default();
@@ -32,7 +38,7 @@ mod tests {
     fn reset_clears_the_user_the_protocol_and_the_name() {
         let mut server = Server::new();
         server.check(&[("HELLO 3 AUTH alice secret SETNAME me", "*"), ("RESET", "RESET")]);
-        assert_eq!(server.session.user.as_deref(), Some("default"));
+        assert_eq!(server.client.user().unwrap().name, "default");
         assert!(server.client.info.borrow().name.is_empty());
         assert_eq!(server.session.protocol, tenure_engine::Protocol::Resp2);
     }
@@ -41,6 +47,6 @@ mod tests {
     fn reset_logs_out_if_a_password_is_required() {
         let mut server = Server::with_passwords();
         server.check(&[("AUTH alice secret", "OK"), ("RESET", "RESET")]);
-        assert_eq!(server.session.user, None);
+        assert_eq!(server.client.user(), None);
     }
 }

@@ -42,7 +42,8 @@ fn no_multi(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn login(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
-    call.session.user = Some("default".to_owned());
+    call.client
+        .set_user(call.replica.cluster().users.get(b"default").cloned());
     call.reply.ok();
     Ok(Next::Continue)
 }

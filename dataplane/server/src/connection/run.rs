@@ -136,7 +136,7 @@ impl<'c> Run<'c> {
                 turn.image().keyspace().prefetch(self.session.database, keys);
                 prefetched_bytes = input.len() - unseen.len();
             }
-            parser.set_authenticated(self.session.user.is_some());
+            parser.set_authenticated(self.client.has_user() || self.session.deferred.is_some());
             match parser.parse(rest) {
                 Ok(Parsed::Incomplete { missing }) => {
                     missing_bytes = missing;
@@ -159,7 +159,7 @@ impl<'c> Run<'c> {
                     }
                     let mut dispatch = self.dispatch(&mut turn);
                     let (next, writes) = (dispatch.request(args), dispatch.has_run_write);
-                    if !is_admitted && self.session.has_logged_in() {
+                    if !is_admitted && self.session.has_logged_in(self.client) {
                         self.replica.frontend.clients.admit(self.client);
                     }
                     match next {

@@ -9,6 +9,7 @@ use tenure_preface::PeerKey;
 use tenure_types::{Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1::{self as wire, Desired};
 
+use crate::access::Users;
 use crate::cluster_name::ClusterName;
 use crate::layout::{
     ClusterLayout, GatewayLayout, Layout, PluginLayout, ReplicaLayout, RouteLayout, ServerCertificate, ShardLayout,
@@ -176,6 +177,8 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
         name("a user", &user.name)?;
     }
     check_unique("users", users.iter().map(|user| &user.name))?;
+    let certificates = Some(&wire.client_certificates).filter(|json| !json.is_empty());
+    let certificates = certificates.map(|json| serde_json::from_str(json)).transpose();
     check_unique("shards", shards.iter().map(|shard| &shard.name))?;
     check_unique("shards with", shards.iter().map(|shard| shard.stream))?;
     Ok(ClusterLayout {
@@ -187,7 +190,7 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
             json => serde_json::from_str(json).map_err(Invalid::Spec)?,
         },
         seed: wire.seed,
-        users,
+        users: Users::new(users, certificates.map_err(Invalid::Spec)?),
         spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
         tls: wire.tls.as_ref().map(|shown| ServerCertificate {
             certificate_pem: shown.certificate_pem.clone(),
@@ -325,6 +328,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
         tenant: 1,
         tenant_name: "demo".to_owned(),
         tenant_spec: String::new(),
+        client_certificates: String::new(),
         seed: 7,
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),
         spec: r#"{"eviction_policy":"allkeys-lru"}"#.to_owned(),
@@ -385,11 +389,7 @@ mod tests {
             tenant_name: "demo".to_owned(),
             tenant_spec: TenantSpec::default(),
             seed: 7,
-            users: vec![User {
-                name: "default".to_owned(),
-                password_sha256: Some([9; 32]),
-                next_password_sha256: None,
-            }],
+            users: Users::of_default(Some([9; 32])),
             spec: ClusterSpec {
                 eviction_policy: EvictionPolicy::AllKeysLru,
                 ..ClusterSpec::default()

@@ -33,8 +33,8 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Maximum number of queued messages. The introduction and the first report are sent before the control plane has answered.
 const OUTBOX_MAX: usize = 4;
 
-/// Maximum size of a message, in both directions.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of a message, in both directions. A desired state has up to 512 KiB of users for each tenant.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Pause before another session is started. Doubles after each session that failed or ended early, because the cause would probably end
 /// the next one, too.
@@ -80,6 +80,7 @@ impl Control {
             match client.session(sent).await {
                 Ok(answer) => {
                     info!("connected to the control plane");
+                    node.user_changes().connect(Some(module_channel.clone()));
                     self.source.send_replace(Some(Source::ControlPlane(module_channel)));
                     self.receive(node, answer.into_inner(), &ups).await
                 }
@@ -93,6 +94,7 @@ impl Control {
             () = self.send_reports(node, &ups) => Ended::ByControlPlane,
         };
         self.source.send_replace(None);
+        node.user_changes().connect(None);
         node.engines().set(None, BTreeSet::new());
         ended
     }
@@ -264,6 +266,7 @@ fn replica(report: &ReplicaReport) -> wire::ReplicaReport {
             total_bytes: loading.total_bytes,
         }),
         slots_crossed_at_millis: report.slots_crossed_at.map_or(0, WallTime::as_unix_millis),
+        access_digest: report.access_digest,
         snapshot_due_at_millis: report.snapshot_due_at.map_or(0, WallTime::as_unix_millis),
     }
 }

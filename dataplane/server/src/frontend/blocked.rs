@@ -3,6 +3,7 @@
 //! command runs, as in Redis. Until then a blocked client costs memory and nothing else. All of them get an error when the shard changes
 //! its owner. Leaves to the session: running the commands, and the replies.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -54,7 +55,7 @@ pub(crate) enum Outcome {
     /// The client gets null.
     TimedOut,
     /// The client gets an error.
-    Failed(&'static str),
+    Failed(Cow<'static, str>),
 }
 
 /// Blocked requests of a replica.
@@ -252,7 +253,7 @@ impl Blocked {
         let queues = self.queues.take();
         self.queues.borrow_mut().next_number = queues.next_number;
         for request in queues.requests.into_values() {
-            request.outcome.replace(Some(Outcome::Failed(error)));
+            request.outcome.replace(Some(Outcome::Failed(error.into())));
             request.client.wake();
         }
     }

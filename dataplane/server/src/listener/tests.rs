@@ -26,7 +26,7 @@ const NO_AUTH: &str = "-NOAUTH Authentication required.\r\n";
 /// Returns a cluster whose clients must log in.
 fn with_password(connections_max: u64) -> ClusterLayout {
     let mut cluster = cluster();
-    cluster.users[0].password_sha256 = Some([7; 32]);
+    cluster.users = crate::Users::of_default(Some([7; 32]));
     cluster.spec.connections_max = connections_max;
     cluster
 }
@@ -42,7 +42,7 @@ async fn with_tls_for(cluster: ClusterLayout) -> (Served, TlsConnector) {
         certificate_pem: made.cert.pem(),
         key_pem: made.signing_key.serialize_pem(),
     };
-    let config = server_config(&shown).unwrap();
+    let config = server_config(&shown, None).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());

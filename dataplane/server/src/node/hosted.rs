@@ -161,17 +161,22 @@ impl HostedCluster {
         self.layout == other.layout && same_plugins
     }
 
-    /// Creates a cluster from a valid layout. Keeps the TLS configuration if the certificate is the same, so that TLS sessions can be
+    /// Creates a cluster from a valid layout. Keeps the TLS configuration if the certificates are the same, so that TLS sessions can be
     /// resumed.
     pub(super) fn of(mut layout: ClusterLayout, before: Option<&Self>) -> Result<Self, HostError> {
         let attached = before.map(|before| before.plugins.as_slice()).unwrap_or_default();
         let plugins = Attached::all(&layout, attached);
         layout.plugins = Vec::new();
-        let reusable = before.filter(|before| before.layout.tls == layout.tls);
+        let authorities = layout.users.authorities_pem();
+        let reusable = before
+            .filter(|before| before.layout.tls == layout.tls && before.layout.users.authorities_pem() == authorities);
         let tls = match (reusable, &layout.tls) {
             (Some(reusable), _) => reusable.tls.clone(),
             (None, shown) => {
-                let config = shown.as_ref().map(tls::server_config).transpose();
+                let config = shown
+                    .as_ref()
+                    .map(|shown| tls::server_config(shown, authorities))
+                    .transpose();
                 config.map_err(|source| HostError::Tls {
                     cluster: layout.name.clone(),
                     source,

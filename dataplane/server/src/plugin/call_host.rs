@@ -1,17 +1,20 @@
 //! Host of a plugin's call: the data, the arguments and the output that it works on.
 //!
 //! The guest can access only the keys that its request declares, and only through native commands. There are limits for
-//! what it writes, overwrites and receives. A call that exceeds a limit fails, whatever the guest returns.
+//! what it writes, overwrites and receives, and it has the permissions of its client. A call that exceeds either fails, whatever the
+//! guest returns.
 
 use std::any::Any;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
-use tenure_engine::command::{Call, Command, Flags};
+use tenure_engine::command::{Call, Command, Flags, Spec, specs};
 use tenure_engine::{Args, CommandError, Effect, Image, ImageOptions, OwnedArgs, Protocol, Random, Reply};
 use tenure_plugin_abi::{Called, Fetched, Host, LogLevel, Piece};
-use tenure_types::{BootTime, EvictionPolicy, WallTime};
+use tenure_types::{BootTime, EvictionPolicy, User, WallTime};
 
 use super::{Natives, PluginError, Running};
+use crate::access::{Denial, check};
 use crate::output::{Chunks, Writer};
 
 /// Maximum size of the effects of one call, in bytes. Equals what it can pass to native commands. Undoing them takes as
@@ -46,6 +49,8 @@ pub(crate) struct CallHost {
     /// Positions of the declared keys among the arguments, ordered by key.
     keys: Vec<usize>,
     options: CallOptions,
+    /// User of the client. `None` if it may do everything.
+    user: Option<Arc<User>>,
     random: Random,
     /// Arguments of a native command.
     native_args: OwnedArgs,
@@ -90,6 +95,7 @@ impl CallHost {
                 flags: Flags::NONE,
                 effects_bytes_max: 0,
             },
+            user: None,
             random: Random::new(0),
             native_args: OwnedArgs::default(),
             answer: Chunks::default(),
@@ -98,7 +104,7 @@ impl CallHost {
     }
 
     /// Prepares a call. `keys` are the positions of keys among the arguments.
-    pub(crate) fn begin(&mut self, args: Args<'_>, keys: &[usize], options: CallOptions) {
+    pub(crate) fn begin(&mut self, args: Args<'_>, keys: &[usize], user: Option<Arc<User>>, options: CallOptions) {
         self.args.clear();
         args.iter().for_each(|arg| self.args.push(arg));
         self.keys.clear();
@@ -107,7 +113,7 @@ impl CallHost {
             self.keys.sort_by_key(|at| args.get(*at));
         }
         self.random = Random::new(options.seed);
-        self.options = options;
+        (self.options, self.user) = (options, user);
         self.failure = None;
     }
 
@@ -159,6 +165,22 @@ impl CallHost {
             self.admit_memory()?;
         }
         Ok(())
+    }
+
+    /// Makes the call fail unless its user may run a native command.
+    fn authorize(&mut self, spec: &Spec, args: Args<'_>) -> Result<(), Denied> {
+        let Some(user) = &self.user else { return Ok(()) };
+        let checked = check(user, spec, args, self.image.selected());
+        let checked = checked.map_err(|denied| PluginError::Denied(Denial::new(denied, user, spec, args)));
+        checked.map_err(|error| self.fail_with(error))
+    }
+
+    /// Makes the call fail unless its user may run GET or SET on a key.
+    fn authorize_string(&mut self, spec: &Spec, key: &[u8]) -> Result<(), Denied> {
+        if self.user.is_none() {
+            return Ok(());
+        }
+        self.authorize(spec, OwnedArgs::from_iter([spec.name.as_bytes(), key, b""]).as_args())
     }
 
     fn admit_key(&self, key: &[u8]) -> Result<(), Denied> {
@@ -233,6 +255,7 @@ impl CallHost {
 
     fn run_admitted(&mut self, command: &Command, args: Args<'_>) -> Result<(), Denied> {
         self.admit(command, args)?;
+        self.authorize(&command.spec, args)?;
         let writes = command.spec.flags.has(Flags::WRITE);
         if writes {
             // The arguments, and the names of the keys once more.
@@ -271,6 +294,7 @@ impl CallHost {
             return Err(Denied::Failed);
         }
         self.admit_key(key)?;
+        self.authorize_string(&specs::GET, key)?;
         match self.image.string(key)? {
             None => Ok(false),
             Some(bytes) if bytes.len() <= ANSWER_BYTES_MAX => {
@@ -292,6 +316,7 @@ impl CallHost {
             return Err(Denied::ReadOnly { name: self.name() });
         }
         self.admit_key(key)?;
+        self.authorize_string(&specs::SET, key)?;
         self.admit_memory()?;
         self.admit_bytes(key.len().saturating_add(value.len()))?;
         let expires_at = expires_at.map(WallTime::from_unix_millis);

@@ -38,7 +38,7 @@ async fn the_effects_of_a_call_are_replayed_without_the_plugin() {
             protocol: Protocol::Resp2,
             output_bytes_max: 1 << 20,
         };
-        let _ = turn.run_plugin(&command, args.as_args(), to);
+        let _ = turn.run_plugin(&command, args.as_args(), None, to);
     }
     let effects = turn.image().take_effects();
     let mut follower = tenure_engine::Image::new(options);
@@ -77,7 +77,7 @@ fn run_alone(served: &Served, words: &str) -> (String, bool, usize) {
         protocol: Protocol::Resp2,
         output_bytes_max: 1 << 20,
     };
-    let answer = match turn.run_plugin(&command, args, to) {
+    let answer = match turn.run_plugin(&command, args, None, to) {
         Ok(()) => String::from_utf8_lossy(output.first()).into_owned(),
         Err(refusal) => refusal.to_string(),
     };

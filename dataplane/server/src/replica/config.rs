@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tenure_log::{EngineVersion, Log};
 use tenure_types::{LeaseLength, NodeId, StreamId};
 
+use crate::access::UserChanges;
 use crate::budget::Budget;
 use crate::clocks::Clocks;
 use crate::engines::Engines;
@@ -48,6 +49,8 @@ pub(crate) struct Services {
     pub(crate) pulse: Arc<Pulse>,
     /// Known state of the other nodes: engine versions, and which are silent.
     pub(crate) engines: Engines,
+    /// Way to the control plane for changes of users.
+    pub(crate) user_changes: UserChanges,
     /// Resource budget of the tenant.
     pub(crate) budget: Rc<Budget>,
 }

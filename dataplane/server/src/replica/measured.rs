@@ -10,6 +10,7 @@ use tenure_ownership::{MeasuredOwner, Standing};
 use tenure_types::BootTime;
 
 use super::ReplicaReport;
+use crate::access::Reason;
 use crate::layout::ClusterLayout;
 use crate::output::Timed;
 use crate::statistics::{CommandTotals, Durations};
@@ -128,6 +129,8 @@ pub(crate) struct Tallies {
     pub(crate) replies_held: Cell<u64>,
     /// Number of clients that were disconnected because of unread messages or lines of MONITOR.
     pub(crate) slow_subscribers: Cell<u64>,
+    /// Numbers of denied requests and failed logins, by [`Reason`].
+    pub(crate) denials: [Cell<u64>; Reason::ALL.len()],
     /// Number of clients that were disconnected because the node that forwarded them was silent.
     pub(crate) clients_behind_silent_nodes: Cell<u64>,
     /// Number of exports that have ended, and of those that have failed.

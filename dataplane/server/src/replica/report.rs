@@ -36,6 +36,8 @@ pub struct ReplicaReport {
     pub slots_crossed_at: Option<WallTime>,
     /// Time when writes on this replica last made a snapshot due, because replaying them would take long. `None` if they never did.
     pub snapshot_due_at: Option<WallTime>,
+    /// Digest of the users that it enforces.
+    pub access_digest: u64,
     /// Whether it has ever served, or seen another replica serve.
     pub has_settled: bool,
     /// Unexpected problem that keeps it from serving. It retries by itself.
@@ -44,12 +46,13 @@ pub struct ReplicaReport {
 
 impl ReplicaReport {
     /// Returns the fields whose changes are reported at once.
-    pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, bool, Option<&Refused>) {
+    pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, u64, bool, Option<&Refused>) {
         (
             self.stream,
             self.standing,
             self.incarnation,
             self.epoch,
+            self.access_digest,
             self.has_settled,
             self.trouble.as_ref(),
         )

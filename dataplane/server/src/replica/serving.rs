@@ -13,6 +13,7 @@ use tenure_types::{Clock, Epoch, LeaseLength, NodeId};
 use super::renew::renew_now;
 use super::role::Role;
 use super::{Replica, ReplicaConfig, ReplicaParts, Services};
+use crate::access::UserChanges;
 use crate::budget::{Budget, Pools};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
@@ -47,6 +48,7 @@ impl ReplicaParts {
                 leases: Arc::default(),
                 pulse: Arc::default(),
                 engines: Engines::default(),
+                user_changes: UserChanges::default(),
                 budget,
             },
             topology: Topology::new(cluster),

@@ -16,10 +16,12 @@ use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
 
 use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
+use crate::access::Context;
 use crate::client::{Client, MonitorLine};
 use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
+use crate::plugin::PluginError;
 use crate::replica::{Refusal, Replica, ReplyTo, Turn};
 use crate::statistics::{Excerpt, Execution};
 
@@ -146,6 +148,16 @@ impl Dispatch<'_, '_> {
         if self.replica.frontend.paused().is_some() && request.command.spec.flags.may_write() {
             return false;
         }
+        // Its user may have changed since it blocked.
+        let (spec, args) = (&request.command.spec, request.args.as_args());
+        if let Err(rejection) = self.authorize(&request.client, spec, args, request.database(), Context::Client) {
+            self.replica.statistics.record_rejection(spec.name);
+            self.replica
+                .frontend
+                .blocked
+                .finish(request, Outcome::Failed(rejection.to_string().into()));
+            return true;
+        }
         self.turn.image().select(request.database());
         let (behind, all_bytes_max) = (self.turn.backlog(true), self.all_bytes_max());
         let clients = &self.replica.frontend.clients;
@@ -158,7 +170,7 @@ impl Dispatch<'_, '_> {
         let hold = self.turn.take_hold();
         let mut reply = Chunks::default();
         let mut writer = Writer::new(&mut reply, request.protocol, free_bytes.max(SHORT_REPLY_BYTES));
-        let (args, running) = (request.args.as_args(), self.turn.client.replace(request.client.id));
+        let running = self.turn.client.replace(request.client.id);
         let no_touch = std::mem::replace(&mut self.turn.no_touch, request.client.info.borrow().no_touch);
         let outcome = self.turn.run_blocked(request.command, args, &mut writer);
         (self.turn.client, self.turn.no_touch) = (running, no_touch);
@@ -236,6 +248,9 @@ impl Dispatch<'_, '_> {
             Ok(None) => return Ok(Next::Close),
             Err(rejection) => return Err(self.reject(None, rejection)),
         };
+        if self.session.deferred.is_some() {
+            return self.run_timed(&command, args);
+        }
         self.client.info.borrow_mut().command = command.name();
         if let Some(transaction) = &mut self.session.transaction
             && command.spec().flags.has(Flags::RUNS_QUEUE)
@@ -249,7 +264,7 @@ impl Dispatch<'_, '_> {
             Err(busy) => return Err(self.reject(Some(&command), busy.into())),
         }
         // 3. Check the request.
-        let slots = match self.admit(&command, args) {
+        let slots = match self.admit(&command, args, Context::Client) {
             Ok(slots) => slots,
             Err(rejection) => return Err(self.reject(Some(&command), rejection)),
         };
@@ -270,7 +285,7 @@ impl Dispatch<'_, '_> {
     /// Records a rejected request, and aborts the transaction to which it belongs.
     fn reject(&mut self, command: Option<&Registered>, rejection: Rejection) -> Rejection {
         // Unauthenticated clients aren't counted: they could send any name.
-        if let Some(command) = command.filter(|_| self.session.user.is_some()) {
+        if let Some(command) = command.filter(|_| self.client.has_user()) {
             self.replica.statistics.record_rejection(command.name().as_str());
         }
         let is_exec = command.is_some_and(|command| command.spec().flags.has(Flags::RUNS_QUEUE));
@@ -431,20 +446,27 @@ impl Dispatch<'_, '_> {
                     protocol,
                     output_bytes_max,
                 };
-                self.turn.run_plugin(command, args, to)?;
-                Ok(Next::Continue)
+                let restricted = self.client.user().filter(|_| !self.client.is_unrestricted());
+                let outcome = self.turn.run_plugin(command, args, restricted, to);
+                if let Err(Refusal::Plugin(PluginError::Denied(denial))) = &outcome {
+                    self.replica.note_denial(self.client, Context::Plugin, denial);
+                }
+                Ok(outcome.map(|()| Next::Continue)?)
             }
             Registered::Session(command) => {
                 let mut reply = Writer::new(self.output, protocol, output_bytes_max);
-                let outcome = (command.run)(&mut SessionCall {
-                    args,
-                    session: self.session,
-                    turn: self.turn,
-                    replica: self.replica,
-                    client: self.client,
-                    table: self.table,
-                    reply: &mut reply,
-                });
+                let outcome = match self.session.deferred.take() {
+                    Some(deferred) => deferred.poll(self.session, self.client, &mut reply),
+                    None => (command.run)(&mut SessionCall {
+                        args,
+                        session: self.session,
+                        turn: self.turn,
+                        replica: self.replica,
+                        client: self.client,
+                        table: self.table,
+                        reply: &mut reply,
+                    }),
+                };
                 let outcome = outcome.and_then(|next| Ok(reply.check_length().map(|()| next)?));
                 self.session.update_info(&mut self.client.info.borrow_mut());
                 Ok(outcome?)
@@ -489,7 +511,11 @@ impl Dispatch<'_, '_> {
                 break;
             }
             let start = self.output.len();
-            match self.run_timed(&queued.command, transaction.args(queued)) {
+            let (command, args) = (&queued.command, transaction.args(queued));
+            match self
+                .authorize_queued(command, args)
+                .and_then(|()| self.run_timed(command, args))
+            {
                 Ok(Next::Close) => outcome = Ok(Next::Close),
                 Ok(_) => {}
                 Err(error) if (error.undoes_all() || error.is_out_of_memory()) && self.turn.roll_back() => {

@@ -93,6 +93,17 @@ pub(crate) enum SessionError {
     /// Error of AUTH and HELLO. The same for an unknown user and a wrong password, so that nobody can guess user names.
     #[error("WRONGPASS invalid username-password pair or user is disabled.")]
     WrongPassword,
+    #[error("NOAUTH this cluster requires a client certificate: connect with one that its authority has signed")]
+    NoCertificate,
+    #[error(
+        "ERR Usernames can't contain spaces or null characters. They have 1 to {} bytes of UTF-8 without control characters, and are not . or ..",
+        tenure_types::User::NAME_BYTES_MAX
+    )]
+    InvalidUserName,
+    #[error("ERR {0}")]
+    Rules(#[from] tenure_types::RuleError),
+    #[error(transparent)]
+    UserChange(#[from] crate::access::ChangeError),
     #[error(
         "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
          configuration is correct?"
@@ -241,7 +252,7 @@ pub(crate) enum Reason {
     Topology,
     /// The command changes or saves settings.
     Settings,
-    /// The command changes or shows users.
+    /// The command reads users from a file.
     Users,
     /// The command loads code into the process.
     Modules,
@@ -258,7 +269,9 @@ impl fmt::Display for Reason {
             Self::Replication => "replicas follow the log, and the control plane places them",
             Self::Topology => "shards, slots and nodes are changed in the control plane",
             Self::Settings => "settings are changed in the control plane",
-            Self::Users => "users are managed in the control plane",
+            Self::Users => {
+                "this instance is not configured to use an ACL file, because every change of users is durable"
+            }
             Self::Modules => "code is uploaded as a WASM plugin in the control plane",
             Self::Shared => "the process serves other clusters too",
             Self::Keys => "keys go from cluster to cluster by DUMP and RESTORE, or by a snapshot",

@@ -8,6 +8,7 @@ use tenure_scripts::ScriptError;
 use tenure_types::Address;
 
 use super::SessionError;
+use crate::access::Denial;
 use crate::command_name::CommandName;
 use crate::plugin::PluginError;
 use crate::replica::Refusal;
@@ -35,6 +36,13 @@ pub(crate) enum Rejection {
     WrongArity { command: CommandName },
     #[error("NOAUTH Authentication required.")]
     NotAuthenticated,
+    #[error("{} {}", .0.code(), .0.text())]
+    Denied(Box<Denial>),
+    #[error(
+        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer \
+         allowed for the following reason: {reason}"
+    )]
+    DeniedSinceQueued { reason: &'static str },
     #[error(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
          context"
@@ -135,6 +143,8 @@ impl Rejection {
             Self::Session(SessionError::Script(ScriptError::Raised { text })) => text.into(),
             Self::WrongArity { .. }
             | Self::NotAuthenticated
+            | Self::Denied(_)
+            | Self::DeniedSinceQueued { .. }
             | Self::Subscribed { .. }
             | Self::NotInTransaction { .. }
             | Self::TransactionTooLarge { .. }

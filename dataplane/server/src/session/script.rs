@@ -4,6 +4,7 @@
 //! the script its changes stay, as in Redis. If it is stopped, there are none.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::command::Flags;
@@ -14,6 +15,7 @@ use tenure_types::TenantCode;
 use tracing::debug;
 
 use super::{Dispatch, Found, KeySlots, Next, Registered, Rejection, SessionCall, SessionError};
+use crate::access::{Context, Lack, check};
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
@@ -94,6 +96,8 @@ enum CallError {
     NotLocal,
     #[error("ERR Script attempted to access keys that do not hash to the same slot")]
     CrossSlot,
+    #[error("ERR ACL failure in script: {0}")]
+    Denied(String),
     #[error(transparent)]
     Rejected(#[from] Rejection),
 }
@@ -132,6 +136,7 @@ impl Host for ScriptHost<'_, '_, '_> {
                 | CallError::ReadOnly
                 | CallError::NotLocal
                 | CallError::CrossSlot
+                | CallError::Denied(_)
                 | CallError::Rejected(_) => None,
             };
             text
@@ -139,8 +144,12 @@ impl Host for ScriptHost<'_, '_, '_> {
     }
 
     fn may_call(&mut self, args: Args<'_>) -> Option<bool> {
-        let found = self.dispatch.table.find(args.get(0)?, args.get(1));
-        matches!(found, Found::Command(_)).then_some(true)
+        let Found::Command(command) = self.dispatch.table.find(args.get(0)?, args.get(1)) else {
+            return None;
+        };
+        let (spec, database) = (command.spec(), self.dispatch.session.database);
+        let is_permitted = |user: Arc<_>| !spec.arity.allows(args.len()) || check(&user, &spec, args, database).is_ok();
+        Some(self.dispatch.client.user().is_some_and(is_permitted))
     }
 
     fn log(&mut self, level: i64, text: &[u8]) {
@@ -164,8 +173,13 @@ impl ScriptHost<'_, '_, '_> {
         if !self.writes && (spec.flags.has(Flags::WRITE) || spec.flags.has(Flags::PUBLISHES)) {
             return Err(CallError::ReadOnly);
         }
-        let slots = self.dispatch.admit(&command, args);
+        let slots = self.dispatch.admit(&command, args, Context::Script);
         let slots = slots.map_err(|rejection| {
+            if let Rejection::Denied(denial) = &rejection
+                && !matches!(denial.lack, Lack::AllKeys(_))
+            {
+                return CallError::Denied(denial.text());
+            }
             // Then this is a replica, so the script has changed nothing. The primary can run it again.
             let needs_primary = matches!(rejection, Rejection::Redirect { .. })
                 || matches!(rejection, Rejection::Moved { slot, .. } if self.dispatch.routes.has(slot));

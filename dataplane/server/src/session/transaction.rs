@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use tenure_engine::{Args, Entry, Keyspace, OwnedArgs};
+use tenure_engine::{Args, DatabaseNumber, Entry, Keyspace, OwnedArgs};
 
 use super::{KeySlots, Registered, Rejection};
 use crate::plugin::{FoundPlugin, Plugins};
@@ -22,6 +22,8 @@ pub(crate) struct Transaction {
     args: OwnedArgs,
     bytes: usize,
     aborted: bool,
+    /// Database that the last queued SELECT selects.
+    database: Option<DatabaseNumber>,
 }
 
 /// Queued command. It was allowed to run when it was queued.
@@ -47,6 +49,11 @@ impl Transaction {
     /// Queued commands, in the order of their arrival.
     pub(crate) fn queue(&self) -> &[Queued] {
         &self.queue
+    }
+
+    /// Returns the database in which the next queued command will run, if a queued one selects it.
+    pub(super) fn database(&self) -> Option<DatabaseNumber> {
+        self.database
     }
 
     /// Returns the arguments of a queued command.
@@ -92,6 +99,7 @@ impl Transaction {
     pub(crate) fn abort(&mut self) {
         *self = Self {
             aborted: true,
+            database: self.database,
             ..Self::default()
         };
     }
@@ -126,6 +134,7 @@ impl Transaction {
         slots: KeySlots,
         bytes_max: usize,
     ) -> Result<(), Rejection> {
+        self.database = command.spec().selects(args).or(self.database);
         if self.aborted {
             return Ok(());
         }

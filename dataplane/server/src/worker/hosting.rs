@@ -215,6 +215,7 @@ impl Hosting {
                 leases: Arc::clone(&shared.leases),
                 pulse: Arc::clone(&self.watched.pulse),
                 engines: shared.engines.clone(),
+                user_changes: shared.user_changes.clone(),
                 budget: Rc::clone(&self.budget),
             },
             topology: Rc::clone(&cluster.topology),
@@ -301,6 +302,7 @@ impl Hosting {
             running.replica.apply_limits();
         }
         self.note_reservation();
+        self.reporter.publish();
         self.replicas.notify_change();
     }
 

@@ -33,12 +33,15 @@ fn table(entries: &[AuditEntry]) -> String {
     let mut table = Table::new(&["TIME", "KEY", "FROM", "STATUS", "REQUEST"]);
     for entry in entries {
         // The end of an id is its random part.
-        let id_end = entry.key.get(entry.key.len().saturating_sub(8)..).unwrap_or_default();
+        let id_end = entry
+            .key
+            .as_ref()
+            .map(|key| format!("key_…{}", key.get(key.len().saturating_sub(8)..).unwrap_or_default()));
         let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
         let problem = entry.problem.as_ref().map(|code| format!(" ({code})"));
         table.push(&[
             time(&entry.started_at),
-            entry.key_name.clone().unwrap_or_else(|| format!("key_…{id_end}")),
+            entry.key_name.clone().or(id_end).unwrap_or_else(|| "-".to_owned()),
             entry.source.clone(),
             entry.status.map_or("-".to_owned(), |status| status.to_string()),
             format!("{} {path}{}", entry.method, problem.unwrap_or_default()),

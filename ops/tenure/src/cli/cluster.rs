@@ -3,6 +3,7 @@
 pub(crate) mod address;
 mod ca;
 mod change_password;
+mod client_certificates;
 mod connect;
 mod create;
 mod delete;
@@ -10,7 +11,7 @@ mod details;
 mod failover;
 mod fork;
 mod list;
-mod password;
+pub(super) mod password;
 mod restore;
 mod show;
 mod update;
@@ -36,6 +37,8 @@ pub(crate) enum Cluster {
     Update(update::Arguments),
     /// Rotate the password of a cluster, or replace a lost one.
     Password(change_password::Arguments),
+    /// Let clients log in by certificates, or require these.
+    ClientCertificates(client_certificates::Arguments),
     /// Delete a cluster. It can be restored from a final snapshot for some days.
     Delete(delete::Arguments),
     /// Make another replica of a shard its primary. Acknowledged writes are not lost.
@@ -58,6 +61,7 @@ impl Cluster {
             Self::Show(arguments) => show::run(&arguments),
             Self::Update(arguments) => update::run(arguments),
             Self::Password(arguments) => change_password::run(&arguments),
+            Self::ClientCertificates(arguments) => client_certificates::run(&arguments),
             Self::Url(arguments) => url::run(&arguments),
             Self::Delete(arguments) => delete::run(&arguments),
             Self::Failover(arguments) => failover::run(arguments),

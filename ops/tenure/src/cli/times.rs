@@ -24,6 +24,17 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected whole seconds".to_owned())
 }
 
+/// Parses an expiry: `never`, RFC 3339, or a duration from now by the clock of this machine. Returns `never` or RFC 3339.
+pub(super) fn expiry(text: &str) -> Result<String, String> {
+    if text == "never" || OffsetDateTime::parse(text, &Rfc3339).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let at = duration(text)
+        .ok()
+        .and_then(|duration| (OffsetDateTime::now_utc() + duration).format(&Rfc3339).ok());
+    at.ok_or_else(|| "use a duration such as 12h or 30d, a time such as 2027-01-31T12:00:00Z, or never".to_owned())
+}
+
 /// Parses a point in time: RFC 3339, or a duration before now by the clock of this machine, such as `5m ago`. Returns RFC 3339 in UTC.
 pub(super) fn moment(text: &str) -> Result<String, String> {
     moment_at(text, OffsetDateTime::now_utc()).ok_or_else(|| {

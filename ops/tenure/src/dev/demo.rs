@@ -96,7 +96,7 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         tenant_name: String::new(),
         tenant_spec: TenantSpec::default(),
         seed: 0,
-        users: Vec::new(),
+        users: tenure_server::Users::new(Vec::new(), None),
         spec,
         // Not used to serve clients. It only marks that TLS is on.
         tls: saved.shape.tls.then(|| ServerCertificate {

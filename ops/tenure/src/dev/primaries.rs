@@ -187,7 +187,7 @@ mod tests {
             tenant_name: "1".to_owned(),
             tenant_spec: TenantSpec::default(),
             seed: 0,
-            users: Vec::new(),
+            users: tenure_server::Users::of_default(None),
             spec: ClusterSpec::default(),
             tls: None,
             shards: placement.plan(1, |_| addresses.next()).unwrap(),

@@ -132,6 +132,7 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
         supplied: trust.supplied.subscribe(),
         ca_pem: trust.ca_pem.clone(),
         plugin_check: Arc::new(CheckInChild::default()),
+        vocabulary: tenure_server::VOCABULARY,
         options,
         api,
         sessions,

@@ -54,6 +54,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
         tenant_name: "demo".to_owned(),
         tenant_spec: "{}".to_owned(),
         seed: 7,
+        client_certificates: String::new(),
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),
         spec: r#"{"memory_bytes":1048576}"#.to_owned(),
         tls: None,

@@ -48,4 +48,5 @@ mod snapshots;
 mod stable_url;
 mod streams;
 mod top;
+mod users;
 mod voters;

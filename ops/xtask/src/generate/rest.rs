@@ -8,9 +8,10 @@ use serde_json::Value;
 use crate::markdown::cell;
 
 /// Tags in the order of the page, with their headings. Others follow under their own name.
-const TAGS: [(&str, &str); 9] = [
+const TAGS: [(&str, &str); 10] = [
     ("tenants", "Tenants"),
     ("clusters", "Clusters"),
+    ("users", "Users"),
     ("plugins", "Plugins"),
     ("api-keys", "API keys"),
     ("operations", "Operations"),

@@ -212,7 +212,7 @@ impl<'a> Adoption<'a> {
             let put = Write::PutCluster(row.clone(), expect(known.map(|known| known.revision)));
             let parts = [
                 (
-                    "settings or passwords",
+                    "settings or users",
                     Vec::from_iter((known != Some(&row)).then_some(put)),
                 ),
                 (
@@ -270,6 +270,11 @@ impl<'a> Adoption<'a> {
             serde_json::from_str(&stored.spec).ok()?,
             serde_json::from_str(&stored.users).ok()?,
         );
+        let client_certificates = Some(&stored.client_certificates).filter(|json| !json.is_empty());
+        let client_certificates = client_certificates
+            .map(|json| serde_json::from_str(json))
+            .transpose()
+            .ok()?;
         let certificate = stored.tls.as_ref().and_then(|tls| {
             Some(Certificate {
                 not_after: tenure_identity::Certificate::from_pem(&tls.certificate_pem)
@@ -292,6 +297,7 @@ impl<'a> Adoption<'a> {
                 spec,
                 held_memory_bytes,
                 users,
+                client_certificates,
                 certificate,
                 ..known.clone()
             });
@@ -310,6 +316,7 @@ impl<'a> Adoption<'a> {
             held_memory_bytes: None,
             seed: stored.seed,
             users,
+            client_certificates,
             certificate,
             port,
             slots_crossed_at: None,

@@ -45,8 +45,8 @@ async fn a_cluster_is_placed_at_once_and_started_by_an_operation() {
     );
     let hash: [u8; 32] = Sha256::digest(PASSWORD).into();
     assert_eq!(
-        (cluster.users[0].name.as_str(), cluster.users[0].password_sha256),
-        ("default", Some(hash))
+        (cluster.users[0].name.as_str(), cluster.users[0].passwords.items()),
+        ("default", [hash].as_slice())
     );
     assert_eq!((world.shards.len(), world.replicas.len()), (3, 9));
     let streams: BTreeSet<_> = world.shards.iter().map(|shard| shard.stream.number()).collect();

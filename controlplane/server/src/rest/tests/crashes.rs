@@ -122,10 +122,9 @@ async fn every_operation_ends_right_if_the_control_plane_dies_at_each_step() {
         4
     );
     finish!("POST", format!("{SHOP}/password"), {"action": "rotate", "password": "another-long-password"});
-    assert!(
-        dying.fleet.world().await.clusters[0].users[0]
-            .next_password_sha256
-            .is_some()
+    assert_eq!(
+        dying.fleet.world().await.clusters[0].users[0].passwords.items().len(),
+        2
     );
     finish!("POST", format!("{SHOP}/snapshots"), null);
     finish!("POST", "/v1/admin/log-groups/verify", null);

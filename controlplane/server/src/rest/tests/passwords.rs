@@ -41,7 +41,7 @@ async fn each_action_leaves_the_right_passwords_and_can_be_repeated() {
         platform.report_all(NodeId::new(1)).await;
         assert_eq!(platform.drive().await, None);
         let user = platform.world().await.clusters[0].users[0].clone();
-        let hashes = Vec::from_iter(user.password_sha256.into_iter().chain(user.next_password_sha256));
+        let hashes = user.passwords.items().to_vec();
         assert_eq!(
             hashes,
             Vec::from_iter(accepted.iter().copied().map(hash)),

@@ -100,6 +100,7 @@ impl TestPlatform {
             clock: clock.clone(),
             observed: receiver,
             plugin_check: Arc::new(FakePluginCheck),
+            vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: supplied.subscribe(),
             options: Arc::new(options),
@@ -256,6 +257,7 @@ impl TestPlatform {
             clients: 1,
             slots_crossed_at: None,
             snapshot_due_at: None,
+            access_digest: None,
         };
         let hosts = |shard: &&Shard| world.members_of(shard.id).any(|replica| replica.node == node);
         self.put(Write::PutReport(NodeReport {

@@ -193,7 +193,7 @@ async fn what_is_newer_than_the_backup_is_adopted_and_named() {
         "acme/new was created after the backup",
         "demo/old was created after the backup",
         "demo/old was deleted after the backup",
-        "demo/shop has newer settings or passwords than in the backup",
+        "demo/shop has newer settings or users than in the backup",
         "tenant acme was created after the backup",
     ];
     assert_eq!(events, expected);

@@ -428,8 +428,8 @@ async fn a_put_can_be_repeated_and_converges() {
         assert_eq!(platform.put_cluster(body).await.is(), (200, ""));
         assert_eq!(platform.world().await, before);
         assert_eq!(
-            before.clusters[0].users[0].password_sha256,
-            Some(hash(body["password"].as_str().unwrap()))
+            before.clusters[0].users[0].passwords.items(),
+            [hash(body["password"].as_str().unwrap())]
         );
         let mut fresh = body.clone();
         fresh["name"] = json!("fresh");

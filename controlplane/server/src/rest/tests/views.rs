@@ -30,7 +30,8 @@ async fn conditions(platform: &TestPlatform) -> Value {
 fn healthy() -> Value {
     json!({"Available": "True AllShardsAnswer", "Durable": "True LogHasLeaders", "ReplicasReady": "True AllReplicasFollow",
            "ZoneRedundant": "True ZonesDiffer", "Scheduled": "True AllReplicasPlaced",
-           "SnapshotsFresh": "True SnapshotsMade", "RestoreWindowKept": "True ArchiveFits"})
+           "SnapshotsFresh": "True SnapshotsMade", "RestoreWindowKept": "True ArchiveFits",
+           "UsersApplied": "True AllReplicasCurrent"})
 }
 
 fn healthy_except(changes: Value) -> Value {

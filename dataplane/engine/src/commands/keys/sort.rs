@@ -50,6 +50,7 @@ fn option_keys(args: Args<'_>) -> OptionKeys<'_> {
     OptionKeys {
         destination: options.destination,
         prefixes: options.prefixes().collect(),
+        pattern_option: options.pattern_option,
     }
 }
 
@@ -108,6 +109,8 @@ struct Options<'a> {
     is_alphabetic: bool,
     /// Position of the key after STORE.
     destination: Option<usize>,
+    /// First of the options GET, and BY with a star.
+    pattern_option: Option<&'static str>,
 }
 
 impl<'a> Options<'a> {
@@ -125,10 +128,16 @@ impl<'a> Options<'a> {
                     options.limit = Some((offset.unwrap_or(0), count.unwrap_or(usize::MAX)));
                 }
                 (b"BY", 1..) => match Pattern::parse(next()) {
-                    pattern @ Pattern::Key { .. } => options.by = Some(pattern),
+                    pattern @ Pattern::Key { .. } => {
+                        options.by = Some(pattern);
+                        options.pattern_option.get_or_insert("BY");
+                    }
                     Pattern::Element | Pattern::Nothing => options.keeps_order = true,
                 },
-                (b"GET", 1..) => options.get.push(Pattern::parse(next())),
+                (b"GET", 1..) => {
+                    options.get.push(Pattern::parse(next()));
+                    options.pattern_option.get_or_insert("GET");
+                }
                 (b"STORE", 1..) if may_store => {
                     options.destination = Some(args.len() - left);
                     next();

@@ -9,7 +9,7 @@ use tenure_engine::{CommandError, DatabaseNumber};
 use super::list::flags;
 use crate::client::Client;
 use crate::commands::argument::{integer, is, one_of, to_text};
-use crate::session::{DEFAULT_USER, SessionCall, SessionError};
+use crate::session::{SessionCall, SessionError};
 
 /// Flags that connections to Valkey can have.
 const KNOWN_FLAGS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -84,16 +84,10 @@ fn filter<'a>(call: &SessionCall<'_, '_>, name: &str, value: &'a [u8]) -> Result
             Box::new(move |client| Type::of(client) == wanted)
         }
         "user" => {
-            if !call
-                .replica
-                .cluster()
-                .users
-                .iter()
-                .any(|user| user.name.as_bytes() == value)
-            {
+            if call.replica.cluster().users.get(value).is_none() {
                 return Err(SessionError::NoSuchUser { name: to_text(value) });
             }
-            Box::new(move |client| client.info.borrow().user.as_deref().unwrap_or(DEFAULT_USER).as_bytes() == value)
+            Box::new(move |client| client.user_name().as_bytes() == value)
         }
         "flags" => {
             let wanted = letters(name, value, KNOWN_FLAGS)?;
@@ -174,7 +168,9 @@ mod tests {
     fn all_filters_must_match() {
         let mut server = Server::new();
         server.clock.advance(Duration::from_secs(5));
-        server.connect(8, "127.0.0.8:50008").info.borrow_mut().user = Some("alice".to_owned());
+        server
+            .connect(8, "127.0.0.8:50008")
+            .set_user(server.replica.cluster().users.get(b"alice").cloned());
         server.connect(9, "127.0.0.9:50009").info.borrow_mut().subscriptions = [1, 0, 0];
         server.replica.renew_for_tests();
         for line in [

@@ -55,7 +55,7 @@ mod tests {
             server.connect(8, "127.0.0.1:50008"),
             server.connect(9, "127.0.0.1:50009"),
         );
-        eight.info.borrow_mut().user = Some("alice".to_owned());
+        eight.set_user(server.replica.cluster().users.get(b"alice").cloned());
         server.check(&[
             ("CLIENT KILL foo", "(error) ERR No such client"),
             ("CLIENT KILL ID 8 USER default", "(integer) 0"),

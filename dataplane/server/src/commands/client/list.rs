@@ -8,7 +8,7 @@ use tenure_types::BootTime;
 use super::filter::{Type, select};
 use super::tracking::redirect;
 use crate::client::{Client, TrackingMode};
-use crate::session::{DEFAULT_USER, Next, SessionCall, SessionCommand, SessionError};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const LIST: SessionCommand = SessionCommand::new(
     specs::CLIENT_LIST.doc("Lists the connections to this node.", "O(N) for N connections"),
@@ -61,7 +61,7 @@ pub(super) fn flags(client: &Client) -> String {
     flags
 }
 
-fn line(client: &Client, now: BootTime) -> String {
+pub(crate) fn line(client: &Client, now: BootTime) -> String {
     let info = client.info.borrow();
     let age = now.elapsed_since(client.since).as_secs();
     let idle = now.elapsed_since(client.last_active.get()).as_secs();
@@ -105,7 +105,7 @@ fn line(client: &Client, now: BootTime) -> String {
         ),
         ("events", events.to_owned()),
         ("cmd", command.to_owned()),
-        ("user", info.user.clone().unwrap_or_else(|| DEFAULT_USER.to_owned())),
+        ("user", client.user_name()),
         ("redir", redirect(info.tracker.as_deref()).to_string()),
         ("resp", resp.to_string()),
         ("lib-name", text(&info.library_name)),

@@ -22,7 +22,7 @@ fn unblock(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         }
         None => Outcome::TimedOut,
         Some(reason) if is(reason, "timeout") => Outcome::TimedOut,
-        Some(reason) if is(reason, "error") => Outcome::Failed("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
+        Some(reason) if is(reason, "error") => Outcome::Failed("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
         Some(_) => return Err(SessionError::UnblockReason),
     };
     let id = u64::try_from(integer(&call.args[2])?).unwrap_or(0);

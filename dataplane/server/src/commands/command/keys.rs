@@ -1,6 +1,6 @@
 //! COMMAND GETKEYS and GETKEYSANDFLAGS: the keys of a request.
 
-use tenure_engine::command::{Access, Group, KeySpec, specs};
+use tenure_engine::command::{Group, KeySpec, specs};
 use tenure_engine::{Args, Reply};
 
 use super::describe::flags;
@@ -51,32 +51,13 @@ fn keys<'a>(call: &SessionCall<'a, '_>) -> Result<Vec<(&'a [u8], KeySpec)>, Sess
     }
     let mut found = Vec::new();
     let see = |at, key_spec: &KeySpec| {
-        found.extend(
-            request
-                .get(at)
-                .map(|key| (key, as_requested(*key_spec, spec.name, request))),
-        );
+        found.extend(request.get(at).map(|key| (key, spec.as_requested(key_spec, request))));
     };
     // Scripts need no keys.
     if spec.visit_keys(request, see).is_none() && spec.group != Group::Scripting {
         return Err(SessionError::CommandArguments);
     }
     Ok(found)
-}
-
-/// Returns a key spec with the access that this request needs, if that depends on options.
-fn as_requested(spec: KeySpec, command: &str, request: Args<'_>) -> KeySpec {
-    let has = |from, option: &[u8]| request.from(from).iter().any(|word| word.eq_ignore_ascii_case(option));
-    let (access, flags): (_, &[_]) = match command {
-        "set" if !has(3, b"GET") => (Access::Overwrite, &["update"]),
-        "bitfield" if !has(2, b"SET") && !has(2, b"INCRBY") => (Access::Read, &["access"]),
-        "delex" if request.len() == 2 => (Access::Remove, &["delete"]),
-        _ => (
-            spec.access,
-            spec.flags.strip_suffix(&["variable_flags"]).unwrap_or(spec.flags),
-        ),
-    };
-    KeySpec { access, flags, ..spec }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tenure_engine::EventClasses;
 
+use crate::access::AccessLog;
 use crate::client::{UNREAD_BYTES_MAX, link_unread_bytes_max};
 use crate::commands::cluster::view::View;
 use crate::layout::limit;
@@ -13,6 +14,7 @@ use crate::statistics::{CommandLog, LogKind};
 
 /// Settings that are the same for every cluster. A Redis server with these values would behave like this one.
 const FIXED: &[(&str, &str)] = &[
+    ("acl-pubsub-default", "resetchannels"),
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("activedefrag", "no"),
@@ -65,7 +67,8 @@ const FIXED: &[(&str, &str)] = &[
 ];
 
 /// Settings of one replica that CONFIG SET changes. The slow log has the names of both Redis and Valkey.
-pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 10] = [
+pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 11] = [
+    ("acllog-max-len", OwnSetting::AccessLogLength),
     ("commandlog-execution-slower-than", OwnSetting::Threshold(LogKind::Slow)),
     (
         "commandlog-large-reply-max-len",
@@ -93,6 +96,8 @@ pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 10] = [
 /// Setting of one replica that its tenant can change.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum OwnSetting {
+    /// Maximum number of entries of ACL LOG.
+    AccessLogLength,
     /// Shortest latency spike, in milliseconds. 0 disables them.
     SpikeThreshold,
     /// Threshold of a command log. -1 disables the log.
@@ -106,6 +111,7 @@ pub(super) enum OwnSetting {
 impl OwnSetting {
     pub(super) fn range(self) -> RangeInclusive<i64> {
         match self {
+            Self::AccessLogLength => 0..=AccessLog::LEN_MAX as i64,
             Self::SpikeThreshold => 0..=MILLIS_MAX,
             Self::Threshold(_) => -1..=i64::MAX,
             Self::Length(_) => 0..=CommandLog::LEN_MAX as i64,
@@ -122,6 +128,7 @@ impl OwnSetting {
             }
             Self::Threshold(kind) => statistics.log(kind).borrow_mut().threshold = unsigned,
             Self::Length(kind) => statistics.log(kind).borrow_mut().keep(value.try_into().unwrap_or(0)),
+            Self::AccessLogLength => replica.access_log.borrow_mut().len_max = value.try_into().unwrap_or(0),
             Self::TrackedKeys => replica.frontend.tracking.set_keys_max(value.try_into().unwrap_or(0)),
         }
     }
@@ -129,6 +136,7 @@ impl OwnSetting {
     fn get(self, replica: &Replica) -> String {
         let statistics = &replica.statistics;
         match self {
+            Self::AccessLogLength => replica.access_log.borrow().len_max.to_string(),
             Self::SpikeThreshold => statistics
                 .spikes
                 .borrow()

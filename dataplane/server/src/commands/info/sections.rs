@@ -317,6 +317,12 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "tracking_total_prefixes", tracking.prefixes);
     let slow_subscribers = call.replica.tallies.slow_subscribers.get();
     line(text, "client_output_buffer_limit_disconnections", slow_subscribers);
+    for (reason, count) in crate::access::Reason::ALL
+        .into_iter()
+        .zip(&call.replica.tallies.denials)
+    {
+        line(text, reason.names().1, count.get());
+    }
 }
 
 fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {

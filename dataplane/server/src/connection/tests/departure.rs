@@ -209,7 +209,7 @@ async fn clients_behind_a_silent_node_are_closed_and_get_no_job() {
 #[tokio::test(flavor = "local")]
 async fn a_forwarded_client_that_never_begins_its_login_gets_moving_and_is_closed() {
     let mut cluster = on_two_nodes();
-    cluster.users[0].password_sha256 = Some([7; 32]);
+    cluster.users = crate::Users::of_default(Some([7; 32]));
     let served = serve(cluster).await;
     let (mut stuck, mut slow) = (open(&served, true).await, open(&served, true).await);
     stuck.expect([ACCEPTED]).await;

@@ -1,7 +1,6 @@
 //! Requests and their replies.
 
 use tenure_engine::Random;
-use tenure_types::User;
 
 use crate::layout::ClusterLayout;
 use crate::testing::{cluster, request, serve, serve_loading, serve_peer, until};
@@ -112,11 +111,7 @@ async fn a_tls_handshake_on_a_plain_port_ends_the_connection() {
 }
 
 fn with_password() -> ClusterLayout {
-    let users = vec![User {
-        name: "default".to_owned(),
-        password_sha256: Some([1; 32]),
-        next_password_sha256: None,
-    }];
+    let users = crate::Users::of_default(Some([1; 32]));
     ClusterLayout { users, ..cluster() }
 }
 

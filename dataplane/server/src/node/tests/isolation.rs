@@ -179,7 +179,7 @@ async fn slow_subscribers_of_one_tenant_take_no_memory_or_messages_from_another(
 #[tokio::test]
 async fn connections_without_a_login_take_none_from_other_tenants() {
     let (world, mut clusters) = (World::new(), neighbours());
-    clusters[0].users[0].password_sha256 = Some([7; 32]);
+    clusters[0].users = crate::Users::of_default(Some([7; 32]));
     let node = start(&world, &clusters, |options| options.connections_max = 100).await;
     let mut idle = Vec::new();
     for _ in 0..300 {

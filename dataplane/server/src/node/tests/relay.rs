@@ -175,7 +175,7 @@ async fn links_follow_restarts_and_moves_of_replicas() {
 #[tokio::test]
 async fn a_link_needs_the_secret_of_its_shard_and_gets_nothing_but_messages() {
     let (world, mut layout) = (World::new(), named("private", 1));
-    layout.users[0].password_sha256 = Some([7; 32]);
+    layout.users = crate::Users::of_default(Some([7; 32]));
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let stream = layout.shards[0].stream;
@@ -213,7 +213,7 @@ async fn a_link_is_not_opened_to_a_server_with_another_certificate() {
     let (shown, trusted) = certificate();
     layout.tls = Some(shown);
     let impostor = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
-    let acceptor = tokio_rustls::TlsAcceptor::from(crate::tls::server_config(&certificate().0).unwrap());
+    let acceptor = tokio_rustls::TlsAcceptor::from(crate::tls::server_config(&certificate().0, None).unwrap());
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut subscriber = connect_tls(address(&layout), &trusted).await.unwrap();

@@ -3,8 +3,11 @@
 //! looked up, like any reply. Expired keys of the command are deleted, and the deletions logged, before the guest starts.
 //! A panic during the call leaves the shard broken, as with built-in commands.
 
+use std::sync::Arc;
+
 use tenure_engine::command::Flags;
 use tenure_engine::{Args, Protocol};
+use tenure_types::User;
 
 use super::{Turn, check_keys};
 use crate::output::Chunks;
@@ -30,11 +33,12 @@ impl Turn<'_> {
     }
 
     /// Executes a plugin's command. The reply may leave after [`Turn::take_hold`], even if it is an error. After an error the caller must
-    /// discard what was written to the output.
+    /// discard what was written to the output. `user`: that of the client, if it has restrictions.
     pub(crate) fn run_plugin(
         &mut self,
         command: &PluginCommand,
         args: Args<'_>,
+        user: Option<Arc<User>>,
         to: ReplyTo<'_>,
     ) -> Result<(), Refusal> {
         self.can_run_plugin(command)?;
@@ -42,7 +46,7 @@ impl Turn<'_> {
         self.check_space(command.spec().flags, args)?;
         self.begin_change(command.spec().flags);
         let outcome = match self.prepare(command, args) {
-            Ok(keys) => self.call(command, args, &keys, to),
+            Ok(keys) => self.call(command, args, &keys, user, to),
             Err(refusal) => Ok(Err(refusal)),
         };
         match outcome {
@@ -74,6 +78,7 @@ impl Turn<'_> {
         command: &PluginCommand,
         args: Args<'_>,
         keys: &[usize],
+        user: Option<Arc<User>>,
         to: ReplyTo<'_>,
     ) -> Result<Result<(), Refusal>, HostLost> {
         let plugin = match command.plugin() {
@@ -90,7 +95,7 @@ impl Turn<'_> {
             effects_bytes_max: image.effects_bytes().saturating_add(EFFECTS_BYTES_MAX),
         };
         let mut host = plugin.take_host();
-        host.begin(args, keys, options);
+        host.begin(args, keys, user, options);
         // The host limits the undo data.
         image.begin_undoable(usize::MAX);
         host.swap(image, to.output);

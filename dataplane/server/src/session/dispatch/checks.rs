@@ -1,11 +1,13 @@
 //! Checks of a request: whether its command exists, and whether this client may run it here.
 //! Guarantees the order of Redis, so a request with two errors gets the same reply. Never makes a request wait, and changes no data.
 
-use tenure_engine::Args;
-use tenure_engine::command::Flags;
+use tenure_engine::command::{BorrowedSpec, Flags};
+use tenure_engine::{Args, DatabaseNumber};
 use tracing::debug;
 
 use super::Dispatch;
+use crate::access::{Context, Denial, Lack, check};
+use crate::client::Client;
 use crate::command_name::CommandName;
 use crate::plugin::{FoundPlugin, PluginError};
 use crate::replica::Refusal;
@@ -34,8 +36,13 @@ impl Dispatch<'_, '_> {
         }
     }
 
-    /// Checks whether a command may run or be queued. Returns the slots of its keys.
-    pub(in crate::session) fn admit(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
+    /// Checks whether a command of the client or of its script may run or be queued. Returns the slots of its keys.
+    pub(in crate::session) fn admit(
+        &self,
+        command: &Registered,
+        args: Args<'_>,
+        context: Context,
+    ) -> Result<KeySlots, Rejection> {
         let spec = command.spec();
         // 1. The number of arguments fits.
         if !spec.arity.allows(args.len()) {
@@ -44,23 +51,32 @@ impl Dispatch<'_, '_> {
             });
         }
         // 2. The client has logged in.
-        if self.session.user.is_none() && !spec.flags.has(Flags::NO_AUTH) {
+        if !self.client.has_user() && !spec.flags.has(Flags::NO_AUTH) {
             return Err(Rejection::NotAuthenticated);
         }
-        // 3. A connection that is reserved for messages allows the command.
-        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
-        if self.session.is_listening() && !is_for_subscribers {
-            let command = command.name();
-            return Err(Rejection::Subscribed { command });
-        }
-        // 4. The open transaction allows the command.
+        // 3. The open transaction allows the command.
         let transaction = self.session.transaction.as_deref();
         if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
             return Err(Rejection::NotInTransaction {
                 command: command.name(),
             });
         }
-        // 5. The keys may meet, and this replica serves their slots. For EXEC: those of all queued commands.
+        // 4. The user may run the command. That of a transaction is checked again when it runs, with the options of SORT.
+        let database = transaction
+            .and_then(Transaction::database)
+            .unwrap_or(self.session.database);
+        let context = transaction.map_or(context, |_| Context::Transaction);
+        match self.authorize(self.client, &spec, args, database, context) {
+            Err(Rejection::Denied(denial)) if transaction.is_some() && matches!(denial.lack, Lack::AllKeys(_)) => {}
+            permitted => permitted?,
+        }
+        // 5. A connection that is reserved for messages allows the command.
+        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
+        if self.session.is_listening() && !is_for_subscribers {
+            let command = command.name();
+            return Err(Rejection::Subscribed { command });
+        }
+        // 6. The keys may meet, and this replica serves their slots. For EXEC: those of all queued commands.
         let mut slots = KeySlots::of(&spec, args);
         self.check_route(slots, &spec, self.session.readonly)?;
         if let Some(transaction) = transaction.filter(|_| spec.flags.has(Flags::RUNS_QUEUE)) {
@@ -71,7 +87,7 @@ impl Dispatch<'_, '_> {
         {
             self.replica.note_crossed_slots();
         }
-        // 6. The state of the replica allows the command.
+        // 7. The state of the replica allows the command.
         match command {
             // Outside of a transaction, the turn checks this when it runs the command.
             Registered::Engine(_) | Registered::Plugin(_) if transaction.is_some() => self.turn.can_run(spec.flags)?,
@@ -81,6 +97,48 @@ impl Dispatch<'_, '_> {
             Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
         }
         Ok(slots)
+    }
+
+    /// Checks whether the user of a client may run a request in a database, and records a denial.
+    #[inline]
+    pub(super) fn authorize(
+        &self,
+        client: &Client,
+        spec: &BorrowedSpec<'_>,
+        args: Args<'_>,
+        database: DatabaseNumber,
+        context: Context,
+    ) -> Result<(), Rejection> {
+        if client.is_unrestricted() || spec.flags.has(Flags::NO_AUTH) {
+            return Ok(());
+        }
+        let user = client.user().ok_or(Rejection::NotAuthenticated)?;
+        check(&user, spec, args, database).map_err(|denied| {
+            let denial = Denial::new(denied, &user, spec, args);
+            self.replica.note_denial(client, context, &denial);
+            Rejection::Denied(denial)
+        })
+    }
+
+    /// Checks a command of a transaction before it runs. The user may have changed since it was queued.
+    pub(super) fn authorize_queued(&self, command: &Registered, args: Args<'_>) -> Result<(), Rejection> {
+        let reason = match self.authorize(
+            self.client,
+            &command.spec(),
+            args,
+            self.session.database,
+            Context::Transaction,
+        ) {
+            Err(Rejection::Denied(denial)) => match denial.lack {
+                Lack::Database => "no permission",
+                Lack::Command => "no permission to execute the command or subcommand",
+                Lack::Key => "no permission to touch the specified keys",
+                Lack::Channel => "no permission to access one of the channels used as arguments",
+                Lack::AllKeys(_) => return Err(Rejection::Denied(denial)),
+            },
+            other => return other,
+        };
+        Err(Rejection::DeniedSinceQueued { reason })
     }
 
     /// Checks that the keys of all queued commands may meet, and that this shard still has their slots. Returns these.

@@ -18,7 +18,7 @@ impl Dispatch<'_, '_> {
             return Ok(Some(Next::AwaitShard));
         }
         let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
-        if self.session.user.is_some() && !is_allowed_busy && self.turn.awaits_script()? {
+        if self.client.has_user() && !is_allowed_busy && self.turn.awaits_script()? {
             return Ok(Some(Next::AwaitShard));
         }
         if self.client.is_forwarded()
@@ -94,6 +94,6 @@ impl Dispatch<'_, '_> {
         let reads_here =
             self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
         let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
-        self.session.user.is_some() && is_about_data && !reads_here && !is_elsewhere
+        self.client.has_user() && is_about_data && !reads_here && !is_elsewhere
     }
 }

@@ -16,6 +16,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
+use crate::access::UserChanges;
 use crate::budget::Pools;
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
@@ -163,6 +164,7 @@ fn shared() -> Arc<Shared> {
         reply_deadline: LONG,
         engine_version: ENGINE_VERSION,
         engines: Engines::default(),
+        user_changes: UserChanges::default(),
         forwarders: Forwarders::default(),
         clock: Clocks::new(clock),
         leases: Arc::default(),

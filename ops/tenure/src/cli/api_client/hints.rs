@@ -63,6 +63,8 @@ pub(crate) fn flag_of(field: &str) -> String {
         "/name" | "/purpose" => return "NAME".to_owned(),
         "/version" => return "VERSION".to_owned(),
         "/password" => "password-file",
+        "/expires_at" => "expires",
+        "/authorities_pem" => "authorities",
         "/tags" => "tag",
         "/roles" => "role",
         "/restore" | "/restore/cluster" => "from",
@@ -113,7 +115,9 @@ fn hint(problem: &Problem) -> String {
         ("deletion-protected", _) => "tenure cluster update NAME --deletion-protection off",
         ("memory-in-use", _) => "request more --memory, or add --eviction-policy allkeys-lru to evict the rest",
         ("slots-crossed", _) => "add --force if the application no longer does that",
-        ("rotation-in-progress", _) => "--finish keeps the new password, --abort the old one",
+        ("rotation-in-progress", _) => {
+            "--finish keeps the new password, --abort the old one; tenure user has --finish-rotation and --abort-rotation"
+        }
         ("not-prepared", _) => "tenure ca prepare prints what clients have to trust",
         ("not-installed", _) => "install the same package on all machines; tenure machine list shows what they have",
         ("unhealthy", _) => "tenure doctor says what to do; or add --ignore REASON",
@@ -132,6 +136,9 @@ fn hint(problem: &Problem) -> String {
         (_, 404) if problem.detail.contains("no shard") => "tenure cluster show NAME lists the shards",
         (_, 404) if problem.detail.contains("data node") => "tenure node list shows the data nodes",
         (_, 404) if problem.detail.contains("with a certificate") => "tenure certificate list shows the nodes",
+        (_, 400) if problem.detail.contains("'default' user") => {
+            "tenure user update CLUSTER default --disable refuses its logins"
+        }
         (_, 400) => "correct it; --help of this command describes each flag",
         (_, 401) => "check that the token is complete and its key not expired or revoked: TENURE_TOKEN, --token-file",
         (_, 403) => "use another API key; tenure whoami shows the one in use, and its role",

@@ -41,6 +41,12 @@ pub(crate) struct Arguments {
     /// User to log in as.
     #[arg(long, value_name = "USER", default_value = "default")]
     user: String,
+    /// Client certificate, in PEM format. It logs in as the user that it names, unless a password is given.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    cert: Option<PathBuf>,
+    /// Private key of the client certificate, in PEM format.
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
     /// Use the built-in client even if redis-cli is installed. It has these options of redis-cli: -n, -e, -x, --raw, --no-raw.
     #[arg(long)]
     built_in: bool,
@@ -57,9 +63,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
     let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
-    let password = password::for_login(arguments.password_file.as_deref())?;
+    let (file, certificate) = (
+        arguments.password_file.as_deref(),
+        arguments.cert.as_deref().zip(arguments.key.as_deref()),
+    );
+    let password = match certificate {
+        Some(_) => password::given(file)?,
+        None => Some(password::for_login(file)?),
+    };
     let Some(program) = find(&env::var_os("PATH").unwrap_or_default()).filter(|_| !arguments.built_in) else {
-        let login = connection::Login::new(&cluster, address(&cluster)?, &arguments.user, password)?;
+        let login = connection::Login::new(&cluster, address(&cluster)?, &arguments.user, password, certificate)?;
         return session::run(login, &cluster.name, &arguments.arguments);
     };
     let ca = match &cluster.ca_pem {
@@ -69,8 +82,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut command = Command::new(&program);
     command
         .args(client_arguments(&cluster, &arguments.user, ca.as_deref())?)
-        .args(&arguments.arguments)
-        .env("REDISCLI_AUTH", password);
+        .env_remove("REDISCLI_AUTH")
+        .envs(password.map(|password| ("REDISCLI_AUTH", password)));
+    if let Some((certificate, key)) = certificate {
+        command.arg("--cert").arg(certificate).arg("--key").arg(key);
+    }
+    command.args(&arguments.arguments);
     for name in REMOVED_VARIABLES {
         command.env_remove(name);
     }

@@ -234,7 +234,17 @@ fn head(cluster: &Cluster) -> Table {
     } else {
         ""
     };
-    table.push(&["users", &(cluster.users.join(" ") + rotation)]);
+    let users = match cluster.users.len() {
+        ..=8 => cluster.users.join(" "),
+        count => format!("{count}: tenure user list {}", cluster.name),
+    };
+    table.push(&["users", &(users + rotation)]);
+    if let Some(setting) = &cluster.client_certificates {
+        table.push(&[
+            "client certificates",
+            if setting.required { "required" } else { "accepted" },
+        ]);
+    }
     table.push(&["endpoints", &cluster.endpoints.join(" ")]);
     table
 }
@@ -326,6 +336,7 @@ pub(super) mod samples {
             tags: [("team".to_owned(), "checkout".to_owned())].into(),
             deletion_protection: true,
             password_rotation: false,
+            client_certificates: None,
             url: Some("rediss://redis.example.com:20000/0".to_owned()),
             sni_url: None,
             endpoints: vec!["127.0.0.1:7501".to_owned(), "127.0.0.1:7502".to_owned()],

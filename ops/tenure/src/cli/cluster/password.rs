@@ -17,7 +17,7 @@ use crate::failure::{Failure, OrHint};
 const GENERATED_LETTERS: usize = 32;
 
 /// Reads the password from a file with one line, without the line end.
-pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
+pub(in crate::cli) fn read_file(path: &Path) -> Result<String, Failure> {
     let shown = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("could not read {shown}"));
     let text = text.or_hint("--password-file needs a file with one line: the password")?;
@@ -30,7 +30,7 @@ pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
 }
 
 /// Generates a random password of letters and digits, which need no quotes in a shell, a URL or a file.
-pub(super) fn generate() -> String {
+pub(in crate::cli) fn generate() -> String {
     let mut rng = rand::rng();
     let letters = (0..GENERATED_LETTERS).map(|_| char::from(rng.sample(Alphanumeric)));
     letters.collect()
@@ -48,8 +48,8 @@ pub(super) fn for_login(file: Option<&Path>) -> Result<String, Failure> {
         let error = anyhow!("no password given; the control plane does not store passwords");
         Failure::usage(
             error,
-            "set --password-file FILE or TENURE_PASSWORD to the password that tenure cluster create showed; \
-             tenure cluster password NAME --replace replaces a lost one",
+            "set --password-file FILE or TENURE_PASSWORD to the password that was shown at the creation; \
+             tenure user update CLUSTER USER --replace-password replaces a lost one",
         )
     })
 }

@@ -191,7 +191,16 @@ impl<'a> Request<'a> {
                 }
                 b"STREAMS" if left > 0 => {
                     request.keys = args.len() - left..args.len() - left / 2;
-                    return Ok(request);
+                    // Permissions and slots are checked for the keys after the first STREAMS, even if that is the name of a consumer.
+                    let spec = if has_group { &specs::XREADGROUP } else { &specs::XREAD };
+                    let is_checked = spec
+                        .key_positions(args)
+                        .is_some_and(|keys| keys.into_iter().eq(request.keys.clone()));
+                    // Without GROUP there is a better error.
+                    let lacks_group = has_group && request.consumer.is_none();
+                    return (is_checked || lacks_group)
+                        .then_some(request)
+                        .ok_or(CommandError::Syntax);
                 }
                 _ => return Err(CommandError::Syntax),
             }

@@ -4,13 +4,16 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use rustls_pki_types::ServerName;
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tenure_admin::Cluster;
 use tenure_identity::{Certificate, client_config};
 use tenure_resp::{Value, Version, decode, encode_request};
@@ -30,7 +33,8 @@ pub(super) struct Login {
     pub(super) address: String,
     tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     user: String,
-    password: String,
+    /// `None`: the certificate logs in.
+    password: Option<String>,
 }
 
 pub(super) struct Connection {
@@ -49,14 +53,20 @@ impl Login {
         cluster: &Cluster,
         (host, port): (&str, &str),
         user: &str,
-        password: String,
+        password: Option<String>,
+        certificate: Option<(&Path, &Path)>,
     ) -> Result<Self, Failure> {
         let tls = cluster.spec.tls.then(|| tls(cluster.ca_pem.as_deref(), host));
+        let mut tls = tls
+            .transpose()
+            .or_hint("tenure cluster ca NAME prints the certificate")?;
+        if let (Some((config, _)), Some(files)) = (&mut tls, certificate) {
+            show_certificate(Arc::make_mut(config), files)
+                .or_hint("--cert needs a certificate of X.509 version 3, and --key its key, both in PEM format: see use/users.md in the book")?;
+        }
         Ok(Self {
             address: format!("{host}:{port}"),
-            tls: tls
-                .transpose()
-                .or_hint("tenure cluster ca NAME prints the certificate")?,
+            tls,
             user: user.to_owned(),
             password,
         })
@@ -81,8 +91,11 @@ impl Login {
             };
             Err(Failure::new(anyhow!("{}", String::from_utf8_lossy(&message)), hint).with_exit(exit))
         };
-        let hint = "check --user and the password; tenure cluster password NAME --replace replaces a lost one";
-        require(&["AUTH", &self.user, &self.password], hint, Exit::Auth)?;
+        let hint =
+            "check --user and the password; tenure user update CLUSTER USER --replace-password replaces a lost one";
+        if let Some(password) = &self.password {
+            require(&["AUTH", &self.user, password], hint, Exit::Auth)?;
+        }
         if database != 0 {
             require(
                 &["SELECT", &database.to_string()],
@@ -178,6 +191,17 @@ fn named(error: io::Error) -> io::Error {
     } else {
         error
     }
+}
+
+/// Makes the client show the certificate in the first file, whose key is in the second.
+fn show_certificate(config: &mut ClientConfig, (certificate, key): (&Path, &Path)) -> anyhow::Result<()> {
+    let unreadable = |path: &Path| format!("could not read {}", path.display());
+    let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
+    let chain = chain.with_context(|| unreadable(certificate))?;
+    let key = PrivateKeyDer::from_pem_file(key).with_context(|| unreadable(key))?;
+    let certified = CertifiedKey::from_der(chain, key, config.crypto_provider())?;
+    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
+    Ok(())
 }
 
 /// Trusts these authorities, or else the public ones.

@@ -27,7 +27,7 @@ pub(crate) struct Cluster {
     pub(crate) addresses: Vec<SocketAddr>,
     /// URL for clients that know nothing of clusters.
     pub(crate) stable_url: String,
-    password: String,
+    pub(crate) password: String,
     /// CA certificates that its clients trust, in PEM format.
     pub(crate) ca_pem: String,
 }
@@ -91,7 +91,18 @@ impl Cluster {
 
     /// Connects to one node.
     pub(crate) async fn connection_to(&self, address: SocketAddr) -> RedisResult<MultiplexedConnection> {
-        let client = redis::Client::build_with_tls(self.url(address), self.certificates())?;
+        self.connection_as("default", &self.password, address).await
+    }
+
+    /// Connects to one node as any user.
+    pub(crate) async fn connection_as(
+        &self,
+        user: &str,
+        password: &str,
+        address: SocketAddr,
+    ) -> RedisResult<MultiplexedConnection> {
+        let client =
+            redis::Client::build_with_tls(format!("rediss://{user}:{password}@{address}"), self.certificates())?;
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(ATTEMPT_TIMEOUT))
             .set_response_timeout(Some(TIMEOUT));
