@@ -126,7 +126,7 @@ fn request(random: &mut Random, specs: &[&'static Spec]) -> Vec<u8> {
         0 => pick(random, &["multi", "exec", "watch", "hello", "client|reply", "reset"]),
         _ => pick(random, specs).name,
     };
-    // It would hold up the next connection, as it should.
+    // CLIENT PAUSE is left out, because it would block the next connection.
     let name = if name == "client|pause" { "client|unpause" } else { name };
     let spec = specs.iter().find(|spec| spec.name == name).unwrap();
     let (Arity::Exactly(args) | Arity::AtLeast(args)) = spec.arity;
