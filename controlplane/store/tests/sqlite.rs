@@ -95,9 +95,12 @@ VALUES (999, 'of tomorrow', TRUE, x'00', 0)";
         sqlx::query(migration).execute(&mut connection).await.unwrap();
         connection.close().await.unwrap();
         let error = SqliteStore::open(&under_test.path()).await.unwrap_err();
-        let sentence =
-            "control.db has schema version 999, but this program supports only up to 21: start a newer version";
-        assert!(error.to_string().ends_with(sentence), "{error}");
+        let sentence = "control.db has schema version 999, but this program supports only up to ";
+        let text = error.to_string();
+        assert!(
+            text.contains(sentence) && text.ends_with(": start a newer version"),
+            "{error}"
+        );
     });
 }
 

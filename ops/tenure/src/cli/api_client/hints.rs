@@ -63,6 +63,8 @@ pub(crate) fn flag_of(field: &str) -> String {
         "/name" | "/purpose" => return "NAME".to_owned(),
         "/version" => return "VERSION".to_owned(),
         "/password" => "password-file",
+        "/password_action" => "rotate-password",
+        "/enabled" => "enable",
         "/expires_at" => "expires",
         "/authorities_pem" => "authorities",
         "/tags" => "tag",
