@@ -50,7 +50,7 @@ pub use process::{Process, ProcessState, Restarts, Upgrade};
 pub use record::{AuditEntry, Event};
 pub use snapshot::{Restorable, Restore, Snapshot};
 pub use status::{Component, Finding, HealthState, Status};
-pub use tenant::{CreateTenant, Tenant, UpdateTenant};
+pub use tenant::{CreateTenant, Tenant, TenantQuota, UpdateTenant};
 pub use tenure_types::{ClientCertificates, ClusterSpec, TenantSpec};
 pub use user::{CreateUser, UpdateUser, User};
 

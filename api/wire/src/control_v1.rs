@@ -227,6 +227,23 @@ pub struct Report {
     /// Number of client connections that the node forwards.
     #[prost(uint64, tag = "6")]
     pub forwarded_clients: u64,
+    /// One entry for each tenant with a replica on the node.
+    #[prost(message, repeated, tag = "7")]
+    pub loads: ::prost::alloc::vec::Vec<TenantLoad>,
+}
+/// Use of the quotas that data nodes enforce, by one tenant on one node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantLoad {
+    #[prost(uint64, tag = "1")]
+    pub tenant: u64,
+    /// Number of clients that have logged in.
+    #[prost(uint64, tag = "2")]
+    pub connections: u64,
+    /// Requests in about the last second, and the bytes that they wrote to the log.
+    #[prost(uint64, tag = "3")]
+    pub requests_per_second: u64,
+    #[prost(uint64, tag = "4")]
+    pub log_bytes_per_second: u64,
 }
 /// State of a plugin that is attached to a cluster on the node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -315,7 +332,7 @@ pub struct Refusal {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Down {
-    #[prost(oneof = "down::Message", tags = "1, 2, 3")]
+    #[prost(oneof = "down::Message", tags = "1, 2, 3, 4")]
     pub message: ::core::option::Option<down::Message>,
 }
 /// Nested message and enum types in `Down`.
@@ -328,7 +345,15 @@ pub mod down {
         Engines(super::Engines),
         #[prost(message, tag = "3")]
         Recall(super::Recall),
+        #[prost(message, tag = "4")]
+        Loads(super::Loads),
     }
+}
+/// Loads that the other live nodes have reported for the tenants in the node's Report. Sent after every change; valid until the session ends.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Loads {
+    #[prost(message, repeated, tag = "1")]
+    pub loads: ::prost::alloc::vec::Vec<TenantLoad>,
 }
 /// Request for the Desired on the node's disk. A control plane that was recovered from a backup learns from it what is newer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -694,6 +719,10 @@ pub struct StreamOrder {
     /// 0 if there is no limit.
     #[prost(uint64, tag = "12")]
     pub archive_bytes_max: u64,
+    /// Share of the tenant's quota: maximum size of all files of the stream. Only files before the second newest snapshot are removed for it.
+    /// 0 if there is no limit.
+    #[prost(uint64, tag = "13")]
+    pub stored_bytes_max: u64,
 }
 /// Initial data of a new stream. Only keys in the slots of the order are imported.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Change, Cluster, ClusterId, Expect, Node, Revision, SavedStream, World, Write};
+use crate::{Change, Cluster, ClusterId, Expect, Node, Plugin, Pushed, Revision, SavedStream, World, Write};
 
 impl World {
     /// Applies a change that the store has accepted, or would accept.
@@ -26,7 +26,10 @@ impl World {
         }
         match write {
             Write::PutTenant(row, expect) => self.tenants.put(revised!(row, expect), |row| row.id),
-            Write::DeleteTenant(id, _) => self.tenants.delete(|row| row.id == *id),
+            Write::DeleteTenant(id, _) => {
+                self.plugins.delete(|row| row.tenant == *id);
+                self.tenants.delete(|row| row.id == *id);
+            }
             Write::PutCluster(row, expect) => self.put_cluster(revised!(row, expect)),
             Write::PutSlotsCrossed(id, at) => {
                 let cross = |row: &mut Cluster| row.slots_crossed_at = Some(*at);
@@ -40,6 +43,10 @@ impl World {
             Write::DeleteReplica(shard, node, _) => {
                 self.replicas.delete(|row| (row.shard, row.node) == (*shard, *node))
             }
+            &Write::AddPlugin(Plugin { id, tenant, bytes, .. }, _) => {
+                self.plugins.put(Pushed { id, tenant, bytes }, |row| row.id)
+            }
+            Write::DeletePlugin(id) => self.plugins.delete(|row| row.id == *id),
             Write::PutAttachment(row, expect) => {
                 let row = revised!(row, expect);
                 self.attachments.put(row, |row| (row.cluster, row.name.clone()));
@@ -96,8 +103,6 @@ impl World {
             // Rows that are not part of the world.
             Write::ExpectGeneration(_)
             | Write::ExpectLeader(_)
-            | Write::AddPlugin(..)
-            | Write::DeletePlugin(_)
             | Write::PutApiKey(..)
             | Write::RevokeApiKey(..)
             | Write::PutFailover(_)

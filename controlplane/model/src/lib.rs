@@ -52,18 +52,18 @@ pub use node::{
 pub use operation::{Lock, Operation, OperationError, OperationState, Step, StepState};
 pub use placement::{
     Inventory, Members, NoCapacity, NodeMemory, Placed, PlacementRequest, complete, largest_shard, place, replacement,
-    size, slots_of, spread,
+    slots_of, spread,
 };
 pub use plugin::{
-    Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginVersion,
-    PluginVersionError,
+    Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion, PluginVersionError, Pushed,
 };
 pub use process::Process;
-pub use quota::{QuotaExceeded, check_quotas, removals_over_quota};
+pub use quota::{QuotaExceeded, check_quotas, quota_use, removals_over_quota, stored_share};
 pub use record::{AuditRow, Event, Remembered};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};
 pub use table::Table;
 pub use tenant::{Crash, Tenant};
+pub use tenure_types::size;
 pub use upgrade::LeftBehind;
 pub use world::{StreamSeen, World};
 

@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 
 use crate::table::Index::First;
 use crate::{Attachment, Name, Revision, Table};
@@ -87,6 +87,8 @@ pub struct NodeReport {
     pub refusals: Vec<Refusal>,
     /// Plugins on the node, one entry for each cluster.
     pub plugins: Table<PluginSeen>,
+    /// Load of each tenant with a replica on the node.
+    pub loads: Table<TenantLoad>,
 }
 
 /// State of a replica, as reported by its node.
@@ -207,6 +209,11 @@ pub enum PluginStanding<'a> {
 }
 
 impl NodeReport {
+    /// Returns the load of the tenant with this number.
+    pub fn load(&self, tenant: u64) -> Option<&TenantLoad> {
+        self.loads.select(First, |load| load.tenant, tenant).next()
+    }
+
     /// Returns the replica of the shard with this stream, if the node hosts one.
     pub fn replica(&self, stream: StreamId) -> Option<&ReplicaSeen> {
         self.replicas.select(First, |seen| seen.stream, stream).next()
@@ -265,6 +272,7 @@ mod tests {
             plugins: Default::default(),
             applied_generation: 1,
             forwarded_clients: 0,
+            loads: Vec::new().into(),
         };
         let attachment = Attachment {
             cluster: ClusterId::new(1),

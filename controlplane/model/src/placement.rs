@@ -29,7 +29,7 @@ use crate::{Cluster, ClusterId, Expect, Replica, ReplicaState, Revision, ShardId
 use choice::{Order, Plan, Rank};
 pub use groups::spread;
 pub use inventory::{Inventory, NodeMemory};
-pub use no_capacity::{NoCapacity, size};
+pub use no_capacity::NoCapacity;
 pub use slots::slots_of;
 
 /// Request to place a cluster or a member of it.

@@ -8,8 +8,6 @@ use tenure_types::WallTime;
 
 use crate::{ClusterId, PluginId, Revision, TenantKey};
 
-/// Maximum number of plugin versions of one tenant, over all plugins.
-pub const PLUGINS_OF_TENANT_MAX: u64 = 100;
 /// Maximum total size of the modules of one tenant, in bytes.
 pub const PLUGIN_BYTES_OF_TENANT_MAX: u64 = 64 << 20;
 /// Maximum number of plugins that are attached to one cluster.
@@ -36,6 +34,17 @@ pub struct Plugin {
     pub evicts: bool,
     /// Time when the version was pushed.
     pub created_at: WallTime,
+}
+
+/// Version of a plugin, as far as it counts against the limits of its tenant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pushed {
+    /// Id of the version.
+    pub id: PluginId,
+    /// Tenant that pushed it.
+    pub tenant: TenantKey,
+    /// Size of the module.
+    pub bytes: u64,
 }
 
 impl Plugin {

@@ -1,28 +1,45 @@
-//! Quotas of a tenant. They bound everything that a tenant has once for each cluster, shard or replica.
+//! Use of a tenant's quotas, and those that the control plane enforces. Leaves connections and rates to the data nodes.
 //! A cluster counts until its row is deleted. A lower quota takes no cluster away: it only refuses growth.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_types::{ClusterSpec, StreamId};
+use tenure_types::{ClusterSpec, Quota, QuotaUse, StreamId, TenantLoad, fair_share};
 
-use crate::{Cluster, Tenant, World, size};
+use crate::{Cluster, NodeReport, Tenant, World};
 
 /// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the tenant has {used} {unit}, and the cluster needs {needed} more, but its quota {name} is {quota}: delete or shrink a cluster, or ask \
-     the operator for `tenure tenant update --{option}`"
+    "{reached}, but the request needs {needed}: free some, or ask the operator for `tenure tenant update --{}`",
+    reached.quota.name().replace("_bytes", "").replace('_', "-")
 )]
 pub struct QuotaExceeded {
-    /// Name of the setting.
-    name: &'static str,
-    /// Option of the command line that changes the setting.
-    option: &'static str,
-    unit: &'static str,
-    quota: String,
-    used: String,
+    reached: QuotaUse,
     needed: String,
+}
+
+/// Returns how much of a quota a tenant uses. `reports`: those of the live data nodes.
+pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota: Quota) -> QuotaUse {
+    let of_clusters = |of: &dyn Fn(&Cluster) -> u64| sum(world.clusters_of(tenant.id).map(of));
+    let of_nodes = |of: fn(&TenantLoad) -> u64| {
+        let loads = reports.iter().filter_map(|report| report.load(tenant.number.get()));
+        sum(loads.map(of))
+    };
+    let used = match quota {
+        Quota::Clusters => of_clusters(&|_| 1),
+        Quota::Replicas => of_clusters(&|cluster| members(&cluster.spec)),
+        Quota::Memory => {
+            of_clusters(&|cluster| reserved_bytes(&cluster.spec).saturating_add(excess_bytes(world, cluster)))
+        }
+        Quota::Connections => of_nodes(|load| load.connections),
+        Quota::Requests => of_nodes(|load| load.requests_per_second),
+        Quota::LogBytes => of_nodes(|load| load.log_bytes_per_second),
+        Quota::StoredBytes => sum(stored_bytes(world, tenant).chain([deleted_bytes(world, tenant)])),
+        Quota::Plugins => world.pushed_by(tenant.id).count() as u64,
+    };
+    let max = tenant.spec.quota(quota);
+    QuotaUse { quota, max, used }
 }
 
 /// Checks that a tenant may have a cluster with the settings `new`: a further one, or in place of one with the settings `old`.
@@ -32,50 +49,62 @@ pub fn check_quotas(
     new: &ClusterSpec,
     old: Option<&ClusterSpec>,
 ) -> Result<(), QuotaExceeded> {
-    let own = || world.clusters_of(tenant.id);
-    let check = |name, option, unit, text: fn(u64) -> String, quota: u64, of: fn(&ClusterSpec) -> u64, excess| {
-        let used = own().map(|cluster| of(&cluster.spec)).fold(excess, u64::saturating_add);
-        let needed = of(new).saturating_sub(old.map_or(0, of));
-        if needed == 0 || used.saturating_add(needed) <= quota {
-            return Ok(());
+    let more = |of: fn(&ClusterSpec) -> u64| of(new).saturating_sub(old.map_or(0, of));
+    let needs = [
+        (Quota::Clusters, more(|_| 1)),
+        (Quota::Replicas, more(members)),
+        (Quota::Memory, more(reserved_bytes)),
+        // The size of its snapshots is unknown, but more data needs more space.
+        (Quota::StoredBytes, more(|spec| spec.memory_bytes).min(1)),
+    ];
+    for (quota, needed) in needs {
+        let reached = quota_use(world, &[], tenant, quota);
+        if needed > 0 && reached.used.saturating_add(needed) > reached.max {
+            let needed = match quota == Quota::StoredBytes {
+                true => "space for snapshots".to_owned(),
+                false => format!("{} more", quota.text(needed)),
+            };
+            return Err(QuotaExceeded { reached, needed });
         }
-        Err(QuotaExceeded {
-            name,
-            option,
-            unit,
-            quota: text(quota),
-            used: text(used),
-            needed: text(needed),
-        })
-    };
-    let (replicas_max, bytes_max) = (tenant.spec.replicas_max.into(), tenant.spec.memory_bytes_max);
-    check(
-        "replicas_max",
-        "replicas-max",
-        "primaries and replicas",
-        |count| count.to_string(),
-        replicas_max,
-        members,
-        0,
-    )?;
-    check(
-        "memory_bytes_max",
-        "memory-max",
-        "of memory",
-        size,
-        bytes_max,
-        reserved_bytes,
-        own()
-            .map(|cluster| excess_bytes(world, cluster))
-            .fold(0, u64::saturating_add),
-    )
+    }
+    Ok(())
+}
+
+/// Returns the size that the files of each of a tenant's shards may have, in bytes. `None` while the tenant uses less than half of its quota.
+pub fn stored_share(world: &World, tenant: &Tenant) -> Option<u64> {
+    let QuotaUse { max, used, .. } = quota_use(world, &[], tenant, Quota::StoredBytes);
+    let mut others = Vec::from_iter(stored_bytes(world, tenant));
+    // The share is that of the largest shard. Smaller ones take from it as they grow.
+    others.sort_unstable();
+    others.pop();
+    let share = fair_share(max.saturating_sub(deleted_bytes(world, tenant)), others).max(1);
+    // Rounded down by up to 3 %, so that orders do not change with every snapshot.
+    let step = 1 << share.ilog2().saturating_sub(5);
+    (used >= max / 2).then_some(share - share % step)
+}
+
+/// Returns the size of the files of each of a tenant's shards.
+fn stored_bytes(world: &World, tenant: &Tenant) -> impl Iterator<Item = u64> {
+    let clusters = world.clusters_of(tenant.id);
+    let shards = clusters.flat_map(|cluster| world.shards_of(cluster.id));
+    shards.filter_map(|shard| Some(world.saved_of(shard.stream)?.stored_bytes))
+}
+
+fn deleted_bytes(world: &World, tenant: &Tenant) -> u64 {
+    let deleted = world
+        .removals_of(tenant)
+        .filter(|removal| world.shard_of(removal.stream).is_none());
+    sum(deleted.map(|removal| removal.stored_bytes))
+}
+
+fn sum(amounts: impl Iterator<Item = u64>) -> u64 {
+    amounts.fold(0, u64::saturating_add)
 }
 
 fn excess_bytes(world: &World, cluster: &Cluster) -> u64 {
     let shards = world.shards_of(cluster.id);
     let members = shards.flat_map(|shard| world.members_of(shard.id).map(move |replica| (shard, replica.node)));
-    let excesses = members.map(|(shard, node)| world.excess_bytes(cluster, shard, node));
-    excesses.fold(0, u64::saturating_add)
+    sum(members.map(|(shard, node)| world.excess_bytes(cluster, shard, node)))
 }
 
 fn members(spec: &ClusterSpec) -> u64 {

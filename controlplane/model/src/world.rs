@@ -8,8 +8,8 @@ use tenure_types::{Address, ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner,
 use crate::table::Index::{First, Second, Third};
 use crate::{
     Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
-    Operation, OperationId, PluginId, Process, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream, Shard,
-    ShardId, Snapshotter, Table, Tenant, TenantKey,
+    Operation, OperationId, PluginId, Process, Pushed, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream,
+    Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -29,6 +29,8 @@ pub struct World {
     pub shards: Table<Shard>,
     /// All replicas, ordered by shard and node.
     pub replicas: Table<Replica>,
+    /// All plugin versions, ordered by id.
+    pub plugins: Table<Pushed>,
     /// All attached plugins, ordered by cluster and name.
     pub attachments: Table<Attachment>,
     /// All data nodes, ordered by id.
@@ -160,6 +162,11 @@ impl World {
         self.replicas.select(Second, |replica| replica.node, node)
     }
 
+    /// Returns the plugin versions of a tenant.
+    pub fn pushed_by(&self, tenant: TenantKey) -> impl Iterator<Item = &Pushed> {
+        self.plugins.select(First, |plugin| plugin.tenant, tenant)
+    }
+
     /// Returns the plugins that are attached to a cluster, ordered by name.
     pub fn attachments_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Attachment> {
         self.attachments.select(First, |attachment| attachment.cluster, cluster)
@@ -228,6 +235,11 @@ impl World {
     /// Returns the pending removal of a stream's files.
     pub fn removal_of(&self, stream: StreamId) -> Option<&Removal> {
         self.removals.select(First, |removal| removal.stream, stream).next()
+    }
+
+    /// Returns the pending removals of a tenant's files.
+    pub fn removals_of(&self, tenant: &Tenant) -> impl Iterator<Item = &Removal> {
+        self.removals.select(Second, |removal| removal.tenant, tenant.number)
     }
 
     /// Returns the tenant's name, or its id if the tenant was deleted.

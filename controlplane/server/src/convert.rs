@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use tenure_control_model::{Crash, Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
-use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, WallTime};
+use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, TenantLoad, WallTime};
 use tenure_wire::control_v1 as wire;
 
 /// Maximum length of a text from a node, in bytes. Longer texts are truncated.
@@ -98,10 +98,15 @@ pub(crate) fn registration(hello: wire::Hello) -> Result<Registration, InvalidFi
 }
 
 pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result<NodeReport, InvalidField> {
-    let counts = [report.replicas.len(), report.refusals.len(), report.plugins.len()];
+    let counts = [
+        report.replicas.len(),
+        report.refusals.len(),
+        report.plugins.len(),
+        report.loads.len(),
+    ];
     if let Some(count) = counts.into_iter().find(|count| *count > REPLICAS_MAX) {
         return Err(invalid(
-            "the number of replicas, refusals or plugins",
+            "the number of replicas, refusals, plugins or loads",
             count,
             "at most 100000",
         ));
@@ -124,7 +129,26 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         replicas: report.replicas.into_iter().map(replica).collect::<Result<_, _>>()?,
         refusals: report.refusals.into_iter().map(refusal).collect(),
         plugins: report.plugins.into_iter().map(plugin).collect::<Result<_, _>>()?,
+        loads: report.loads.into_iter().map(load).collect(),
     })
+}
+
+fn load(load: wire::TenantLoad) -> TenantLoad {
+    TenantLoad {
+        tenant: load.tenant,
+        connections: load.connections,
+        requests_per_second: load.requests_per_second,
+        log_bytes_per_second: load.log_bytes_per_second,
+    }
+}
+
+pub(crate) fn wire_load(load: &TenantLoad) -> wire::TenantLoad {
+    wire::TenantLoad {
+        tenant: load.tenant,
+        connections: load.connections,
+        requests_per_second: load.requests_per_second,
+        log_bytes_per_second: load.log_bytes_per_second,
+    }
 }
 
 fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {

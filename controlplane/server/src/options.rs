@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tenure_identity::{Settings, Validity};
-use tenure_types::WallTime;
+use tenure_types::{TenantSpec, WallTime};
 
 use crate::clients::Clients;
 
@@ -32,6 +32,8 @@ pub struct Options {
     /// Validity of all certificates. They are renewed after a third of it, so the platform outlasts an outage of the control plane for the
     /// rest. Default 90 days. Since 0.1.
     pub certificate_lifetime: Duration,
+    /// Settings that a new tenant gets. Since 0.1.
+    pub new_tenants: TenantSpec,
     /// Addresses at which applications connect to clusters.
     pub clients: Clients,
     /// Address on which this process serves metrics to Prometheus. Default none. Since 0.1.
@@ -51,6 +53,7 @@ impl Default for Options {
             brake_percent: 50,
             requests_per_second: 50,
             certificate_lifetime: Duration::from_secs(90 * 24 * 3600),
+            new_tenants: TenantSpec::default(),
             clients: Clients::default(),
             metrics: None,
             settings: Settings::default(),

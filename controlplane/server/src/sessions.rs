@@ -1,7 +1,7 @@
 //! gRPC service for sessions of data nodes: reports up, the desired state down.
 //! Guarantees that a node has the identity in its certificate, and that only the newest session of a node counts. A
-//! node is sent its desired state and the engines of all nodes, each only when it changes, and only the plugin modules
-//! in its desired state. Reports are in SQL within a fraction of a second, where the reconcilers read them.
+//! node is sent its desired state, the engines of all nodes and the loads of its tenants on other nodes, each only when it changes, and only
+//! the plugin modules in its desired state. Reports are in SQL within a fraction of a second, where the reconcilers read them.
 
 mod buffer;
 mod crashes;
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use prost::Message;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{Expect, Node, NodePolicy, PortRange, Recalled, Revision, World, Write};
+use tenure_control_model::{Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, Revision, World, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{Host, NodeId, NodeRole, Timeline};
+use tenure_types::{Host, NodeId, NodeRole, TenantLoad, Timeline};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -261,8 +261,14 @@ impl Sessions {
                         info!(%node, "the node was removed");
                         return;
                     }
-                    if let Some(next) = newest.and_then(|newest| sent.next(&newest, node)) && !send(&downs, next).await {
-                        return;
+                    let Some(newest) = newest else { continue };
+                    let is_alive = |report: &NodeReport| is_recent(report.at, self.shared.now(), self.shared.options.node_lease);
+                    let messages = [sent.next(&newest, node), sent.loads(&newest, node, is_alive)];
+                    drop(newest);
+                    for message in messages.into_iter().flatten() {
+                        if !send(&downs, message).await {
+                            return;
+                        }
                     }
                 }
                 changed = engines.changed() => {
@@ -314,9 +320,30 @@ struct SentState {
     valid_until: u64,
     /// Whether the node was asked for the state that it has stored.
     has_recalled: bool,
+    /// Newest loads that were sent.
+    loads: Vec<wire::TenantLoad>,
 }
 
 impl SentState {
+    /// Returns the loads that the node's tenants have on other live nodes, if they differ from those that were sent.
+    fn loads(&mut self, world: &World, node: NodeId, is_alive: impl Fn(&NodeReport) -> bool) -> Option<down::Message> {
+        let own = world.last_report(node)?;
+        let others = world
+            .reports
+            .iter()
+            .filter(|other| other.node != node && is_alive(other));
+        let loads = others.flat_map(|other| own.loads.iter().filter_map(|load| other.load(load.tenant)));
+        let is_used = |load: &&TenantLoad| {
+            load.connections
+                .max(load.requests_per_second)
+                .max(load.log_bytes_per_second)
+                > 0
+        };
+        let loads = Vec::from_iter(loads.filter(is_used).map(convert::wire_load));
+        let is_new = std::mem::replace(&mut self.loads, loads.clone()) != loads;
+        is_new.then_some(down::Message::Loads(wire::Loads { loads }))
+    }
+
     /// Returns the next message. During a recovery that is never a desired state: it might lack what the node hosts.
     fn next(&mut self, world: &World, node: NodeId) -> Option<down::Message> {
         if world.recovery.is_some() {
@@ -393,6 +420,26 @@ mod tests {
         world.generation = 10;
         sent.update(&world, node);
         assert_eq!(sent.effective_generation(7), 7, "there is a newer state for it");
+    }
+
+    #[test]
+    fn a_node_is_sent_the_loads_of_its_own_tenants_on_other_live_nodes_when_they_change() {
+        let (mut sent, mut world, node) = (SentState::default(), world(), NodeId::new(1));
+        let load = |tenant, connections| TenantLoad {
+            tenant,
+            connections,
+            requests_per_second: 0,
+            log_bytes_per_second: 0,
+        };
+        world.reports[0].loads = vec![load(1, 5), load(3, 0)].into();
+        world.reports[1].loads = vec![load(1, 7), load(2, 9), load(3, 0)].into();
+        let message = |loads| Some(down::Message::Loads(wire::Loads { loads }));
+        assert_eq!(
+            sent.loads(&world, node, |_| true),
+            message(vec![convert::wire_load(&load(1, 7))])
+        );
+        assert_eq!(sent.loads(&world, node, |_| true), None);
+        assert_eq!(sent.loads(&world, node, |_| false), message(Vec::new()));
     }
 
     #[tokio::test]

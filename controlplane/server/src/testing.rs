@@ -102,6 +102,7 @@ pub(crate) fn owner(node: u64, shard: u32) -> Owner {
 
 pub(crate) fn world() -> World {
     World {
+        plugins: Vec::new().into(),
         generation: 7,
         authorities: AUTHORITIES.authorities.clone(),
         identities: Vec::new().into(),
@@ -415,6 +416,7 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         plugins: Default::default(),
         applied_generation: 7,
         forwarded_clients: 0,
+        loads: Vec::new().into(),
     }
 }
 

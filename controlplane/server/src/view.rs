@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tenure_control_model::{
     Change, Cluster, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard, Standing,
-    StreamSeen, World,
+    StreamSeen, Tenant, World, quota_use,
 };
 use tenure_identity::Supplied;
-use tenure_types::{BootTime, Epoch, NodeId, Owner, WallTime};
+use tenure_types::{BootTime, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
@@ -100,6 +100,12 @@ impl View {
         // A node that has just reconnected may not have reported yet: this report is from its previous process.
         let is_fresh = is_recent(report.at, self.now, self.options.node_lease);
         (self.is_alive(node) && is_fresh).then_some(report)
+    }
+
+    /// Returns all quotas of a tenant with their use.
+    pub(crate) fn quotas_of(&self, tenant: &Tenant) -> [QuotaUse; Quota::ALL.len()] {
+        let reports = Vec::from_iter(self.nodes.iter().filter_map(|node| self.report_of(node.id)));
+        Quota::ALL.map(|quota| quota_use(self, &reports, tenant, quota))
     }
 
     /// Returns the replica as reported by its node, if the node is alive.

@@ -42,8 +42,7 @@ pub mod testing;
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
-    PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, PluginVersion,
-    Remembered, TenantKey, World,
+    PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginVersion, Remembered, TenantKey, World,
 };
 use tenure_types::WallTime;
 
@@ -200,8 +199,13 @@ pub enum StoreError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Limit {
     /// Plugin versions of a tenant.
-    #[error("{PLUGINS_OF_TENANT_MAX} plugin versions")]
-    PluginsOfTenant,
+    #[error("{max} plugin versions")]
+    PluginsOfTenant {
+        /// Number that the tenant has.
+        used: u64,
+        /// Its quota.
+        max: u64,
+    },
     /// Total size of a tenant's modules.
     #[error("{PLUGIN_BYTES_OF_TENANT_MAX} bytes of plugin modules")]
     PluginBytesOfTenant,

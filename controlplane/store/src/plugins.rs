@@ -1,8 +1,7 @@
 //! Plugin versions, and their modules in a separate table.
 
-use tenure_control_model::{
-    PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, PluginVersion, TenantKey,
-};
+use tenure_control_model::{PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, PluginVersion, Pushed, TenantKey};
+use tenure_types::TenantSpec;
 
 use crate::sql::{Row, SqlError, Transaction, deleted, put as put_one, read, read_one, values};
 use crate::{Limit, Page, StoreError};
@@ -49,8 +48,14 @@ SELECT module
 FROM plugin_modules
 WHERE plugin = $1";
 
+const ALL: &str = "
+SELECT id, tenant, bytes
+FROM plugins
+ORDER BY id";
+
 const USAGE: &str = "
 SELECT
+    (SELECT spec FROM tenants WHERE id = $1) AS spec,
     COUNT(*) AS plugins,
     CAST(COALESCE(SUM(bytes), 0) AS BIGINT) AS bytes
 FROM plugins
@@ -116,6 +121,13 @@ pub(crate) async fn page(
     read(&rows, plugin)
 }
 
+pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Pushed>, StoreError> {
+    read(&sql.rows(ALL, values![]).await?, |row| {
+        let (id, tenant, bytes) = (row.get("id")?, row.get("tenant")?, row.get("bytes")?);
+        Ok(Pushed { id, tenant, bytes })
+    })
+}
+
 pub(crate) async fn module(sql: &mut dyn Transaction, id: PluginId) -> Result<Option<Vec<u8>>, StoreError> {
     read_one(&sql.rows(MODULE, values![id]).await?, |row| row.get("module"))
 }
@@ -144,17 +156,20 @@ pub(crate) async fn add(sql: &mut dyn Transaction, plugin: &Plugin, module: &[u8
     })
 }
 
-/// Fails if the tenant has more plugin versions or bytes than allowed, including the one that was single inserted.
+/// Fails if the tenant has more plugin versions or bytes than allowed, including the one that was just inserted.
 async fn check_limits(sql: &mut dyn Transaction, tenant: TenantKey) -> Result<(), StoreError> {
     let rows = sql.rows(USAGE, values![tenant]).await?;
-    let usage = read_one(&rows, |row| Ok((row.get::<u64>("plugins")?, row.get::<u64>("bytes")?)))?;
-    let (plugins, bytes) = usage.unwrap_or_default();
+    let usage = read_one(&rows, |row| {
+        Ok((row.get("spec")?, row.get("plugins")?, row.get("bytes")?))
+    })?;
+    let (spec, plugins, bytes): (TenantSpec, u64, u64) = usage.unwrap_or_default();
     let full = |limit| {
         let row = format!("tenant {tenant}");
         Err(StoreError::Full { row, limit })
     };
-    if plugins > PLUGINS_OF_TENANT_MAX {
-        return full(Limit::PluginsOfTenant);
+    if plugins > spec.plugins_max {
+        let (used, max) = (plugins - 1, spec.plugins_max);
+        return full(Limit::PluginsOfTenant { used, max });
     }
     if bytes > PLUGIN_BYTES_OF_TENANT_MAX {
         return full(Limit::PluginBytesOfTenant);

@@ -48,6 +48,7 @@ const MIGRATIONS: Migrations = &[
         "client_certificates",
         include_str!("../migrations/postgres/0022_client_certificates.sql"),
     ),
+    (23, "quotas", include_str!("../migrations/postgres/0023_quotas.sql")),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

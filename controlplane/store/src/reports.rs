@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing};
-use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 
 use crate::StoreError;
 use crate::column::List;
@@ -17,7 +17,8 @@ SELECT
     forwarded_clients,
     replicas,
     refusals,
-    plugins
+    plugins,
+    loads
 FROM node_reports";
 
 const PUT: &str = "
@@ -29,9 +30,10 @@ INSERT INTO node_reports (
     forwarded_clients,
     replicas,
     refusals,
-    plugins
+    plugins,
+    loads
 )
-SELECT id, $2, $3, $4, $5, $6, $7, $8
+SELECT id, $2, $3, $4, $5, $6, $7, $8, $9
 FROM nodes
 WHERE id = $1
 ON CONFLICT (node) DO UPDATE
@@ -42,7 +44,8 @@ SET
     forwarded_clients = excluded.forwarded_clients,
     replicas = excluded.replicas,
     refusals = excluded.refusals,
-    plugins = excluded.plugins";
+    plugins = excluded.plugins,
+    loads = excluded.loads";
 
 const DELETE: &str = "
 DELETE FROM node_reports
@@ -66,6 +69,7 @@ pub(crate) async fn put(sql: &mut dyn Transaction, report: &NodeReport) -> Resul
         List(report.replicas.iter().map(StoredReplica::of).collect()),
         List(report.refusals.iter().map(StoredRefusal::of).collect()),
         List(report.plugins.iter().map(StoredPlugin::of).collect()),
+        List(report.loads.iter().copied().collect()),
     ];
     sql.change(PUT, values).await?;
     Ok(())
@@ -80,6 +84,7 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
     let List(replicas) = row.get("replicas")?;
     let List(refusals) = row.get("refusals")?;
     let List(plugins) = row.get("plugins")?;
+    let loads: Option<List<TenantLoad>> = row.get("loads")?;
     let replicas: Option<_> = replicas.into_iter().map(StoredReplica::seen).collect();
     Ok(NodeReport {
         node: row.get("node")?,
@@ -90,6 +95,7 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
         replicas: replicas.ok_or_else(|| SqlError::invalid("replicas"))?,
         refusals: refusals.into_iter().map(StoredRefusal::refusal).collect(),
         plugins: plugins.into_iter().map(StoredPlugin::plugin).collect(),
+        loads: loads.into_iter().flat_map(|List(loads)| loads).collect(),
     })
 }
 

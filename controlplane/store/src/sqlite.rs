@@ -79,6 +79,7 @@ const MIGRATIONS: Migrations = &[
         "client_certificates",
         include_str!("../migrations/sqlite/0022_client_certificates.sql"),
     ),
+    (23, "quotas", include_str!("../migrations/sqlite/0023_quotas.sql")),
 ];
 
 impl SqliteStore {

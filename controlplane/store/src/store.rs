@@ -287,6 +287,7 @@ world_tables! {
     "clusters": clusters = clusters::all,
     "shards": shards = shards::all,
     "replicas": replicas = replicas::all,
+    "plugins": plugins = plugins::all,
     "attachments": attachments = attachments::all,
     "nodes": nodes = nodes::all,
     "node_reports": reports = reports::all,

@@ -141,12 +141,16 @@ async fn upgraded(folder: &Path, rows: &'static str) -> SqliteStore {
 }
 
 #[test]
-fn tenants_of_an_older_database_get_the_default_settings() {
+fn tenants_of_an_older_database_get_the_default_settings_and_keep_all_their_backups() {
     run(async {
         let folder = tempfile::tempdir().unwrap();
         let rows = "INSERT INTO tenants VALUES ('ten_00000000000000000000000000000001', 1, 'demo', 0, 1)";
         let store = upgraded(folder.path(), rows).await;
-        assert_eq!(store.world().await.unwrap().tenants[0].spec, TenantSpec::default());
+        let expected = TenantSpec {
+            stored_bytes_max: tenure_types::Quota::StoredBytes.unlimited(),
+            ..TenantSpec::default()
+        };
+        assert_eq!(store.world().await.unwrap().tenants[0].spec, expected);
     });
 }
 

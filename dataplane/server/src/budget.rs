@@ -13,6 +13,8 @@ use tenure_lobby::Lobby;
 use tenure_types::TenantId;
 use tokio::sync::Semaphore;
 
+use crate::quota::{Quotas, TenantQuotas};
+
 /// Maximum share of a tenant, as a multiple of the free amount.
 const FREE_MULTIPLE_MAX: usize = 4;
 
@@ -147,6 +149,7 @@ pub(crate) struct Pools {
     uncommitted_bytes: Arc<Pool>,
     /// Connections that have not logged in, on all ports, by source address.
     pub(crate) lobby: Lobby,
+    pub(crate) quotas: Quotas,
 }
 
 /// Shares of one worker of a tenant.
@@ -155,6 +158,7 @@ pub(crate) struct Budget {
     pub(crate) connections: Share,
     pub(crate) memory_bytes: Share,
     pub(crate) uncommitted_bytes: Share,
+    pub(crate) quotas: Arc<TenantQuotas>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
     /// Permits to send a change of users to the control plane.
@@ -194,6 +198,7 @@ impl Pools {
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
             uncommitted_bytes: Pool::new(memory_bytes_max / 2, UNCOMMITTED_BYTES_GUARANTEED),
             lobby: Lobby::new(seats),
+            quotas: Quotas::default(),
         }
     }
 }
@@ -205,6 +210,7 @@ impl Budget {
             connections: share(&pools.connections),
             memory_bytes: share(&pools.memory_bytes),
             uncommitted_bytes: share(&pools.uncommitted_bytes),
+            quotas: pools.quotas.of(tenant),
             loads: Semaphore::new(LOADS_MAX),
             user_changes: Semaphore::new(USER_CHANGES_MAX),
         })
@@ -251,6 +257,7 @@ mod tests {
                 memory_bytes: Pool::new(memory_bytes, 0),
                 uncommitted_bytes: Pool::new(memory_bytes / 2, 0),
                 lobby: Lobby::new(Self::TEST_SEATS),
+                quotas: Quotas::default(),
             }
         }
     }

@@ -28,6 +28,7 @@ pub(crate) use self::tracker::{PREFIX_BYTES, Tracker, TrackingMode};
 use crate::budget::{Budget, Connected};
 use crate::command_name::CommandName;
 use crate::forwarded::ForwarderId;
+use crate::quota::Counted;
 
 /// Connected client.
 #[derive(Debug)]
@@ -297,7 +298,7 @@ pub(crate) const LOGIN_BYTES_MAX: u64 = 64 << 10;
 pub(crate) struct Clients {
     all: RefCell<BTreeMap<u64, Rc<Client>>>,
     /// Connections of the tenant that its admitted clients have taken, by ID.
-    admitted: RefCell<BTreeMap<u64, Connected>>,
+    admitted: RefCell<BTreeMap<u64, (Connected, Option<Counted>)>>,
     /// Sum of the memory of the clients, in bytes.
     memory_bytes: Cell<usize>,
     /// Memory of the messages that they share, in bytes.
@@ -338,12 +339,12 @@ impl Clients {
         self.admitted.borrow().len() < connections_max && self.budget.connect().is_some()
     }
 
-    /// Counts a client that has logged in for the tenant. The caller has checked [`Clients::has_room`].
-    pub(crate) fn admit(&self, client: &Client) {
+    /// Counts a client that has logged in for the tenant. The caller has checked [`Clients::has_room`]. `counted`: its part of the quota.
+    pub(crate) fn admit(&self, client: &Client, counted: Option<Counted>) {
         client.is_admitted.set(true);
         self.admitted
             .borrow_mut()
-            .insert(client.id, self.budget.connect_anyway());
+            .insert(client.id, (self.budget.connect_anyway(), counted));
     }
 
     pub(crate) fn remove(&self, id: u64) {

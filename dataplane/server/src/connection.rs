@@ -131,11 +131,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         replica.frontend.clients.add(&client);
         let (mut output, mut phase) = (Output::default(), Phase::Serving);
-        if session.has_logged_in(&client) {
-            match login::has_room(&replica, &mut output) {
-                true => replica.frontend.clients.admit(&client),
-                false => phase = Phase::Closing,
-            }
+        if session.has_logged_in(&client)
+            && !(login::has_room(&replica, &mut output) && login::admit(&replica, &client, &mut output, 0))
+        {
+            phase = Phase::Closing;
         }
         session.update_info(&mut client.info.borrow_mut());
         Self {
@@ -385,11 +384,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp => {}
         }
-        // Time spent blocked on keys or in CLIENT PAUSE is not counted as latency.
-        if !matches!(
-            done.stop,
-            Stop::Drained | Stop::Blocked | Stop::AwaitsUnpause { .. } | Stop::Scripting | Stop::Closing
-        ) {
+        // Time spent blocked on keys, in CLIENT PAUSE or above a quota is not counted as latency.
+        if !self.session.is_throttled()
+            && !matches!(
+                done.stop,
+                Stop::Drained | Stop::Blocked | Stop::AwaitsUnpause { .. } | Stop::Scripting | Stop::Closing
+            )
+        {
             // The wait restarts with another request or another reason.
             let goes_on = done.input_bytes == 0 && discriminant(&done.stop) == discriminant(&self.stop);
             let since = waits_since.filter(|_| goes_on);

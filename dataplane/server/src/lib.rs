@@ -38,6 +38,7 @@ mod node;
 mod output;
 mod plugin;
 mod pubsub;
+mod quota;
 mod relay;
 mod replica;
 mod scripts;

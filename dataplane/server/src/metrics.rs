@@ -276,6 +276,11 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         |shard, to| to.add(shard.tallied.slow_subscribers.get() as f64),
     ),
     counter(
+        "tenure_throttled_requests_total",
+        "Requests that waited because their tenant was above its quota of requests or of writes to the log.",
+        |shard, to| to.add(shard.tallied.throttled.get() as f64),
+    ),
+    counter(
         "tenure_access_denied_total",
         "Failed logins, and requests that the permissions of their user denied.",
         |shard, to| {

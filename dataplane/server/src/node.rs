@@ -26,7 +26,7 @@ use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_scripts::Compiler;
-use tenure_types::{Clock, LeaseLength, NodeId, StreamId};
+use tenure_types::{Clock, LeaseLength, NodeId, StreamId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
@@ -268,6 +268,16 @@ impl DataNode {
     /// Returns the known state of the other nodes.
     pub(crate) fn engines(&self) -> &Engines {
         &self.shared.engines
+    }
+
+    /// Returns the load of each tenant on this node.
+    pub(crate) fn loads(&self) -> Vec<TenantLoad> {
+        self.shared.pools.quotas.loads(self.shared.clock.boot())
+    }
+
+    /// Replaces the loads of its tenants on the other nodes.
+    pub(crate) fn set_loads_elsewhere(&self, loads: impl IntoIterator<Item = TenantLoad>) {
+        self.shared.pools.quotas.set_elsewhere(loads, self.shared.clock.boot());
     }
 
     /// Returns the way by which clients change users.

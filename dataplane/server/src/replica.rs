@@ -371,6 +371,8 @@ impl Replica {
     /// Applies the current limits of the cluster and its eviction policy.
     pub(crate) fn apply_limits(&self) {
         let spec = self.cluster().spec;
+        let quotas = &self.services.budget.quotas;
+        quotas.set(self.cluster().tenant_spec, self.clock().boot());
         let State { image, evictor, .. } = &mut *self.state.borrow_mut();
         // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
         let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;

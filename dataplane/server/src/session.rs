@@ -19,6 +19,7 @@ use tenure_engine::{DatabaseNumber, Protocol};
 pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun};
 pub(crate) use deferred::Deferred;
 pub(crate) use dispatch::Dispatch;
+use dispatch::Throttle;
 pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;
 pub(crate) use routes::{KeySlots, Routes};
@@ -56,6 +57,7 @@ pub(crate) struct Session {
     blocked: Option<Rc<BlockedRequest>>,
     /// Outcome for which the first request in the input waits.
     pub(crate) deferred: Option<Deferred>,
+    throttle: Throttle,
     /// Whether EXEC is running the queued commands.
     runs_queue: bool,
 }
@@ -100,6 +102,7 @@ impl Session {
             sync: SyncState::Ready(Content::All),
             blocked: None,
             deferred: None,
+            throttle: Throttle::New,
             runs_queue: false,
         }
     }
@@ -117,6 +120,11 @@ impl Session {
     /// Whether the connection is reserved for messages. In RESP2 a subscriber couldn't tell them from replies.
     pub(crate) fn is_listening(&self) -> bool {
         self.subscriber.is_some() && self.protocol == Protocol::Resp2 && !self.runs_queue
+    }
+
+    /// Whether the next request waits for a quota of the tenant.
+    pub(crate) fn is_throttled(&self) -> bool {
+        matches!(self.throttle, Throttle::Waits(..))
     }
 
     /// Whether SYNC has begun an export.

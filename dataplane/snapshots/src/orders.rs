@@ -31,7 +31,7 @@ impl Orders {
     pub(crate) fn removing_nothing(mut self) -> Self {
         self.streams.retain(|_, order| !order.remove);
         for order in self.streams.values_mut() {
-            (order.window, order.archive_bytes_max) = (FOREVER, None);
+            (order.window, order.archive_bytes_max, order.stored_bytes_max) = (FOREVER, None, None);
         }
         self
     }
@@ -58,6 +58,8 @@ pub(crate) struct Order {
     pub(crate) memory_bytes_max: Option<u64>,
     /// Maximum size of the files that only the restore window needs; `None` if there is no limit.
     pub(crate) archive_bytes_max: Option<u64>,
+    /// Size of all files from which those are removed, too; `None` if there is no limit.
+    pub(crate) stored_bytes_max: Option<u64>,
 }
 
 impl Order {
@@ -138,6 +140,7 @@ impl From<wire::StreamOrder> for Order {
             begins_with_data: order.begins_with_snapshot,
             memory_bytes_max: Some(order.memory_bytes).filter(|bytes| *bytes > 0),
             archive_bytes_max: Some(order.archive_bytes_max).filter(|bytes| *bytes > 0),
+            stored_bytes_max: Some(order.stored_bytes_max).filter(|bytes| *bytes > 0),
         }
     }
 }

@@ -71,6 +71,20 @@ pub(crate) fn fits_from(snapshots: &[(Option<Lsn>, u64)], parts: &[(Lsn, u64)], 
     None
 }
 
+/// Returns the size of the files that are no archive: the two newest snapshots, and the records since. Arguments as for [`fits_from`].
+pub(crate) fn recent_bytes(snapshots: &[(Option<Lsn>, u64)], parts: &[(Lsn, u64)]) -> u64 {
+    let newest = snapshots.iter().rev().take(2);
+    let from = newest.clone().map(|(lsn, _)| *lsn).min().flatten();
+    let parts = parts
+        .iter()
+        .filter(|(last, _)| Some(*last) > from)
+        .map(|(_, bytes)| *bytes);
+    newest
+        .map(|(_, bytes)| *bytes)
+        .chain(parts)
+        .fold(0, u64::saturating_add)
+}
+
 /// Returns the archive parts that are not needed if `oldest` is the position of the oldest snapshot that is kept. `None` if all parts are
 /// needed.
 pub(crate) fn obsolete_parts(parts: &[PartName], oldest: Option<Lsn>) -> impl Iterator<Item = PartName> {

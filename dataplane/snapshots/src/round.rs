@@ -552,6 +552,10 @@ impl Rounds {
         contents
             .snapshots
             .retain(|snapshot| snapshot.manifest.lsn <= made.manifest.lsn);
+        if order.stored_bytes_max.is_some() {
+            // The records that this round has archived count, too.
+            contents.part_bytes = self.store.contents(order.stream).await?.part_bytes;
+        }
         // Snapshots between the two are damaged. They are removed, since the newest one contains more.
         let older = contents
             .snapshots
@@ -755,7 +759,10 @@ impl Removals {
             .collect();
         let parts = contents.part_bytes.iter().map(|(part, bytes)| (part.last, *bytes));
         let parts: Vec<_> = parts.filter(|(last, _)| Some(*last) > parts_from).collect();
-        let fits_from = retention::fits_from(&sizes, &parts, order.archive_bytes_max.unwrap_or(u64::MAX));
+        let [archive_bytes_max, stored_bytes_max] =
+            [order.archive_bytes_max, order.stored_bytes_max].map(|bytes| bytes.unwrap_or(u64::MAX));
+        let left_bytes = stored_bytes_max.saturating_sub(retention::recent_bytes(&sizes, &parts));
+        let fits_from = retention::fits_from(&sizes, &parts, archive_bytes_max.min(left_bytes));
         retained.retain(|snapshot| snapshot.manifest.lsn >= fits_from);
         let parts_from = parts_from.max(fits_from);
         let oldest = retained.first().and_then(|oldest| oldest.manifest.lsn);

@@ -671,6 +671,24 @@ tests:
               description: "This may be an attack. `tenure tenant update red --scripts on` or `off` ends the alert."
               runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
 
+  - name: TenureTenantNearQuota
+    interval: 15s
+    input_series:
+      - {series: 'tenure_tenant_quota{instance="control-1", tenant="red", quota="clusters_max"}', values: '10x60'}
+      - {series: 'tenure_tenant_quota_used{instance="control-1", tenant="red", quota="clusters_max"}', values: '8x60'}
+      - {series: 'tenure_tenant_quota{instance="control-1", tenant="red", quota="plugins_max"}', values: '100x60'}
+      - {series: 'tenure_tenant_quota_used{instance="control-1", tenant="red", quota="plugins_max"}', values: '79x60'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TenureTenantNearQuota}
+      - eval_time: 7m
+        alertname: TenureTenantNearQuota
+        exp_alerts:
+          - exp_labels: {severity: warning, tenant: red, quota: clusters_max}
+            exp_annotations:
+              summary: "Tenant red uses 80% of its quota clusters_max."
+              description: "At 100% it is slowed down or refused; other tenants are not affected. `tenure tenant show red` lists its quotas."
+              runbook: ops/docs/operate/alerts.md#tenuretenantnearquota
+
   - name: TenureControlPlaneDown
     interval: 15s
     input_series:

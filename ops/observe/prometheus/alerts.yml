@@ -355,6 +355,16 @@ groups:
           description: "This may be an attack. `tenure tenant update {{ $labels.tenant }} --{{ $labels.code }} on` or `off` ends the alert."
           runbook: ops/docs/operate/alerts.md#tenuretenantcodeblocked
 
+      - alert: TenureTenantNearQuota
+        expr: max by (tenant, quota) (avg_over_time(tenure_tenant_quota_used[5m]) / tenure_tenant_quota) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its quota {{ $labels.quota }}."
+          description: "At 100% it is slowed down or refused; other tenants are not affected. `tenure tenant show {{ $labels.tenant }}` lists its quotas."
+          runbook: ops/docs/operate/alerts.md#tenuretenantnearquota
+
       # Without targets, Prometheus has not reached a control plane since its own start. A control plane whose database fails does
       # nothing either. It retries once a second, so ten failures are not a coincidence.
       - alert: TenureControlPlaneDown

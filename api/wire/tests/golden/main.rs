@@ -4,6 +4,7 @@
 //! Messages that are sent rarely and never stored are not covered.
 
 mod plugins;
+mod quotas;
 mod rows;
 mod snapshots;
 mod upgrades;
@@ -32,6 +33,11 @@ fn messages_between_voters_are_encoded_as_their_golden_bytes() {
 #[test]
 fn messages_about_plugins_are_encoded_as_their_golden_bytes() {
     check(&plugins::rows());
+}
+
+#[test]
+fn messages_about_quotas_are_encoded_as_their_golden_bytes() {
+    check(&quotas::rows());
 }
 
 #[test]

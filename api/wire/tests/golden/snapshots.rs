@@ -50,6 +50,7 @@ pub(super) fn rows() -> Vec<Row> {
         Row::of(
             StreamOrder {
                 archive_bytes_max: 300,
+                stored_bytes_max: 0,
                 ..StreamOrder::default()
             },
             "60 ac02",
@@ -99,6 +100,7 @@ pub(super) fn rows() -> Vec<Row> {
                 begins_with_snapshot: true,
                 memory_bytes: 300,
                 archive_bytes_max: 0,
+                stored_bytes_max: 0,
             },
             "09 2a00000003000000  10 0b  1a 04 73686f70  22 04 30303031  2a 03 10ff3f  30 80a305  38 ac02 \
              42 12 0a10092a0000000300000010ac0218012005  48 01  50 01  58 ac02",

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use tenure_types::size;
+
 /// Required nodes, available nodes, and the reasons why the others are unsuitable. Displayed as a sentence for operators.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NoCapacity {
@@ -107,16 +109,6 @@ pub(super) fn count(number: usize, thing: &str) -> String {
     format!("{number} {thing}{plural}")
 }
 
-/// Formats a size for people, such as `2 GiB` or `1.5 MiB`. Rounds down to a tenth.
-pub fn size(bytes: u64) -> String {
-    let units = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
-        Some((unit, name)) if bytes.is_multiple_of(unit) => format!("{} {name}", bytes / unit),
-        Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
-        None => format!("{bytes} bytes"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,21 +183,5 @@ mod tests {
         let sentence = "shard 3 of 4 needs 3 nodes with 256 MiB of free memory and a free port in 3 zones; no node qualifies; \
                         of 2 nodes, 2 are not alive";
         assert_eq!(none.to_string(), sentence);
-    }
-
-    #[test]
-    fn sizes_are_rounded_down_to_a_tenth() {
-        let cases = [
-            (0, "0 bytes"),
-            (1, "1 bytes"),
-            (1 << 10, "1 KiB"),
-            ((1 << 20) + (1 << 10), "1.0 MiB"),
-            (3 << 30, "3 GiB"),
-            ((2 << 30) - 1, "1.9 GiB"),
-            (u64::MAX, "16777215.9 TiB"),
-        ];
-        for (bytes, text) in cases {
-            assert_eq!(size(bytes), text);
-        }
     }
 }

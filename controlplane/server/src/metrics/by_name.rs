@@ -10,7 +10,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use tenure_admin::ConditionStatus;
 use tenure_control_model::{Cluster, ClusterState, Inventory, World, largest_shard};
-use tenure_types::{ClusterSpec, TenantCode};
+use tenure_types::{ClusterSpec, QuotaUse, TenantCode};
 
 use super::gauge_value;
 use crate::show::{conditions, data_node};
@@ -25,7 +25,7 @@ pub(super) struct Family {
 }
 
 /// `ops/docs/reference/metrics.md` describes the same metrics for operators.
-pub(super) const FAMILIES: [Family; 10] = [
+pub(super) const FAMILIES: [Family; 12] = [
     Family {
         name: "tenure_tenant_info",
         help: "Name and number of a tenant. The value is always 1.",
@@ -51,6 +51,18 @@ pub(super) const FAMILIES: [Family; 10] = [
                 }
             }
         },
+    },
+    Family {
+        name: "tenure_tenant_quota",
+        help: "Value of a quota of a tenant.",
+        labels: &["tenant", "quota"],
+        fill: |seen, gauges| quotas(seen, gauges, |quota| quota.max),
+    },
+    Family {
+        name: "tenure_tenant_quota_used",
+        help: "Amount of a quota that a tenant uses, in the unit of the quota.",
+        labels: &["tenant", "quota"],
+        fill: |seen, gauges| quotas(seen, gauges, |quota| quota.used),
     },
     Family {
         name: "tenure_cluster_condition",
@@ -188,6 +200,15 @@ fn add(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
     }
 }
 
+/// Adds a value of each quota of each tenant.
+fn quotas(seen: &View, gauges: &IntGaugeVec, value: fn(QuotaUse) -> u64) {
+    for tenant in &seen.tenants {
+        for quota in seen.quotas_of(tenant) {
+            add(gauges, &[tenant.name.as_str(), quota.quota.name()], value(quota));
+        }
+    }
+}
+
 /// Returns all clusters with the names of their tenants.
 fn clusters(world: &World) -> impl Iterator<Item = (&str, &Cluster)> {
     let clusters = world.clusters.iter();
@@ -274,6 +295,22 @@ tenure_control_node_promised_bytes{node="data-3"} 0
 tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
 tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0
 tenure_tenant_info{tenant="demo",tenant_id="1"} 1
+tenure_tenant_quota{quota="clusters_max",tenant="demo"} 100
+tenure_tenant_quota{quota="connections_max",tenant="demo"} 100000
+tenure_tenant_quota{quota="log_bytes_per_second_max",tenant="demo"} 1125899906842624
+tenure_tenant_quota{quota="memory_bytes_max",tenant="demo"} 68719476736
+tenure_tenant_quota{quota="plugins_max",tenant="demo"} 100
+tenure_tenant_quota{quota="replicas_max",tenant="demo"} 200
+tenure_tenant_quota{quota="requests_per_second_max",tenant="demo"} 1000000000
+tenure_tenant_quota{quota="stored_bytes_max",tenant="demo"} 8796093022208
+tenure_tenant_quota_used{quota="clusters_max",tenant="demo"} 1
+tenure_tenant_quota_used{quota="connections_max",tenant="demo"} 0
+tenure_tenant_quota_used{quota="log_bytes_per_second_max",tenant="demo"} 0
+tenure_tenant_quota_used{quota="memory_bytes_max",tenant="demo"} 16777216
+tenure_tenant_quota_used{quota="plugins_max",tenant="demo"} 0
+tenure_tenant_quota_used{quota="replicas_max",tenant="demo"} 4
+tenure_tenant_quota_used{quota="requests_per_second_max",tenant="demo"} 0
+tenure_tenant_quota_used{quota="stored_bytes_max",tenant="demo"} 1140
 "#;
         assert_eq!(scrape(world, observed()).join("\n"), expected.trim());
     }

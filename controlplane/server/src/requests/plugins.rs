@@ -7,10 +7,11 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tenure_admin as api;
 use tenure_control_model::{
-    Change, Event, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, Role, TenantKey, Write,
+    Change, Event, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, TenantKey, Write, quota_use,
 };
-use tenure_control_store::{Limit, Page};
+use tenure_control_store::Limit;
 use tenure_plugin_abi::{Kind, MODULE_BYTES_MAX, Manifest};
+use tenure_types::{Quota, QuotaUse};
 use tokio::time::timeout;
 use tracing::{error, warn};
 
@@ -114,7 +115,7 @@ async fn push(call: &Call) -> Result<Answer, ApiError> {
         return answer(&call.view, &same, 200);
     }
     // Repeated when the plugin is written. Checked here to save the work of a plugin check, and for a dry run.
-    check_quota(call, tenant).await?;
+    check_quota(call)?;
     let plugin = new_plugin(call, tenant, sha256, &check(call).await?)?;
     if let Some(answer) = existing(call, &plugin).await? {
         return Ok(answer);
@@ -150,15 +151,12 @@ async fn existing(call: &Call, plugin: &Plugin) -> Result<Option<Answer>, ApiErr
     }
 }
 
-async fn check_quota(call: &Call, tenant: TenantKey) -> Result<(), ApiError> {
-    let all = Page {
-        after: None,
-        rows_max: u32::try_from(PLUGINS_OF_TENANT_MAX).unwrap_or(u32::MAX),
-    };
-    let plugins = call.store().plugins(tenant, None, &all).await?;
-    let stored_bytes: u64 = plugins.iter().map(|plugin| plugin.bytes).sum();
-    if plugins.len() as u64 >= PLUGINS_OF_TENANT_MAX {
-        return Err(limit_reached(Limit::PluginsOfTenant));
+fn check_quota(call: &Call) -> Result<(), ApiError> {
+    let tenant = call.tenant(&call.view)?;
+    let stored_bytes: u64 = call.view.pushed_by(tenant.id).map(|plugin| plugin.bytes).sum();
+    let QuotaUse { used, max, .. } = quota_use(&call.view, &[], tenant, Quota::Plugins);
+    if used >= max {
+        return Err(limit_reached(Limit::PluginsOfTenant { used, max }));
     }
     if stored_bytes.saturating_add(call.input.body.len() as u64) > PLUGIN_BYTES_OF_TENANT_MAX {
         return Err(limit_reached(Limit::PluginBytesOfTenant));

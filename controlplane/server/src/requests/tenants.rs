@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 use tenure_admin::{self as api, CreateTenant, UpdateTenant};
-use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write};
+use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write, quota_use};
 use tenure_control_store::Counter;
-use tenure_types::{TenantCode, TenantId, TenantSpec};
+use tenure_types::{Quota, TenantCode, TenantId};
 
 use crate::service::body::{Field, is_whole};
 use crate::service::{
@@ -17,7 +17,7 @@ pub(crate) const GET: Request = Request {
     name: "get_tenant",
     doc: "Gets a tenant.",
     replies: &[Reply::current::<api::Tenant>()],
-    run: |call| Box::pin(async { answer(call.tenant(&call.view)?) }),
+    run: |call| Box::pin(async { answer(&call.view, call.tenant(&call.view)?) }),
     ..Request::read(Role::Viewer, Scope::Tenant)
 };
 
@@ -33,12 +33,16 @@ pub(crate) const LIST: Request = Request {
 async fn list(call: &Call) -> Result<Answer, ApiError> {
     let paging = Paging::read(call, |key| key.parse::<Name>().is_ok())?;
     let tenants = call.view.tenants_from(paging.after());
-    paging.answer(tenants, |tenant| tenant.name.to_string(), show::tenant)
+    paging.answer(
+        tenants,
+        |tenant| tenant.name.to_string(),
+        |tenant| show::tenant(&call.view, tenant),
+    )
 }
 
 pub(crate) const CREATE: Request = Request {
     name: "create_tenant",
-    doc: "Creates a tenant.",
+    doc: "Creates a tenant.\n\nIts quotas are those in the configuration of the control plane.",
     body: Body::Json(Shape::of::<CreateTenant>()),
     replies: &[Reply::of::<api::Tenant>(201, "Created.")],
     run: |call| Box::pin(create(call)),
@@ -58,14 +62,14 @@ async fn create(call: &Call) -> Result<Answer, ApiError> {
         id: TenantKey::new(new_id()),
         name: rules::name(&name)?,
         number: TenantId::new(call.store().allocate(Counter::Tenant, 1).await?),
-        spec: TenantSpec::default(),
+        spec: call.service.shared.options.new_tenants,
         crashes: Vec::new(),
         created_at: call.view.now,
         revision: Revision::FIRST,
     };
     let plan = |view: &View| {
         check_name(view)?;
-        let answer = Answer::json(201, &show::tenant(&tenant))?;
+        let answer = Answer::json(201, &show::tenant(view, &tenant))?;
         Ok(Decision::new(Write::PutTenant(tenant.clone(), Expect::Absent), answer))
     };
     call.decide(plan).await
@@ -75,7 +79,8 @@ pub(crate) const UPDATE: Request = Request {
     name: "update_tenant",
     doc: "Changes the settings of a tenant.\n\n\
           Settings that the body does not have stay as they are. Data nodes apply the change a moment after the \
-          response, or when they reach the control plane again.",
+          response, or when they reach the control plane again. A lower quota takes nothing away. `stored_bytes_max` \
+          would shorten restore windows for good, so it cannot be lowered below its use.",
     options: &[IF_MATCH],
     body: Body::Json(Shape::of::<UpdateTenant>()),
     replies: &[Reply::of::<api::Tenant>(200, "State after the change.")],
@@ -86,19 +91,32 @@ pub(crate) const UPDATE: Request = Request {
 const FIELDS: &[Field] = &[
     switch(TenantCode::Scripts),
     switch(TenantCode::Plugins),
-    Field {
-        name: "replicas_max",
-        optional: true,
-        rule: "a whole number from 1 to 1000000",
-        is_valid: |value| is_whole(value, 1..=1_000_000),
-    },
-    Field {
-        name: "memory_bytes_max",
-        optional: true,
-        rule: "from 1 MiB to 1 PiB, a whole number of bytes",
-        is_valid: |value| is_whole(value, 1 << 20..=1 << 50),
-    },
+    quota(Quota::Clusters),
+    quota(Quota::Replicas),
+    quota(Quota::Memory),
+    quota(Quota::Connections),
+    quota(Quota::Requests),
+    quota(Quota::LogBytes),
+    quota(Quota::StoredBytes),
+    quota(Quota::Plugins),
 ];
+
+const fn quota(quota: Quota) -> Field {
+    let (rule, is_valid): (_, fn(&Value) -> bool) = match quota.is_bytes() {
+        true => ("from 1 KiB to 1 PiB, a whole number of bytes", |value| {
+            is_whole(value, Quota::BYTES)
+        }),
+        false => ("a whole number from 1 to 1000000000", |value| {
+            is_whole(value, Quota::NUMBERS)
+        }),
+    };
+    Field {
+        name: quota.name(),
+        optional: true,
+        rule,
+        is_valid,
+    }
+}
 
 const fn switch(code: TenantCode) -> Field {
     Field {
@@ -110,7 +128,7 @@ const fn switch(code: TenantCode) -> Field {
 }
 
 fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
-    let requested: UpdateTenant = call.read(FIELDS)?;
+    let mut requested: UpdateTenant = call.read(FIELDS)?;
     let before = call.tenant(view)?;
     call.require_match(before.revision)?;
     let (mut after, mut change) = (before.clone(), Change::default());
@@ -135,21 +153,32 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
             )));
         }
     }
-    let quotas = (
-        requested.replicas_max.unwrap_or(before.spec.replicas_max),
-        requested.memory_bytes_max.unwrap_or(before.spec.memory_bytes_max),
-    );
-    if quotas != (before.spec.replicas_max, before.spec.memory_bytes_max) {
-        (after.spec.replicas_max, after.spec.memory_bytes_max) = quotas;
-        let (name, (replicas, bytes)) = (&after.name, quotas);
-        let message = format!("tenant {name} may have {replicas} primaries and replicas with {bytes} bytes of memory");
-        change = change.with(event(message));
+    for quota in Quota::ALL {
+        let current = quota_use(view, &[], before, quota);
+        let Some(max) = requested.quota_mut(quota).filter(|max| *max != current.max) else {
+            continue;
+        };
+        if quota == Quota::StoredBytes && max < current.used.min(current.max) {
+            let detail = format!("{current}: a quota of {} would remove backups", quota.text(max));
+            return Err(ApiError::new(Code::InUse, detail));
+        }
+        *after.spec.quota_mut(quota) = max;
+        let text = if max == quota.unlimited() {
+            "unlimited".to_owned()
+        } else {
+            quota.text(max)
+        };
+        change = change.with(event(format!(
+            "quota {} of tenant {} is {text}",
+            quota.name(),
+            after.name
+        )));
     }
     if after != *before {
         after.revision = before.revision.next();
         change = change.with(Write::PutTenant(after.clone(), Expect::Revision(before.revision)));
     }
-    Ok(Decision::new(change, answer(&after)?))
+    Ok(Decision::new(change, answer(view, &after)?))
 }
 
 pub(crate) const DELETE: Request = Request {
@@ -181,6 +210,6 @@ fn delete(call: &Call, view: &View) -> Result<Decision, ApiError> {
     ))
 }
 
-fn answer(tenant: &Tenant) -> Result<Answer, ApiError> {
-    Ok(Answer::ok(&show::tenant(tenant))?.with_etag(tenant.revision))
+fn answer(view: &View, tenant: &Tenant) -> Result<Answer, ApiError> {
+    Ok(Answer::ok(&show::tenant(view, tenant))?.with_etag(tenant.revision))
 }

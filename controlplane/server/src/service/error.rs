@@ -4,6 +4,7 @@
 use tenure_admin::{FieldError, Problem};
 use tenure_control_model::{Cluster, NodeReport, Operation};
 use tenure_control_store::{Limit, StoreError};
+use tenure_types::{Quota, QuotaUse};
 use tracing::error;
 
 /// Maximum number of invalid fields in a response.
@@ -233,7 +234,16 @@ impl From<StoreError> for ApiError {
 /// Returns the error for a reached limit.
 pub(crate) fn limit_reached(limit: Limit) -> ApiError {
     let detail = match limit {
-        Limit::PluginsOfTenant | Limit::PluginBytesOfTenant => {
+        Limit::PluginsOfTenant { used, max } => {
+            let quota = Quota::Plugins;
+            let advice =
+                "delete versions that no cluster runs, or ask the operator for `tenure tenant update --plugins-max`";
+            return ApiError::new(
+                Code::QuotaExceeded,
+                format!("{}: {advice}", QuotaUse { quota, max, used }),
+            );
+        }
+        Limit::PluginBytesOfTenant => {
             format!("a tenant may have at most {limit}: delete versions that no cluster runs")
         }
         Limit::PluginsOfCluster => format!("a cluster may run at most {limit}: detach one first"),

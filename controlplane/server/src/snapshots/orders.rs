@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
-    Beginning, Cluster, ClusterId, ClusterState, Origin, Removal, Shard, SlotRange, Snapshotter, World,
-    removals_over_quota,
+    Beginning, Cluster, ClusterId, ClusterState, Origin, Removal, Shard, SlotRange, Snapshotter, TenantKey, World,
+    removals_over_quota, stored_share,
 };
 use tenure_types::{Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
@@ -49,6 +49,8 @@ struct Index<'a> {
     abandoned: BTreeSet<ClusterId>,
     /// Streams of deleted clusters that their tenant may not keep.
     over_quota: BTreeSet<StreamId>,
+    /// Size that the files of each shard may have, for tenants that are near their quota.
+    shares: BTreeMap<TenantKey, u64>,
 }
 
 impl<'a> Index<'a> {
@@ -89,8 +91,11 @@ impl<'a> Index<'a> {
                 *longest = seconds.max(*longest);
             }
         }
+        let tenants = world.tenants.iter();
+        let shares = tenants.filter_map(|tenant| Some((tenant.id, stored_share(world, tenant)?)));
         Self {
             world,
+            shares: shares.collect(),
             requested_from: requested_from.collect(),
             final_from: final_from.collect(),
             due_at,
@@ -130,6 +135,10 @@ impl<'a> Index<'a> {
             begins_with_snapshot: shard.beginning != Beginning::Empty,
             memory_bytes: cluster.spec.memory_bytes,
             archive_bytes_max: cluster.spec.archive_bytes().saturating_mul(archives),
+            stored_bytes_max: self
+                .shares
+                .get(&cluster.tenant)
+                .map_or(0, |share| share.saturating_mul(archives)),
         })
     }
 
@@ -231,6 +240,7 @@ mod tests {
             restore_window_seconds: 86_400,
             memory_bytes: 1 << 20,
             archive_bytes_max: 256 << 20,
+            stored_bytes_max: 0,
             ..wire::StreamOrder::default()
         };
         assert_eq!((sent.len(), &sent[0]), (2, &expected));
@@ -321,6 +331,28 @@ mod tests {
         assert_eq!(orders(&world, NOW)[0].origin, None);
         world.removals[0].keep_until = WallTime::from_unix_millis(NOW.as_unix_millis() + 1);
         assert!(!is_removed(&world), "its cluster was deleted recently");
+    }
+
+    #[test]
+    fn near_its_quota_the_shards_of_a_tenant_share_what_deleted_ones_leave() {
+        let mut world = world();
+        let tenant = world.tenants[0].number;
+        let deleted = Removal {
+            tenant,
+            stored_bytes: 200,
+            ..removal(101)
+        };
+        world.removals = vec![deleted].into();
+        (world.saved[0].stored_bytes, world.saved[1].stored_bytes) = (700, 100);
+        for (max, share) in [(2002, 0), (1324, 1024), (1000, 688), (300, 50), (100, 1)] {
+            world.tenants[0].spec.stored_bytes_max = max;
+            let sent = orders(&world, NOW);
+            assert_eq!(
+                [sent[0].stored_bytes_max, sent[1].stored_bytes_max],
+                [share; 2],
+                "{max}"
+            );
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! Restore window of a cluster: where it begins, and whether the limit of its archive has made it shorter than its setting.
+//! Restore window of a cluster: where it begins, and whether the limit of its archive or the quota of its tenant has made it shorter than its setting.
 
-use tenure_control_model::{Beginning, Cluster, Shard, World};
-use tenure_types::WallTime;
+use tenure_control_model::{Beginning, Cluster, Shard, Tenant, World, quota_use, stored_share};
+use tenure_types::{Quota, WallTime};
 
 use crate::show::time;
 
@@ -41,8 +41,13 @@ pub(crate) fn short_window<'a>(
     });
     let (from, shard) = truncated.max()?;
     (from > window_from(cluster, now)).then(|| {
-        let (from, mib) = (time(from), cluster.spec.archive_bytes() >> 20);
-        format!("moments before {from} cannot be restored: the archive of shard {shard} is limited to {mib} MiB")
+        let (from, bytes) = (time(from), cluster.spec.archive_bytes());
+        let is_at_quota = |tenant: &&Tenant| stored_share(world, tenant).is_some_and(|share| share <= bytes);
+        let reason = match world.tenant(cluster.tenant).filter(is_at_quota) {
+            Some(tenant) => quota_use(world, &[], tenant, Quota::StoredBytes).to_string(),
+            None => format!("the archive of shard {shard} is limited to {} MiB", bytes >> 20),
+        };
+        format!("moments before {from} cannot be restored: {reason}")
     })
 }
 

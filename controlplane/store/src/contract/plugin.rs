@@ -1,8 +1,8 @@
 //! Rules for plugins, their modules and their attachments to clusters.
 
 use tenure_control_model::{
-    Attachment, Change, Expect, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin,
-    PluginId, Revision, TenantKey, Write,
+    Attachment, Change, Expect, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, Revision,
+    TenantKey, Write,
 };
 
 use super::UnderTest;
@@ -72,9 +72,13 @@ pub async fn the_number_and_size_of_plugins_per_tenant_are_limited(under_test: &
     let store = under_test.store();
     apply_base(&store).await;
     apply(&store, single(Write::PutTenant(tenant(2), Expect::Absent))).await;
-    let writes = (1..=PLUGINS_OF_TENANT_MAX).map(|number| add(&plugin(number))).collect();
+    let max = tenant(1).spec.plugins_max;
+    let writes = (1..=max).map(|number| add(&plugin(number))).collect();
     apply(&store, Change { writes }).await;
-    assert_full(store.apply(single(add(&plugin(1000)))).await, Limit::PluginsOfTenant);
+    assert_full(
+        store.apply(single(add(&plugin(1000)))).await,
+        Limit::PluginsOfTenant { used: max, max },
+    );
     assert_conflict(store.apply(single(add(&plugin(1)))).await, "plugin ");
     let large = |number, bytes| Plugin {
         tenant: TenantKey::new(2),

@@ -249,6 +249,13 @@ pub(super) fn report(node: u64) -> NodeReport {
         .into(),
         applied_generation: 3,
         forwarded_clients: 12,
+        loads: vec![tenure_types::TenantLoad {
+            tenant: 1,
+            connections: 2,
+            requests_per_second: 3,
+            log_bytes_per_second: 4,
+        }]
+        .into(),
     }
 }
 

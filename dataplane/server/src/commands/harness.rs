@@ -200,6 +200,6 @@ fn connect(replica: &Replica, id: u64, address: &str) -> Rc<Client> {
     let client = Client::new(id, address.parse().unwrap(), local, replica.clock().boot());
     client.set_user(replica.cluster().users.initial(&client, replica.clock().wall()));
     replica.frontend.clients.add(&client);
-    replica.frontend.clients.admit(&client);
+    replica.frontend.clients.admit(&client, None);
     client
 }

@@ -4,13 +4,13 @@
 use std::task::Context;
 
 use super::Connection;
-use crate::client::{End, LOGIN_BYTES_MAX};
+use crate::client::{Client, End, LOGIN_BYTES_MAX};
 use crate::layout::limit;
 use crate::output::{Output, Timed};
 use crate::replica::Replica;
 
 /// Reply to a client that exceeds the limit of connections.
-const TOO_MANY_CLIENTS: &[u8] = b"ERR max number of clients reached";
+const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
 
 /// Whether one more client may log in. If not, the client gets an error, and the caller closes it.
 pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
@@ -21,11 +21,33 @@ pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
     {
         return true;
     }
+    refuse(replica, output, TOO_MANY_CLIENTS);
+    false
+}
+
+/// Makes a client that has just logged in one of the tenant's. Returns false at the tenant's quota: an error then replaces the output from
+/// `reply` on, and the caller closes the client. Not checked before the login, because strangers must not learn the quota.
+pub(super) fn admit(replica: &Replica, client: &Client, output: &mut Output, reply: usize) -> bool {
+    let quotas = &replica.services.budget.quotas;
+    // Links of other replicas have no user.
+    let counted = client
+        .has_user()
+        .then(|| quotas.connect(replica.owner_change.is_recent()));
+    match counted.transpose() {
+        Ok(counted) => replica.frontend.clients.admit(client, counted),
+        Err(reached) => {
+            output.bytes().truncate(reply);
+            refuse(replica, output, &format!("{TOO_MANY_CLIENTS}: {reached}"));
+        }
+    }
+    client.is_admitted()
+}
+
+fn refuse(replica: &Replica, output: &mut Output, error: &str) {
     replica.counters.connections_refused.update(|count| count + 1);
     let now = replica.clock().boot();
-    output.bytes().put_error(TOO_MANY_CLIENTS);
+    output.bytes().put_error(error.as_bytes());
     output.end_reply(None, now, Timed::one(now, false));
-    false
 }
 
 impl<S> Connection<S> {

@@ -58,7 +58,7 @@ pub(super) enum Stop {
     TenantBacklogged,
     /// The next request waits for an owner of the shard.
     AwaitsShard,
-    /// The next request waits for something that will wake the client: the end of another client's script, or links to other replicas.
+    /// The next request waits for something that will wake the client: the end of another client's script, links to other replicas, or a quota.
     AwaitsWakeUp,
     /// The next request, which has this size, waits for the end of CLIENT PAUSE.
     AwaitsUnpause { request_bytes: usize },
@@ -157,10 +157,14 @@ impl<'c> Run<'c> {
                     if self.replica.is_tenant_backlogged() && self.may_write(args) {
                         break Stop::TenantBacklogged;
                     }
+                    let reply = self.output.bytes().len();
                     let mut dispatch = self.dispatch(&mut turn);
                     let (next, writes) = (dispatch.request(args), dispatch.has_run_write);
-                    if !is_admitted && self.session.has_logged_in(self.client) {
-                        self.replica.frontend.clients.admit(self.client);
+                    if !is_admitted
+                        && self.session.has_logged_in(self.client)
+                        && !login::admit(self.replica, self.client, self.output, reply)
+                    {
+                        break Stop::Closing;
                     }
                     match next {
                         Next::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
@@ -226,6 +230,7 @@ impl<'c> Run<'c> {
 
     /// Ends a reply, records its timing, and delivers the messages of its request. Returns the reason to end the turn, if there is one.
     fn finish(&mut self, next: Next, writes: bool, turn: &mut Turn<'c>) -> Option<Stop> {
+        turn.charge_effects();
         let hold = turn.take_hold();
         if hold.is_some() {
             self.replica.tallies.replies_held.update(|count| count + 1);

@@ -13,6 +13,7 @@ mod limits;
 mod monitor;
 mod pause;
 mod pubsub;
+mod quotas;
 mod requests;
 mod routing;
 mod scripts;

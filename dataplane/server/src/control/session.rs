@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tenure_log::EngineVersion;
 use tenure_ownership::Standing;
-use tenure_types::{Lsn, NodeId, WallTime};
+use tenure_types::{Lsn, NodeId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{self as wire, Down, Up, down, up};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -96,6 +96,7 @@ impl Control {
         self.source.send_replace(None);
         node.user_changes().connect(None);
         node.engines().set(None, BTreeSet::new());
+        node.set_loads_elsewhere([]);
         ended
     }
 
@@ -160,6 +161,7 @@ impl Control {
                     let silent = silent.map(|node| NodeId::new(node.node)).collect();
                     node.engines().set(Some(engines_of(&engines)), silent);
                 }
+                Some(down::Message::Loads(others)) => node.set_loads_elsewhere(others.loads.iter().map(load_of)),
                 Some(down::Message::Recall(_)) => {
                     let stored = self.received.wanted.borrow().as_deref().cloned().unwrap_or_default();
                     info!(
@@ -205,6 +207,7 @@ impl Control {
                 .chain(applied.refused.iter().chain(troubles).map(refusal))
                 .collect(),
             plugins: node.plugins().iter().map(plugin).collect(),
+            loads: node.loads().iter().map(load).collect(),
         }
     }
 }
@@ -248,6 +251,24 @@ fn engines_of(engines: &wire::Engines) -> BTreeMap<NodeId, EngineVersion> {
         (NodeId::new(node.node), EngineVersion::new(version))
     };
     engines.nodes.iter().map(engine).collect()
+}
+
+fn load(load: &TenantLoad) -> wire::TenantLoad {
+    wire::TenantLoad {
+        tenant: load.tenant,
+        connections: load.connections,
+        requests_per_second: load.requests_per_second,
+        log_bytes_per_second: load.log_bytes_per_second,
+    }
+}
+
+fn load_of(load: &wire::TenantLoad) -> TenantLoad {
+    TenantLoad {
+        tenant: load.tenant,
+        connections: load.connections,
+        requests_per_second: load.requests_per_second,
+        log_bytes_per_second: load.log_bytes_per_second,
+    }
 }
 
 fn replica(report: &ReplicaReport) -> wire::ReplicaReport {

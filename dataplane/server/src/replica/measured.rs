@@ -129,6 +129,8 @@ pub(crate) struct Tallies {
     pub(crate) replies_held: Cell<u64>,
     /// Number of clients that were disconnected because of unread messages or lines of MONITOR.
     pub(crate) slow_subscribers: Cell<u64>,
+    /// Number of requests that waited because their tenant was above a quota.
+    pub(crate) throttled: Cell<u64>,
     /// Numbers of denied requests and failed logins, by [`Reason`].
     pub(crate) denials: [Cell<u64>; Reason::ALL.len()],
     /// Number of clients that were disconnected because the node that forwarded them was silent.

@@ -38,6 +38,11 @@ pub(crate) struct OwnerChange {
 }
 
 impl OwnerChange {
+    /// Whether a change has begun within the last two leases.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.until.get().is_some_and(|until| Instant::now() < until)
+    }
+
     /// Wakes the client once its request doesn't have to wait any more.
     pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
         self.waiting.borrow_mut().insert(client.id, Rc::clone(client));
@@ -95,13 +100,7 @@ impl Replica {
         let owner = self.topology.owner_of(self.config.stream);
         let knows_no_other =
             self.owner_change.is_taking_over.get() || owner.is_none_or(|owner| owner == self.config.node);
-        is_unowned
-            && knows_no_other
-            && self
-                .owner_change
-                .until
-                .get()
-                .is_some_and(|until| Instant::now() < until)
+        is_unowned && knows_no_other && self.owner_change.is_recent()
     }
 
     /// Whether a forwarded client has to connect again to reach the primary. `standing`: state of the replica, which awaits no owner.

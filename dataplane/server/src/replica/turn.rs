@@ -88,6 +88,8 @@ pub(crate) struct Turn<'r> {
     hold: Option<Ticket>,
     /// Whether a client has changed data.
     has_written: bool,
+    /// Size of the effects when they were last charged to the tenant's quota.
+    charged_effects: usize,
     stopwatch: Stopwatch,
     /// Set if the image holds a part of a transaction. Dropped after `state`, which it needs.
     spoiled: Option<Spoiled<'r>>,
@@ -137,6 +139,7 @@ impl<'r> Turn<'r> {
         }
         Self {
             replica,
+            charged_effects: state.image.effects_bytes(),
             state,
             client: None,
             no_touch: false,
@@ -159,6 +162,17 @@ impl<'r> Turn<'r> {
     /// Returns the state of the replica, which stays the same for the whole turn.
     pub(crate) fn standing(&self) -> Standing {
         self.standing
+    }
+
+    /// Charges the effects since the last call to the tenant's quota.
+    #[inline]
+    pub(crate) fn charge_effects(&mut self) {
+        let effects = self.state.image.effects_bytes();
+        let bytes = effects.saturating_sub(std::mem::replace(&mut self.charged_effects, effects));
+        if bytes > 0 {
+            let rate = &self.replica.services.budget.quotas.log_bytes;
+            rate.take(bytes.try_into().unwrap_or(u32::MAX), self.looked_at());
+        }
     }
 
     /// Returns the progress of a loading replica.

@@ -1,10 +1,11 @@
 //! Dispatch of a request: finds its command, checks whether it may run here and now, and writes its reply.
 //!
 //! Guarantees that every request has exactly one reply in the output, unless the client has turned replies off, and
-//! that a rejected command has changed nothing. Leaves to `checks` which requests are rejected, to `waits` which ones
-//! wait, and to the connection when replies are sent, and how many requests a turn has.
+//! that a rejected command has changed nothing. Leaves to `checks` which requests are rejected, to `throttle` and `waits` which
+//! ones wait, and to the connection when replies are sent, and how many requests a turn has.
 
 mod checks;
+mod throttle;
 mod waits;
 
 use std::fmt::Display;
@@ -15,6 +16,7 @@ use tenure_engine::command::{BorrowedSpec, Flags};
 use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
 
+pub(super) use self::throttle::Throttle;
 use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
 use crate::access::Context;
 use crate::client::{Client, MonitorLine};
@@ -62,6 +64,7 @@ impl Dispatch<'_, '_> {
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
         let next = self.finish(start, outcome);
         if !next.retries() {
+            self.session.throttle = Throttle::New;
             self.replica.counters.commands_processed.update(|count| count + 1);
         }
         self.serve_blocked();
@@ -242,8 +245,15 @@ impl Dispatch<'_, '_> {
             // Without a reply: the client has not moved in time, and an error would keep it here.
             return Ok(Next::Close);
         }
-        // 1. Find the command.
-        let command = match self.find(name, args) {
+        // 1. Find the command, and wait for the tenant's quotas.
+        let found = self.find(name, args);
+        let known = found.as_ref().ok().and_then(Option::as_ref);
+        match self.awaits_quota(known, args) {
+            Ok(false) => {}
+            Ok(true) => return Ok(Next::AwaitWakeUp),
+            Err(rejection) => return Err(self.reject(known, rejection)),
+        }
+        let command = match found {
             Ok(Some(command)) => command,
             Ok(None) => return Ok(Next::Close),
             Err(rejection) => return Err(self.reject(None, rejection)),

@@ -2,10 +2,11 @@
 //! Where Redis or Valkey has such an error, the text is the same. An error is always one line, whatever the client sent.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use tenure_engine::{Args, CommandError, Slot};
 use tenure_scripts::ScriptError;
-use tenure_types::Address;
+use tenure_types::{Address, QuotaUse};
 
 use super::SessionError;
 use crate::access::Denial;
@@ -52,6 +53,9 @@ pub(crate) enum Rejection {
     NotInTransaction { command: CommandName },
     #[error("ERR the queued commands of a transaction can have at most {bytes_max} bytes")]
     TransactionTooLarge { bytes_max: usize },
+    /// Not TRYAGAIN, which tells operators that the log is full.
+    #[error("THROTTLED {reached}: the request would have waited for {:.1} s, nothing was executed", wait.as_secs_f64())]
+    Throttled { reached: QuotaUse, wait: Duration },
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
     #[error("MOVED {} {}:{}", slot.get(), address.host, address.port)]
@@ -148,6 +152,7 @@ impl Rejection {
             | Self::Subscribed { .. }
             | Self::NotInTransaction { .. }
             | Self::TransactionTooLarge { .. }
+            | Self::Throttled { .. }
             | Self::CrossSlot
             | Self::Moved { .. }
             | Self::Redirect { .. }

@@ -120,9 +120,10 @@ async fn a_requested_snapshot_is_made_although_the_replay_never_reaches_the_tail
 #[tokio::test]
 async fn a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored() {
     // With the first limit, only the two newest snapshots and the records after them remain.
-    for (archive_bytes_max, snapshots) in [(1, 2..=2), (60_000, 4..=10)] {
+    for (archive_bytes_max, stored_bytes_max, snapshots) in [(1, 0, 2..=2), (60_000, 0, 4..=10), (0, 80_000, 4..=10)] {
         let order = wire::StreamOrder {
             archive_bytes_max,
+            stored_bytes_max,
             ..with_window()
         };
         let (world, mut writer) = World::ordering(order.clone()).await;
@@ -139,7 +140,10 @@ async fn a_full_archive_loses_its_oldest_moments_and_all_others_can_be_restored(
             "{reported:?}"
         );
         // Two snapshots of 50 keys with their manifests, and the 40 records between them.
-        assert!(reported.stored_bytes < archive_bytes_max + 30_000, "{reported:?}");
+        assert!(
+            reported.stored_bytes < stored_bytes_max.max(archive_bytes_max + 30_000),
+            "{reported:?}"
+        );
 
         let from = reported.restorable_from_millis.unwrap();
         let first = writer.moments.iter().position(|(at, _)| at.as_unix_millis() == from);

@@ -250,6 +250,7 @@ pub(super) fn order_of(stream: StreamId) -> wire::StreamOrder {
         begins_with_snapshot: false,
         memory_bytes: 0,
         archive_bytes_max: 0,
+        stored_bytes_max: 0,
     }
 }
 

@@ -9,7 +9,7 @@ use tenure_admin::calls;
 use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant};
 use tenure_engine::SLOTS;
 use tenure_server::{ClusterLayout, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
-use tenure_types::{NodeId, TenantId, TenantSpec};
+use tenure_types::{NodeId, Quota, TenantId, TenantSpec};
 
 use super::platform::DEMO;
 use super::saved_settings::SavedSettings;
@@ -39,11 +39,10 @@ pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failu
         Err(error) => return Err(api.failure(error)),
     }
     // The developer is the operator: only the machine limits this tenant.
-    let unlimited = UpdateTenant {
-        replicas_max: Some(1_000_000),
-        memory_bytes_max: Some(1 << 50),
-        ..UpdateTenant::default()
-    };
+    let mut unlimited = UpdateTenant::default();
+    for quota in Quota::ALL {
+        *unlimited.quota_mut(quota) = Some(quota.unlimited());
+    }
     api.send(calls::update_tenant(DEMO, &unlimited))?;
     let shape = saved.shape;
     let cluster = CreateCluster {

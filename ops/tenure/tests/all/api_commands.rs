@@ -82,7 +82,7 @@ fn a_change_is_retried_with_the_same_key() {
         assert_eq!(ran.code, Some(0), "{ran:?}");
         assert_eq!(
             ran.out,
-            "NAME  ID     SCRIPTS  PLUGINS  REPLICAS MAX  MEMORY MAX  CREATED\ndemo  ten_1  on       on       200           64GiB       2026-11-28T21:00:00Z\n"
+            "NAME  ID     SCRIPTS  PLUGINS  FULLEST QUOTA  CREATED\ndemo  ten_1  on       on       -              2026-11-28T21:00:00Z\n"
         );
         let requests = server.requests();
         assert_eq!(server.lines(), ["POST /v1/tenants"; 3]);
@@ -676,10 +676,7 @@ fn the_context_file_is_enough() {
     let ran = list();
     assert_eq!(
         (ran.code, ran.out.as_str()),
-        (
-            Some(0),
-            "NAME  ID  SCRIPTS  PLUGINS  REPLICAS MAX  MEMORY MAX  CREATED\n"
-        ),
+        (Some(0), "NAME  ID  SCRIPTS  PLUGINS  FULLEST QUOTA  CREATED\n"),
         "{ran:?}"
     );
     assert_eq!(

@@ -40,6 +40,7 @@ mod observe;
 mod platform_settings;
 mod plugins;
 mod processes;
+mod quotas;
 mod schemathesis;
 mod scripts;
 mod server_data;

@@ -1,7 +1,7 @@
 //! Users on a platform of real processes: where and when their changes hold, certificates, Vault, and the comparison with Valkey.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -49,11 +49,6 @@ async fn accepting(cluster: &Cluster, user: &str, password: &str) -> usize {
     count
 }
 
-fn url_address(cluster: &Cluster) -> SocketAddr {
-    let (_, port) = cluster.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
-    SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
-}
-
 /// The failover follows `kill -9` of the primary, and the control plane is killed in the same way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_the_control_plane() {
@@ -69,9 +64,9 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
     ]);
     let password = created["password"].as_str().unwrap();
     assert_eq!(accepting(&shop, "reader", password).await, 3);
-    let mut admin = shop.connection_to(url_address(&shop)).await.unwrap();
+    let mut admin = shop.connection_to(shop.url_address()).await.unwrap();
     let mut reader = shop
-        .connection_as("reader", password, url_address(&shop))
+        .connection_as("reader", password, shop.url_address())
         .await
         .unwrap();
     for (line, expected) in [("GET cache:1", ""), ("GET other", "NOPERM"), ("FLUSHALL", "NOPERM")] {
@@ -91,7 +86,7 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
         assert_eq!(accepting(&shop, "ann", &format!("p{round}")).await, 3, "round {round}");
     }
     assert_eq!(accepting(&shop, "ann", "p8").await, 0);
-    let mut ann = shop.connection_as("ann", "p9", url_address(&shop)).await.unwrap();
+    let mut ann = shop.connection_as("ann", "p9", shop.url_address()).await.unwrap();
     assert_eq!(ask(&mut ann, "ACL DELUSER ann reader nobody").await, "2");
     assert_eq!(
         [ask(&mut ann, "PING").await, ask(&mut reader, "GET other").await],
@@ -112,7 +107,7 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
         .shell
         .succeeds(&["user", "create", "shop", "brief", "--rules", "+ping", "--expires", "1h"]);
     assert_eq!(ask(&mut admin, "ACL SETUSER brief >brief").await, "OK");
-    let mut brief = shop.connection_as("brief", "brief", url_address(&shop)).await.unwrap();
+    let mut brief = shop.connection_as("brief", "brief", shop.url_address()).await.unwrap();
     plane
         .shell
         .succeeds(&["user", "update", "shop", "brief", "--expires", "3s"]);
@@ -270,7 +265,7 @@ async fn a_certificate_logs_in_as_the_user_that_it_names_and_a_cluster_can_requi
     assert_ne!(whoami(&forged), "ann");
     let log = shop.redis_cli("localhost", &["ACL", "LOG"], folder.path());
     assert!(log.contains("nobody") && log.contains("BadSignature"), "{log}");
-    let mut by_password = shop.connection_to(url_address(&shop)).await.unwrap();
+    let mut by_password = shop.connection_to(shop.url_address()).await.unwrap();
 
     set(&["--required"]);
     // Other authorities leave the requirement as it is.
@@ -341,7 +336,7 @@ async fn vault_creates_rotates_and_revokes_a_login_across_a_failover() {
         .succeeds(&["user", "create", "shop", "app", "--rules", "~* +@read"]);
     vault(&["secrets", "enable", "database"]).await;
     let settings = [
-        format!("port={}", url_address(&shop).port()),
+        format!("port={}", shop.url_address().port()),
         format!("password={}", own["password"].as_str().unwrap()),
         format!("ca_cert={}", shop.ca_pem),
     ];

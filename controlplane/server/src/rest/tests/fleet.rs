@@ -233,6 +233,7 @@ impl Fleet {
             generation: world.generation,
             applied_generation: world.generation,
             forwarded_clients: self.clients[&node.get()],
+            loads: Vec::new().into(),
             plugins: self.plugins_seen(world).into(),
             ..crate::testing::report(node.get(), world.shards.iter().filter_map(seen).collect())
         }

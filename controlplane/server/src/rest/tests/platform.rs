@@ -269,6 +269,7 @@ impl TestPlatform {
             plugins: self.plugins_seen(world).into(),
             applied_generation: world.generation,
             forwarded_clients: 0,
+            loads: Vec::new().into(),
         }))
         .await;
     }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Change, NodeReport, OperationState, PLUGINS_OF_CLUSTER_MAX, PLUGINS_OF_TENANT_MAX, Plugin, PluginId, Refusal, Write,
+    Change, NodeReport, OperationState, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, Refusal, Write,
 };
 use tenure_control_store::{Page, Store};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
@@ -284,7 +284,8 @@ fn plugin_of(platform: &TestPlatform, tenant: tenure_control_model::TenantKey, v
 async fn the_limit_of_plugins_is_checked_before_the_module() {
     let platform = TestPlatform::new().await;
     let tenant = platform.tenant("demo").await;
-    let writes = (1..=PLUGINS_OF_TENANT_MAX).map(|number| {
+    platform.patch("/v1/tenants/demo", &json!({"plugins_max": 3})).await;
+    let writes = (1..=3).map(|number| {
         let version = format!("1.0.{number}");
         Write::AddPlugin(plugin_of(&platform, tenant, &version, version.as_bytes()), Vec::new())
     });
@@ -293,8 +294,19 @@ async fn the_limit_of_plugins_is_checked_before_the_module() {
     };
     platform.store.apply(change).await.unwrap();
     let refused = push_as(&platform, PLUGINS, "application/wasm", &[], &b"no module"[..]).await;
-    assert_eq!(refused.is(), (409, "too-many-plugins"));
-    assert!(refused.text.contains("100 plugin versions"), "{}", refused.text);
+    assert_eq!(refused.is(), (409, "quota-exceeded"));
+    let reached = "the tenant has 3 plugin versions, and its quota plugins_max is 3";
+    assert!(refused.text.contains(reached), "{}", refused.text);
+    platform.tenant("other").await;
+    let of_other = push_as(
+        &platform,
+        &PLUGINS.replace("demo", "other"),
+        "application/wasm",
+        &[],
+        &b"no module"[..],
+    )
+    .await;
+    assert_eq!(of_other.is().1, "unfit", "a neighbour gets as far as the check");
     assert_eq!(
         platform.delete(&format!("{PLUGINS}/a/versions/1.0.1")).await.status,
         204

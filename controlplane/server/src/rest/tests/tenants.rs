@@ -6,6 +6,15 @@ use tenure_control_model::Role;
 use super::platform::{PASSWORD, TestPlatform};
 
 #[tokio::test]
+async fn a_new_tenant_gets_the_configured_quotas() {
+    let mut options = crate::Options::default();
+    options.new_tenants.connections_max = 7;
+    let platform = TestPlatform::with(options).await;
+    let made = platform.post("/v1/tenants", &json!({"name": "demo"})).await;
+    assert_eq!(made.body["spec"]["connections_max"], 7);
+}
+
+#[tokio::test]
 async fn a_tenant_is_created_once() {
     let platform = TestPlatform::new().await;
     let made = platform.post("/v1/tenants", &json!({"name": "demo"})).await;
@@ -40,7 +49,10 @@ async fn only_the_operator_turns_scripts_off_and_nodes_are_told_once() {
         assert_eq!(
             (&changed.body["spec"], changed.header("etag")),
             (
-                &json!({"scripts": false, "plugins": true, "replicas_max": 200, "memory_bytes_max": 64_u64 << 30}),
+                &json!(tenure_types::TenantSpec {
+                    scripts: false,
+                    ..Default::default()
+                }),
                 "\"2\""
             )
         );
@@ -72,7 +84,7 @@ async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
     assert_eq!(create("demo", "one", 2).await.status, 202);
     let refused = create("demo", "two", 2).await;
     let detail =
-        "the tenant has 4 primaries and replicas, and the cluster needs 4 more, but its quota replicas_max is 6";
+        "the tenant has 4 primaries and replicas, and its quota replicas_max is 6, but the request needs 4 more";
     assert!(refused.text.contains(detail), "{}", refused.text);
     assert_eq!(create("other", "two", 2).await.status, 202);
     // Each of these shards reserves 4 MiB.
@@ -80,6 +92,24 @@ async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
         set(&platform.owner, json!({"memory_bytes_max": memory_mib << 20})).await;
         assert_eq!(create("demo", "two", 1).await.status, status);
     }
+    let changed = set(
+        &platform.owner,
+        json!({"clusters_max": 1, "replicas_max": 99, "memory_bytes_max": 1 << 30}),
+    )
+    .await;
+    assert_eq!(
+        changed.body["quotas"][0],
+        json!({"name": "clusters_max", "max": 1, "used": 2})
+    );
+    let refused = create("demo", "three", 1).await;
+    assert!(
+        refused
+            .text
+            .contains("the tenant has 2 clusters, and its quota clusters_max is 1"),
+        "{}",
+        refused.text
+    );
+    assert_eq!(create("other", "three", 1).await.status, 202);
 }
 
 #[tokio::test]

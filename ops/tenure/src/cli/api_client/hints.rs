@@ -104,6 +104,10 @@ fn hint(problem: &Problem) -> String {
     let text = match (problem.code.as_str(), problem.status) {
         ("already-exists", _) if problem.detail.contains("being deleted") => "tenure operation list shows the deletion",
         ("already-exists", _) => "the list command shows the names in use",
+        ("quota-exceeded", _) => "tenure tenant show NAME lists all quotas with their use",
+        ("in-use", _) if problem.detail.contains("quota") => {
+            "shorten restore windows first, with tenure cluster update"
+        }
         ("in-use", _) => {
             "remove what uses it first: tenure cluster list shows clusters, tenure plugin list which plugins they run"
         }

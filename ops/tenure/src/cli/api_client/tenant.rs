@@ -144,6 +144,7 @@ mod tests {
             id: "ten_1".to_owned(),
             name: name.to_owned(),
             spec: tenure_admin::TenantSpec::default(),
+            quotas: Vec::new(),
             created_at: String::new(),
         });
         assert_eq!(only(&tenants[..1], false).unwrap(), "demo");

@@ -18,7 +18,5 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = client.send(calls::get_tenant(&arguments.name))?;
-    client
-        .output
-        .show(&tenant, || super::table(std::slice::from_ref(&tenant)))
+    client.output.show(&tenant, || super::details(&tenant))
 }

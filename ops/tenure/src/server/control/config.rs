@@ -11,6 +11,7 @@ use anyhow::anyhow;
 use rustls_pki_types::ServerName;
 use serde::Deserialize;
 use tenure_control_server::Options;
+use tenure_types::Quota;
 
 use super::clients::ClientsText;
 use super::secrets;
@@ -74,6 +75,16 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
   requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
   certificate_seconds = 7776000         # validity of certificates, 90 days. They are renewed after a third
+
+  [quotas]                              # of new tenants. tenure tenant update changes those of one tenant
+  clusters_max = 100
+  replicas_max = 200
+  memory_bytes_max = 68719476736        # 64 GiB
+  connections_max = 100000
+  # requests_per_second_max = 50000     # Default: no limit
+  # log_bytes_per_second_max = 10485760 # Default: no limit
+  stored_bytes_max = 8796093022208      # 8 TiB
+  plugins_max = 100
 "#;
 
 /// Configuration of a control plane.
@@ -121,6 +132,9 @@ pub(crate) struct Config {
     /// Timers and limits.
     #[serde(default)]
     limits: Limits,
+    /// Quotas of new tenants by name, as `clusters_max = 10`. Default: those in the example. Since 0.1.
+    #[serde(default)]
+    quotas: BTreeMap<String, u64>,
 }
 
 /// Certificate and key of an authority, as PEM files.
@@ -176,6 +190,15 @@ impl Config {
                 "certificate_seconds is out of range",
                 "use a number from 10 to 315360000",
             ));
+        }
+        for (name, value) in &self.quotas {
+            let names = Quota::ALL.map(Quota::name).join(", ");
+            let unknown = || refused(&format!("{name} is no quota"), &format!("use one of {names}"));
+            let range = Quota::named(name).ok_or_else(unknown)?.range();
+            if !range.contains(value) {
+                let hint = format!("use a number from {} to {}", range.start(), range.end());
+                return Err(refused(&format!("{name} is out of range"), &hint));
+            }
         }
         if let Some((problem, hint)) = self.clients.problem() {
             return Err(refused(&problem, hint));
@@ -287,7 +310,16 @@ impl Config {
         let shared =
             || Some(format!("control-{machine}-{}", self.listen_api.port())).filter(|_| self.database.is_some());
         let listens = Some(self.listen_nodes.ip()).filter(|ip| ip.is_ipv4() && !ip.is_unspecified());
+        let mut new_tenants = default.new_tenants;
+        for (quota, value) in self
+            .quotas
+            .iter()
+            .filter_map(|(name, value)| Some((Quota::named(name)?, value)))
+        {
+            *new_tenants.quota_mut(quota) = *value;
+        }
         Options {
+            new_tenants,
             name: self.name.clone().or_else(shared).unwrap_or(default.name),
             host: listens.map_or(machine, |ip| ip.to_string()),
             node_lease: limits
@@ -337,6 +369,8 @@ mod tests {
             ..Options::default()
         };
         assert_eq!(example.options(), with_metrics);
+        let with_quota = parse(&format!("{SHORTEST}\n[quotas]\nplugins_max = 3")).unwrap();
+        assert_eq!(with_quota.options().new_tenants.plugins_max, 3);
         assert_eq!(example.hosts(), shortest.hosts());
         assert_eq!(shortest.data_dir, Path::new("/etc/tenure/data"));
     }
@@ -354,6 +388,11 @@ mod tests {
                 "[log]",
                 "[limits]\nbrake_percent = 0\n[log]",
                 "use a number from 1 to 100",
+            ),
+            (
+                "[log]",
+                "[quotas]\nclusters_max = 0\n[log]",
+                "use a number from 1 to 1000000000",
             ),
             (
                 "[log]",

@@ -89,6 +89,12 @@ impl Cluster {
         command
     }
 
+    /// Returns the address in its URL.
+    pub(crate) fn url_address(&self) -> SocketAddr {
+        let (_, port) = self.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
+        SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
+    }
+
     /// Connects to one node.
     pub(crate) async fn connection_to(&self, address: SocketAddr) -> RedisResult<MultiplexedConnection> {
         self.connection_as("default", &self.password, address).await

@@ -69,10 +69,12 @@ impl CommandLine {
 
     /// Returns a terminal without a tenant, for requests about the whole platform.
     pub(crate) fn for_platform(&self) -> Self {
-        Self {
-            tenant: "",
-            ..self.clone()
-        }
+        self.for_tenant("")
+    }
+
+    /// Returns a terminal for the clusters of another tenant.
+    pub(crate) fn for_tenant(&self, tenant: &'static str) -> Self {
+        Self { tenant, ..self.clone() }
     }
 
     /// Runs `tenure` until it ends. Blocks the thread.

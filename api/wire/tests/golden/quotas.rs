@@ -1,0 +1,30 @@
+//! Golden rows for the messages about quotas.
+
+use tenure_wire::control_v1::*;
+
+use super::Row;
+
+pub(super) fn rows() -> Vec<Row> {
+    let loads = vec![TenantLoad {
+        tenant: 7,
+        connections: 1,
+        requests_per_second: 2,
+        log_bytes_per_second: 3,
+    }];
+    let message = Some(down::Message::Loads(Loads { loads: loads.clone() }));
+    let order = StreamOrder {
+        stored_bytes_max: 300,
+        ..StreamOrder::default()
+    };
+    vec![
+        Row::of(
+            Report {
+                loads,
+                ..Report::default()
+            },
+            "3a 08  08 07  10 01  18 02  20 03",
+        ),
+        Row::of(Down { message }, "22 0a  0a 08  08 07  10 01  18 02  20 03"),
+        Row::of(order, "68 ac02"),
+    ]
+}
