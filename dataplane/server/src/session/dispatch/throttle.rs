@@ -21,15 +21,15 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// State of the first request in the input.
 #[derive(Debug)]
 pub(in crate::session) enum Throttle {
-    /// It has not been counted.
+    /// Request that is not counted yet.
     New,
-    /// It waits. Boxed, because most connections never do.
+    /// Request that waits for a quota. Boxed, because most connections have none.
     Waits(Box<Waiting>),
-    /// It was counted, and may have to wait for something else.
+    /// Request whose quotas are checked. Not counted again after another wait.
     Passed,
 }
 
-/// Request that waits for a quota.
+/// Wait of a request for a quota.
 #[derive(Debug)]
 pub(in crate::session) struct Waiting {
     sleep: Pin<Box<Sleep>>,
