@@ -27,6 +27,7 @@ mod record;
 mod snapshot;
 mod status;
 mod tenant;
+mod usage;
 mod user;
 
 pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, percent_encoded};
@@ -52,6 +53,7 @@ pub use snapshot::{Restorable, Restore, Snapshot};
 pub use status::{Component, Finding, HealthState, Status};
 pub use tenant::{CreateTenant, Tenant, TenantQuota, UpdateTenant};
 pub use tenure_types::{ClientCertificates, ClusterSpec, TenantSpec};
+pub use usage::{Usage, UsageOptions};
 pub use user::{CreateUser, UpdateUser, User};
 
 /// Media type of a plugin's module.

@@ -96,6 +96,40 @@ pub mod enrolment_answer {
         Restart(super::Restart),
     }
 }
+/// Totals of usage that the control plane may not have yet. A node also stores this message on its disk.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageReport {
+    /// Calling node. The caller's certificate must name the same node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// At most 200 in a call.
+    #[prost(message, repeated, tag = "2")]
+    pub totals: ::prost::alloc::vec::Vec<UsageTotal>,
+}
+/// Usage of a stream that one process of a data node has counted in one hour so far.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageTotal {
+    /// Process from the Hello; it may be an earlier one of the node.
+    #[prost(fixed64, tag = "1")]
+    pub process: u64,
+    #[prost(fixed64, tag = "2")]
+    pub stream: u64,
+    /// Hours since the Unix epoch, by the node's clock.
+    #[prost(uint32, tag = "3")]
+    pub hour: u32,
+    #[prost(uint64, tag = "4")]
+    pub processor_micros: u64,
+    #[prost(uint64, tag = "5")]
+    pub requests: u64,
+    #[prost(uint64, tag = "6")]
+    pub input_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub output_bytes: u64,
+    #[prost(uint64, tag = "8")]
+    pub log_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageStored {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserChange {
     /// Stream of the replica that the client is connected to.

@@ -100,6 +100,7 @@ impl World {
             Write::PutIdentity(row, expect) => self.identities.put(revised!(row, expect), |row| row.key_sha256),
             Write::PutJoinToken(row, expect) => self.join_tokens.put(revised!(row, expect), |row| row.id),
             Write::PutProcess(row) => self.processes.put(row.clone(), |row| row.name.clone()),
+            Write::PutSweep(row, expect) => self.sweep = Some(revised!(row, expect)),
             // Rows that are not part of the world.
             Write::ExpectGeneration(_)
             | Write::ExpectLeader(_)
@@ -108,7 +109,9 @@ impl World {
             | Write::PutFailover(_)
             | Write::AddEvent(_)
             | Write::PutAudit(_)
-            | Write::Remember(_) => {}
+            | Write::Remember(_)
+            | Write::PutUsage(..)
+            | Write::AddUsage(_) => {}
         }
     }
 

@@ -1,13 +1,15 @@
 //! Changes: sets of rows that are written in one transaction.
 //! Guarantees that the whole change fails if another writer has changed one of the rows meanwhile.
 
+use core::num::NonZeroU64;
+
 use tenure_types::{Timeline, WallTime};
 
 use crate::{
     ApiKey, ApiKeyId, Attachment, AuditRow, Authority, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt,
     Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, Process, Recalled,
     Recovery, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure,
-    Snapshotter, Tenant, TenantKey,
+    Snapshotter, StreamUsage, Sweep, Tenant, TenantKey,
 };
 
 /// Rows to write in one transaction.
@@ -110,6 +112,11 @@ pub enum Write {
     PutAudit(AuditRow),
     /// Stores the response to a request with an idempotency key. Fails if the caller already used this key.
     Remember(Remembered),
+    /// Sets the total that this process of a data node has counted. Ignored if a higher one is stored.
+    PutUsage(NonZeroU64, StreamUsage),
+    /// Adds to the usage that sweeps have counted.
+    AddUsage(StreamUsage),
+    PutSweep(Sweep, Expect),
 }
 
 impl Change {
@@ -142,6 +149,9 @@ impl Change {
                     | Write::PutFailover(_)
                     | Write::AddEvent(_)
                     | Write::PutAudit(_)
+                    | Write::PutUsage(..)
+                    | Write::AddUsage(_)
+                    | Write::PutSweep(..)
             )
         })
     }
@@ -223,7 +233,10 @@ impl Write {
             | Self::PutFailover(..)
             | Self::AddEvent(..)
             | Self::PutAudit(..)
-            | Self::Remember(..) => false,
+            | Self::Remember(..)
+            | Self::PutUsage(..)
+            | Self::AddUsage(_)
+            | Self::PutSweep(..) => false,
         }
     }
 }

@@ -30,6 +30,7 @@ mod snapshot;
 mod table;
 mod tenant;
 mod upgrade;
+mod usage;
 mod world;
 
 pub use access::{ApiKey, Role};
@@ -65,6 +66,7 @@ pub use table::Table;
 pub use tenant::{Crash, Tenant};
 pub use tenure_types::size;
 pub use upgrade::LeftBehind;
+pub use usage::{Hour, StreamUsage, Sweep, Usage, UsageSum, oldest_usage, sweep};
 pub use world::{StreamSeen, World};
 
 /// Number of hash slots of a cluster.

@@ -61,6 +61,8 @@ pub struct World {
     pub join_tokens: Table<JoinToken>,
     /// Processes that have reported within the retention time of the history, ordered by name.
     pub processes: Table<Process>,
+    /// Newest sweep over the usage of memory and stored bytes; `None` before the first.
+    pub sweep: Option<crate::Sweep>,
 }
 
 impl World {

@@ -32,6 +32,8 @@ pub struct Options {
     /// Validity of all certificates. They are renewed after a third of it, so the platform outlasts an outage of the control plane for the
     /// rest. Default 90 days. Since 0.1.
     pub certificate_lifetime: Duration,
+    /// Time for which usage is retained: a quarter, and time to bill it. Default 100 days. Since 0.1.
+    pub usage_retention: Duration,
     /// Settings that a new tenant gets. Since 0.1.
     pub new_tenants: TenantSpec,
     /// Addresses at which applications connect to clusters.
@@ -53,6 +55,7 @@ impl Default for Options {
             brake_percent: 50,
             requests_per_second: 50,
             certificate_lifetime: Duration::from_secs(90 * 24 * 3600),
+            usage_retention: Duration::from_secs(100 * 24 * 3600),
             new_tenants: TenantSpec::default(),
             clients: Clients::default(),
             metrics: None,

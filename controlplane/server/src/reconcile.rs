@@ -4,7 +4,7 @@
 //! the database or the log does not answer, only reconciliation stops.
 //!
 //! ```text
-//!   cleanup   epochs   gateway   moves   slots_crossed   snapshots                  pure: View → changes
+//!   cleanup   epochs   gateway   moves   slots_crossed   snapshots   usage          pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
 //!   replace   snapshots   upgrades   the driver of operations                       with state between passes
 //!   failover   forget   recovery                                                    with requests to the log or the database
@@ -29,6 +29,7 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 mod upgrades;
+mod usage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,13 +228,14 @@ impl Leading {
         planned: Vec<Change>,
         lease: &mut lease::Lease,
     ) -> Result<(), StoreError> {
-        let plans: [fn(&View) -> Vec<Change>; 6] = [
+        let plans: [fn(&View) -> Vec<Change>; 7] = [
             epochs::plan,
             crate::moves::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,
             slots_crossed::plan,
+            usage::plan,
         ];
         let mut changes = std::mem::take(&mut self.unwritten);
         changes.extend(planned);

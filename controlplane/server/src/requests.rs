@@ -12,4 +12,5 @@ pub(crate) mod processes;
 pub(crate) mod records;
 pub(crate) mod status;
 pub(crate) mod tenants;
+pub(crate) mod usage;
 pub(crate) mod users;

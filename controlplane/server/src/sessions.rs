@@ -6,6 +6,7 @@
 mod buffer;
 mod crashes;
 mod module;
+mod usage;
 pub(crate) mod users;
 
 use std::sync::Arc;
@@ -114,6 +115,18 @@ impl Nodes for Sessions {
         let is_caller = |node| peer.is(NodeRole::Data.node(node));
         let changed = users::change(&self.service, is_caller, request.into_inner()).await;
         changed.map(Response::new)
+    }
+
+    async fn report_usage(&self, request: Request<wire::UsageReport>) -> Result<Response<wire::UsageStored>, Status> {
+        let node = NodeRole::Data.node(NodeId::new(request.get_ref().node));
+        if !Peer::of(&request).is(node) {
+            return Err(Status::permission_denied(format!(
+                "the certificate does not name {node}"
+            )));
+        }
+        let stored = self.shared.store.apply(usage::change(&request.get_ref().totals)?).await;
+        stored.map_err(|_| Status::unavailable("the database of the control plane does not answer"))?;
+        Ok(Response::new(wire::UsageStored {}))
     }
 }
 

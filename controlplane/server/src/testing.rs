@@ -170,6 +170,7 @@ pub(crate) fn world() -> World {
         control_planes: Vec::new().into(),
         recalled: Vec::new().into(),
         recovery: None,
+        sweep: None,
     }
 }
 

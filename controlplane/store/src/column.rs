@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, JoinTokenId, Lowered, Name, OperationId,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Hour, JoinTokenId, Lowered, Name, OperationId,
     PluginId, PluginVersion, Revision, ShardId, TenantKey,
 };
 use tenure_types::{Address, ClusterSpec, Epoch, Host, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
@@ -149,6 +149,7 @@ number_columns! {
     u16: u64::from, |number| Self::try_from(number).ok();
     u32: u64::from, |number| Self::try_from(number).ok();
     WallTime: Self::as_unix_millis, |number| Some(Self::from_unix_millis(number));
+    Hour: |hour| hour.get().into(), |number| number.try_into().ok().map(Self::new);
     Revision: Self::get, |number| Some(Self::new(number));
     Epoch: Self::get, |number| Some(Self::new(number));
     NodeId: Self::get, |number| Some(Self::new(number));

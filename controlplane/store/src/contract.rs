@@ -22,6 +22,7 @@ pub mod plugin;
 pub mod row;
 mod sample;
 pub mod snapshot;
+pub mod usage;
 pub mod world;
 
 /// Store under test.
@@ -93,6 +94,10 @@ macro_rules! store_contract {
             snapshot::snapshots_are_deleted_with_their_cluster_and_refused_afterwards,
             snapshot::the_object_store_cannot_be_replaced,
             snapshot::a_list_of_snapshots_replaces_the_previous_one,
+            usage::a_total_counts_once_however_often_it_arrives,
+            usage::a_step_of_a_sweep_is_applied_once,
+            usage::usage_is_added_up_by_period_and_by_owner,
+            usage::usage_outlives_its_cluster_and_tenant_until_it_is_forgotten,
             world::all_data_survives_a_restart,
             world::the_world_is_consistent,
             world::the_world_is_sorted,
@@ -128,6 +133,7 @@ mod tests {
             ("plugin", include_str!("contract/plugin.rs")),
             ("row", include_str!("contract/row.rs")),
             ("snapshot", include_str!("contract/snapshot.rs")),
+            ("usage", include_str!("contract/usage.rs")),
             ("world", include_str!("contract/world.rs")),
         ];
         let listed = include_str!("contract.rs");

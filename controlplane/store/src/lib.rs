@@ -38,17 +38,20 @@ mod store;
 mod tenants;
 #[cfg(feature = "contract")]
 pub mod testing;
+mod usage;
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
-    PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginVersion, Remembered, TenantKey, World,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
+    OperationId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginVersion, Remembered,
+    TenantKey, UsageSum, World,
 };
 use tenure_types::WallTime;
 
 pub use open::OpenError;
 pub use postgres::PostgresStore;
 pub use sqlite::SqliteStore;
+pub use usage::UsageQuery;
 
 /// Maximum number of rows per table that one call of [`Store::forget`] deletes.
 const FORGET_ROWS_MAX: u32 = 1000;
@@ -125,6 +128,12 @@ pub trait Store: Send + Sync {
 
     /// Returns a page of the audit log, newest first. Optionally only of one tenant.
     async fn audit_log(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<AuditRow>, StoreError>;
+
+    /// Returns a page of sums of usage, ordered by the id of their cluster or tenant, and then by time. Periods without usage are left out.
+    async fn usage(&self, query: &UsageQuery) -> Result<Vec<UsageSum>, StoreError>;
+
+    /// Deletes usage from before this hour, at most 1000 rows per call.
+    async fn forget_usage(&self, before: Hour) -> Result<(), StoreError>;
 
     /// Deletes old data: expired responses, and finished operations, events, failover attempts, audit rows, silent snapshotters and
     /// control planes, and ended join tokens and API keys of tenants from before `before`. Deletes at most 1000 rows of each table per call.

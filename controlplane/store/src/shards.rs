@@ -87,7 +87,8 @@ pub(crate) async fn put(sql: &mut dyn Transaction, shard: &Shard, expect: Expect
             sql.change(UPDATE, values).await
         }
     };
-    put_one(written, || format!("shard {} of {}", shard.name, shard.cluster))
+    put_one(written, || format!("shard {} of {}", shard.name, shard.cluster))?;
+    crate::usage::note_stream(sql, shard.stream).await
 }
 
 pub(crate) async fn delete_of_cluster(sql: &mut dyn Transaction, cluster: ClusterId) -> Result<(), StoreError> {

@@ -80,6 +80,7 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/sqlite/0022_client_certificates.sql"),
     ),
     (23, "quotas", include_str!("../migrations/sqlite/0023_quotas.sql")),
+    (24, "usage", include_str!("../migrations/sqlite/0024_usage.sql")),
 ];
 
 impl SqliteStore {

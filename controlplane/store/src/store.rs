@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
-    Plugin, PluginId, PluginVersion, Remembered, TenantKey, World, Write,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
+    OperationId, Plugin, PluginId, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
 };
 use tenure_types::WallTime;
 
@@ -14,9 +14,9 @@ use crate::cache::Cache;
 use crate::counters::Versions;
 use crate::sql::{Engine, Transaction};
 use crate::{
-    Counter, Page, Store, StoreError, api_keys, attachments, audit_log, clusters, control_planes, counters, events,
-    failovers, gateway, identities, nodes, object_store, operations, plugins, processes, recovery, remembered,
-    removals, replicas, reports, saved, shards, snapshotters, tenants,
+    Counter, Page, Store, StoreError, UsageQuery, api_keys, attachments, audit_log, clusters, control_planes, counters,
+    events, failovers, gateway, identities, nodes, object_store, operations, plugins, processes, recovery, remembered,
+    removals, replicas, reports, saved, shards, snapshotters, tenants, usage,
 };
 
 /// Store of the control plane in an SQL database.
@@ -190,6 +190,16 @@ impl<E: Engine> Store for SqlStore<E> {
         reading!(self, sql => audit_log::page(sql, tenant, page).await)
     }
 
+    async fn usage(&self, query: &UsageQuery) -> Result<Vec<UsageSum>, StoreError> {
+        reading!(self, sql => usage::sums(sql, query).await)
+    }
+
+    async fn forget_usage(&self, before: Hour) -> Result<(), StoreError> {
+        let mut transaction = self.engine.writing().await?;
+        usage::forget(transaction.as_mut(), before).await?;
+        Ok(transaction.commit().await?)
+    }
+
     async fn forget(&self, now: WallTime, before: WallTime) -> Result<(), StoreError> {
         let mut transaction = self.engine.writing().await?;
         let sql = transaction.as_mut();
@@ -260,6 +270,9 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::AddEvent(event) => events::add(sql, event).await,
         Write::PutAudit(row) => audit_log::put(sql, row).await,
         Write::Remember(response) => remembered::add(sql, response).await,
+        Write::PutUsage(process, row) => usage::put(sql, *process, row).await,
+        Write::AddUsage(row) => usage::add(sql, row).await,
+        Write::PutSweep(row, expect) => usage::put_sweep(sql, row, *expect).await,
     }
 }
 
@@ -303,4 +316,5 @@ world_tables! {
     "identities": identities = identities::all,
     "join_tokens": join_tokens = identities::tokens,
     "processes": processes = processes::all,
+    "usage_sweep": sweep = usage::sweep,
 }

@@ -14,17 +14,20 @@ mod crashes;
 mod desired;
 mod desired_file;
 mod fetch;
+mod ledger;
 mod modules;
 mod plugins;
 mod session;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
@@ -45,6 +48,7 @@ use self::fetch::Source;
 use self::modules::ModuleId;
 pub use self::modules::Modules;
 use self::plugins::PendingModules;
+use self::usage::Usage;
 use crate::crash::CrashFile;
 use crate::metrics::{self, MeasuredControl};
 use crate::node::DataNode;
@@ -88,6 +92,7 @@ pub struct Control {
     /// Last error for each module that couldn't be fetched.
     fetch_errors: Mutex<BTreeMap<ModuleId, String>>,
     crashes: Unreported,
+    usage: Usage,
 }
 
 /// Desired state from the control plane. Shared with the thread that writes it to disk, so that a stored state is applied even if the
@@ -154,11 +159,12 @@ enum Acceptance {
 }
 
 impl Control {
-    /// Starts with the desired state on the node's disk.
+    /// Starts with the desired state on the node's disk, and the unreported usage beside it.
     pub fn new(introduction: Introduction, desired_file: DesiredFile) -> Self {
         let wanted = watch::Sender::new(desired_file.desired().cloned());
         Self {
             introduction,
+            usage: Usage::open(desired_file.folder()),
             received: Arc::new(Received {
                 stored: Mutex::new(desired_file),
                 wanted,
@@ -193,7 +199,15 @@ impl Control {
         tokio::select! {
             never = self.apply_all(node) => never,
             never = self.connect_all(node, channels) => never,
+            never = self.report_all_usage(node.meters()) => never,
         }
+    }
+
+    /// [Stops](DataNode::stop) the node, and then reports the rest of its usage, or leaves that to the next process.
+    pub async fn stop(&self, node: DataNode) {
+        let meters = Arc::clone(node.meters());
+        node.stop().await;
+        self.report_usage(&meters, true).await;
     }
 
     /// Waits until the newest desired state is applied as far as possible, with the plugins whose modules are on disk, and the node is
@@ -222,12 +236,13 @@ impl Control {
     /// Registers metrics of the connection with the control plane.
     pub fn register_metrics(&self, registry: &Registry) -> Result<(), prometheus::Error> {
         let (wanted, applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
-        let source = self.source.subscribe();
+        let (source, usage_backlog) = (self.source.subscribe(), Arc::clone(&self.usage.backlog));
         metrics::register_control(registry, move || MeasuredControl {
             is_in_session: source.borrow().is_some(),
             desired_generation: generation_of(&wanted.borrow()),
             applied_generation: applied.borrow().generation,
             refusals: applied.borrow().refused.len(),
+            usage_backlog: usage_backlog.load(Ordering::Relaxed),
         })
     }
 

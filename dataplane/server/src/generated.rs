@@ -137,5 +137,21 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ChangeUsers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores usage, and answers when it is in the database. Can be repeated: a total replaces only a lower one.
+        pub async fn report_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<::tenure_wire::control_v1::UsageReport>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::UsageStored>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tenure.control.v1.Nodes/ReportUsage");
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportUsage"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -33,6 +33,7 @@ mod layout;
 mod leases;
 mod linger;
 mod listener;
+mod meter;
 mod metrics;
 mod node;
 mod output;

@@ -160,7 +160,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     counter(
         "redis_cpu_user_seconds_total",
         "Time that threads have worked for the shard.",
-        |shard, to| to.add(shard.tallied.busy().as_secs_f64()),
+        |shard, to| to.add(shard.busy.as_secs_f64()),
     ),
     counter(
         "redis_net_input_bytes_total",
@@ -371,7 +371,12 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
 type ControlFamily = (&'static str, &'static str, fn(&MeasuredControl) -> f64);
 
 /// Metrics of a node with a control plane.
-const CONTROL_FAMILIES: [ControlFamily; 4] = [
+const CONTROL_FAMILIES: [ControlFamily; 5] = [
+    (
+        "tenure_usage_backlog",
+        "Totals of usage, one for each replica and hour, that wait on the node's disk for the control plane.",
+        |control| control.usage_backlog as f64,
+    ),
     (
         "tenure_control_session_up",
         "Whether the node has a session with the control plane. Without one it continues to serve, but learns of no changes.",
@@ -410,6 +415,7 @@ pub(crate) struct MeasuredControl {
     pub(crate) desired_generation: u64,
     pub(crate) applied_generation: u64,
     pub(crate) refusals: usize,
+    pub(crate) usage_backlog: usize,
 }
 
 impl Series<'_> {

@@ -41,6 +41,7 @@ use crate::engines::Engines;
 use crate::forwarded::{ForwarderId, Forwarders};
 use crate::gateway::{Gateway, Origin};
 use crate::leases::{observe_all, renew_all};
+use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, PluginReport};
 use crate::replica::ReplicaReport;
@@ -174,6 +175,7 @@ impl DataNode {
     ) -> Result<Self, StartError> {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
+        let clock = Clocks::new(clock);
         let shared = Arc::new(Shared {
             node: options.node,
             lease: options.lease,
@@ -184,7 +186,8 @@ impl DataNode {
             engines: Engines::default(),
             user_changes: UserChanges::default(),
             forwarders: Forwarders::default(),
-            clock: Clocks::new(clock),
+            meters: Meters::new(Arc::clone(&clock)),
+            clock,
             leases: Arc::default(),
             watchers: Arc::default(),
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
@@ -278,6 +281,11 @@ impl DataNode {
     /// Replaces the loads of its tenants on the other nodes.
     pub(crate) fn set_loads_elsewhere(&self, loads: impl IntoIterator<Item = TenantLoad>) {
         self.shared.pools.quotas.set_elsewhere(loads, self.shared.clock.boot());
+    }
+
+    /// Returns the meters of its replicas.
+    pub(crate) fn meters(&self) -> &Arc<Meters> {
+        &self.shared.meters
     }
 
     /// Returns the way by which clients change users.

@@ -208,10 +208,16 @@ impl Replica {
         poll_fn(|cx| {
             let began = self.clock().boot();
             let polled = future.as_mut().poll(cx);
-            self.tallies.worked(self.clock().boot().elapsed_since(began));
+            let nanos = self.clock().boot().as_nanos().saturating_sub(began.as_nanos());
+            self.services.meter.busy_nanos.add(nanos);
             polled
         })
         .await
+    }
+
+    /// Returns the total time that the thread has worked for the shard.
+    pub(crate) fn busy(&self) -> Duration {
+        Duration::from_nanos(self.services.meter.busy_nanos.get())
     }
 
     /// Lets the thread give a sign of life, if one is requested. For loops whose steps may be slow.
@@ -361,6 +367,7 @@ impl Replica {
             lease: self.config.lease.as_duration(),
             counted: self.counters.clone(),
             tallied: self.tallies.clone(),
+            busy: self.busy(),
             commands: self.statistics.commands(CommandStatistics::totals),
             errors: self.statistics.errors(),
             report,

@@ -42,6 +42,7 @@ use crate::engines::Engines;
 use crate::forwarded::Forwarders;
 use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::leases::{Leases, Watcher, Watchers};
+use crate::meter::Meters;
 use crate::plugin::Attached;
 use crate::replica::{Measured, Replica, apply_observations};
 use crate::snapshots::Snapshots;
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     /// otherwise the log would take a new image for the old one, although it may lack the last records.
     pub(crate) next_seed: AtomicU64,
     pub(crate) pools: Pools,
+    pub(crate) meters: Arc<Meters>,
     pub(crate) reports: Reports,
 }
 

@@ -25,6 +25,7 @@ pub(crate) mod tenant;
 mod times;
 pub(crate) mod top;
 pub(crate) mod upgrade;
+pub(crate) mod usage;
 pub(crate) mod user;
 pub(crate) mod whoami;
 

@@ -4,7 +4,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
     api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, machine, node, operation,
-    plugin, snapshot, status, tenant, top, upgrade, user, whoami,
+    plugin, snapshot, status, tenant, top, upgrade, usage, user, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
@@ -68,6 +68,8 @@ pub(crate) enum Command {
     /// Manage tenants, which own clusters.
     #[command(subcommand)]
     Tenant(tenant::Tenant),
+    /// Show what tenants have used: memory, processor time, requests, traffic, log and stored bytes.
+    Usage(usage::Arguments),
     /// Manage API keys.
     #[command(subcommand)]
     ApiKey(api_key::ApiKey),
@@ -127,6 +129,7 @@ impl Command {
             Self::Snapshot(command) => command.run(),
             Self::Plugin(command) => command.run(),
             Self::Tenant(command) => command.run(),
+            Self::Usage(arguments) => usage::run(&arguments),
             Self::ApiKey(command) => command.run(),
             Self::Operation(command) => command.run(),
             Self::Event(command) => command.run(),

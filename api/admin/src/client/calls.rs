@@ -9,7 +9,7 @@ use crate::{
     CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
     JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin,
     Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster,
-    UpdateTenant, UpdateUser, Upgrade, User, WhoAmI,
+    UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -322,6 +322,19 @@ pub fn list_events(tenant: Option<&str>, cluster: Option<&str>, page: &Page) -> 
 #[must_use]
 pub fn list_audit_log(tenant: Option<&str>, page: &Page) -> Call<List<AuditEntry>> {
     list(Target::path(&["audit-log"]).with_some("tenant", tenant), page)
+}
+
+/// `GET /v1/usage`
+#[must_use]
+pub fn list_usage(options: &UsageOptions<'_>, page: &Page) -> Call<List<Usage>> {
+    let target = Target::path(&["usage"])
+        .with_some("from", Some(options.from))
+        .with_some("to", options.to)
+        .with_some("per", options.per)
+        .with_some("by", options.by)
+        .with_some("tenant", options.tenant)
+        .with_some("cluster", options.cluster);
+    list(target, page)
 }
 
 /// `GET /v1/admin/nodes`

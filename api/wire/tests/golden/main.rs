@@ -8,6 +8,7 @@ mod quotas;
 mod rows;
 mod snapshots;
 mod upgrades;
+mod usage;
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -38,6 +39,11 @@ fn messages_about_plugins_are_encoded_as_their_golden_bytes() {
 #[test]
 fn messages_about_quotas_are_encoded_as_their_golden_bytes() {
     check(&quotas::rows());
+}
+
+#[test]
+fn messages_about_usage_are_encoded_as_their_golden_bytes() {
+    check(&usage::rows());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tenure_control_model::oldest_usage;
 use tenure_control_store::StoreError;
 use tenure_types::{BootTime, WallTime};
 
@@ -25,6 +26,8 @@ impl Forget {
         }
         self.0 = Some(now);
         let before = WallTime::from_unix_millis(shared.now().as_unix_millis().saturating_sub(RETENTION_MILLIS));
-        shared.store.forget(shared.now(), before).await
+        shared.store.forget(shared.now(), before).await?;
+        let oldest = oldest_usage(shared.now(), shared.options.usage_retention);
+        shared.store.forget_usage(oldest).await
     }
 }

@@ -7,7 +7,8 @@ use crate::operations::{
     rotate_authority, update_cluster, upgrade, verify_log,
 };
 use crate::requests::{
-    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants, users,
+    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants, usage,
+    users,
 };
 use crate::service::Request;
 
@@ -83,6 +84,9 @@ pub(super) const ROUTES: &[Route] = routes! {
     "records" {
         GET    "/v1/events"                                                      => records::LIST_EVENTS,
         GET    "/v1/audit-log"                                                   => records::LIST_AUDIT_LOG,
+    }
+    "usage" {
+        GET    "/v1/usage"                                                       => usage::LIST,
     }
     "admin" {
         GET    "/v1/admin/nodes"                                                 => nodes::LIST,

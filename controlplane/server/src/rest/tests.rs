@@ -29,6 +29,7 @@ mod surface;
 mod tenants;
 mod tls;
 mod updates;
+mod usage;
 mod users;
 mod views;
 

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use tenure_control_model::{
-    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, ListedSnapshot, Operation, OperationId,
-    Plugin, PluginId, PluginVersion, Remembered, TenantKey, World, Write,
+    ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
+    OperationId, Plugin, PluginId, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
 };
-use tenure_control_store::{Counter, Page, Store, StoreError};
+use tenure_control_store::{Counter, Page, Store, StoreError, UsageQuery};
 use tenure_types::WallTime;
 
 /// Decides the fate of a change before it is applied.
@@ -162,6 +162,14 @@ impl Store for FaultyStore {
 
     async fn audit_log(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<AuditRow>, StoreError> {
         self.inner.audit_log(tenant, page).await
+    }
+
+    async fn usage(&self, query: &UsageQuery) -> Result<Vec<UsageSum>, StoreError> {
+        self.inner.usage(query).await
+    }
+
+    async fn forget_usage(&self, before: Hour) -> Result<(), StoreError> {
+        self.inner.forget_usage(before).await
     }
 
     async fn forget(&self, now: WallTime, before: WallTime) -> Result<(), StoreError> {

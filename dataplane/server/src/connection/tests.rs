@@ -21,3 +21,4 @@ mod slow;
 mod statistics;
 mod tracking;
 mod transactions;
+mod usage;

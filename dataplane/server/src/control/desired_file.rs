@@ -106,6 +106,10 @@ impl DesiredFile {
         self.stored.as_ref().map_or(0, |stored| stored.generation)
     }
 
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Returns the stored state.
     pub(super) fn desired(&self) -> Option<&Arc<Desired>> {
         self.stored.as_ref()
@@ -150,7 +154,8 @@ fn checksum(version: [u8; 4], length: [u8; 8], content: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, &length), content)
 }
 
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Writes and syncs a new file that only its owner can read.
+pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     // A file left by a crash may have other permissions.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -12,6 +12,7 @@ use crate::budget::Budget;
 use crate::clocks::Clocks;
 use crate::engines::Engines;
 use crate::leases::{Leases, Pulse};
+use crate::meter::Meter;
 use crate::snapshots::Snapshots;
 
 /// Constants of a replica.
@@ -53,4 +54,6 @@ pub(crate) struct Services {
     pub(crate) user_changes: UserChanges,
     /// Resource budget of the tenant.
     pub(crate) budget: Rc<Budget>,
+    /// Usage of the replica, which the node collects.
+    pub(crate) meter: Arc<Meter>,
 }

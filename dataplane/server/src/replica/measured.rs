@@ -25,6 +25,8 @@ pub(crate) struct Measured {
     pub(crate) report: ReplicaReport,
     pub(crate) counted: Counters,
     pub(crate) tallied: Tallies,
+    /// Total time that the thread has worked for the shard.
+    pub(crate) busy: Duration,
     pub(crate) commands: BTreeMap<Box<str>, CommandTotals>,
     /// Number of error replies by their codes.
     pub(crate) errors: BTreeMap<String, u64>,
@@ -151,7 +153,6 @@ pub(crate) struct Tallies {
     pub(crate) reads: RefCell<Durations>,
     /// Times until replies to writes could be sent.
     pub(crate) writes: RefCell<Durations>,
-    busy: Cell<Duration>,
     memory_peak: Cell<usize>,
 }
 
@@ -169,16 +170,6 @@ impl Tallies {
                 durations.borrow_mut().add(took, count);
             }
         }
-    }
-
-    /// Records time that the thread has worked for the shard.
-    pub(crate) fn worked(&self, time: Duration) {
-        self.busy.set(self.busy.get().saturating_add(time));
-    }
-
-    /// Total time that the thread has worked for the shard.
-    pub(crate) fn busy(&self) -> Duration {
-        self.busy.get()
     }
 
     /// Records the memory of the keys, in bytes. Returns the maximum so far.

@@ -50,6 +50,7 @@ impl ReplicaParts {
                 engines: Engines::default(),
                 user_changes: UserChanges::default(),
                 budget,
+                meter: Arc::default(),
             },
             topology: Topology::new(cluster),
             compiler: crate::testing::compiler(),

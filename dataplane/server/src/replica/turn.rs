@@ -164,12 +164,13 @@ impl<'r> Turn<'r> {
         self.standing
     }
 
-    /// Charges the effects since the last call to the tenant's quota.
+    /// Charges the effects since the last call to the tenant's quota and usage.
     #[inline]
     pub(crate) fn charge_effects(&mut self) {
         let effects = self.state.image.effects_bytes();
         let bytes = effects.saturating_sub(std::mem::replace(&mut self.charged_effects, effects));
         if bytes > 0 {
+            self.replica.services.meter.log_bytes.add(bytes as u64);
             let rate = &self.replica.services.budget.quotas.log_bytes;
             rate.take(bytes.try_into().unwrap_or(u32::MAX), self.looked_at());
         }

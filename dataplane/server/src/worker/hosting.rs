@@ -217,6 +217,7 @@ impl Hosting {
                 engines: shared.engines.clone(),
                 user_changes: shared.user_changes.clone(),
                 budget: Rc::clone(&self.budget),
+                meter: shared.meters.add(&self.watched, stream),
             },
             topology: Rc::clone(&cluster.topology),
             plugins: Rc::clone(&cluster.plugins),

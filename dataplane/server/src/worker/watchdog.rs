@@ -83,7 +83,7 @@ impl Watched {
     }
 
     /// Notes that the worker runs on the calling thread from now on.
-    pub(super) fn enter(&self) {
+    pub(crate) fn enter(&self) {
         let path = fs::read_link("/proc/thread-self").unwrap_or_default();
         // The numbers are those of another namespace if the process has none of its own in `/proc`.
         let id = path.strip_prefix(format!("{}/task", std::process::id())).ok();
@@ -95,6 +95,12 @@ impl Watched {
     /// Whether the worker was stuck at the last check.
     pub(crate) fn is_stuck(&self) -> bool {
         self.is_stuck.load(Ordering::Relaxed)
+    }
+
+    /// Returns the processor time of the current thread, in steps of 10 ms.
+    pub(crate) fn processor_time(&self) -> Option<Duration> {
+        let id = lock(&self.thread).id;
+        used_by(id?)
     }
 
     /// Resolves when the thread was demoted. Only a privileged process could raise its priority again.

@@ -28,6 +28,9 @@ pub(crate) enum Output {
     Table,
     /// JSON document for programs. New versions only add fields.
     Json,
+    /// Comma-separated values. Only commands that write them accept it.
+    #[value(skip)]
+    Csv,
 }
 
 impl Output {
@@ -35,6 +38,7 @@ impl Output {
     pub(crate) fn show(self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         match self {
             Self::Table => print(&text()),
+            Self::Csv => print_verbatim(&text()),
             Self::Json => print_verbatim(&(json(value)? + "\n")),
         }
     }

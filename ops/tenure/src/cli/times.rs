@@ -43,6 +43,20 @@ pub(super) fn moment(text: &str) -> Result<String, String> {
     })
 }
 
+/// Parses a [`moment`], `now`, or a day such as `2026-11-01`, which stands for its beginning in UTC.
+pub(super) fn day_or_moment(text: &str) -> Result<String, String> {
+    let now = OffsetDateTime::now_utc();
+    let spelled_out = if text == "now" {
+        "0s ago".to_owned()
+    } else {
+        format!("{text}T00:00:00Z")
+    };
+    let at = moment_at(text, now).or_else(|| moment_at(&spelled_out, now));
+    at.ok_or_else(|| {
+        "expected a day such as 2026-11-01, \"7d ago\", now, or a time such as 2026-11-01T00:00:00+01:00".to_owned()
+    })
+}
+
 fn moment_at(text: &str, now: OffsetDateTime) -> Option<String> {
     let at = match text.trim().strip_suffix("ago") {
         Some(before) => now - duration(before.trim()).ok()?,

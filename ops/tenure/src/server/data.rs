@@ -157,7 +157,7 @@ async fn run_node(
     tokio::select! {
         // Has its own timeout, because without a log the epochs cannot be released.
         () = async {
-            data_node.stop().await;
+            control.stop(data_node).await;
             metrics_port.close().await;
         } => info!(%node, "stopped"),
         () = stop.next() => {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use redis::cmd;
-use tenure_admin::{ClusterChange, Event, List, NewApiKey};
+use tenure_admin::{ClusterChange, Event, List, NewApiKey, Usage};
 use tenure_control_store::testing::TestServer;
 use tenure_devcluster::{Fleet, Port, Process, Profile};
 
@@ -274,6 +274,12 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
             "{events:#?}"
         );
     }
+
+    until_true("the new cluster has its usage again", async || {
+        let usage: List<Usage> = plane.shell.json(&["usage", "--cluster", "newer"]);
+        usage.items.iter().any(|usage| usage.requests > 0)
+    })
+    .await;
 
     plane.control.resume(old).unwrap();
     assert!(

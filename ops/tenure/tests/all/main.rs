@@ -49,5 +49,6 @@ mod snapshots;
 mod stable_url;
 mod streams;
 mod top;
+mod usage;
 mod users;
 mod voters;

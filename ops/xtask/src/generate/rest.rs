@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::markdown::cell;
 
 /// Tags in the order of the page, with their headings. Others follow under their own name.
-const TAGS: [(&str, &str); 10] = [
+const TAGS: [(&str, &str); 11] = [
     ("tenants", "Tenants"),
     ("clusters", "Clusters"),
     ("users", "Users"),
@@ -16,6 +16,7 @@ const TAGS: [(&str, &str); 10] = [
     ("api-keys", "API keys"),
     ("operations", "Operations"),
     ("records", "Events and the audit log"),
+    ("usage", "Usage"),
     ("health", "Health"),
     ("metrics", "Prometheus"),
     ("admin", "Nodes, the log and certificates"),

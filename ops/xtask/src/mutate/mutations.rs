@@ -452,6 +452,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::quotas::writes_count_with_what_they_write_to_the_log_and_reads_go_on",
     },
     Mutation {
+        name: "usage-of-strangers",
+        file: "dataplane/server/src/session/dispatch.rs",
+        text: "requests.add(self.client.has_user().into())",
+        without: "requests.add(1)",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::usage::a_client_counts_from_its_login_on_and_cannot_reset_that",
+    },
+    Mutation {
+        name: "usage-confirmed-as-sent",
+        file: "dataplane/server/src/control/ledger.rs",
+        text: "= (*total, self.now_millis);",
+        without: "= (entry.total, self.now_millis);",
+        target: "--package tenure-server --lib",
+        test: "control::ledger::tests::a_total_is_due_until_it_is_confirmed_and_each_hour_has_its_own",
+    },
+    Mutation {
         name: "quota-after-failover",
         file: "dataplane/server/src/connection/login.rs",
         text: "replica.owner_change.is_recent()",

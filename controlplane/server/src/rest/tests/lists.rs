@@ -6,7 +6,7 @@ use tenure_control_model::Role;
 use super::platform::{PASSWORD, TestPlatform};
 
 /// Reads a whole list in pages of this size.
-async fn read_all(platform: &TestPlatform, path: &str, rows: usize) -> Vec<Value> {
+pub(super) async fn read_all(platform: &TestPlatform, path: &str, rows: usize) -> Vec<Value> {
     let separator = if path.contains('?') { '&' } else { '?' };
     let (mut all, mut token) = (Vec::new(), String::new());
     for _ in 0..100 {

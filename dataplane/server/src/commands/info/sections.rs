@@ -355,7 +355,7 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
 }
 
 fn cpu(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    let busy = call.replica.tallies.busy().as_secs_f64();
+    let busy = call.replica.busy().as_secs_f64();
     for name in [
         "used_cpu_user",
         "used_cpu_user_main_thread",

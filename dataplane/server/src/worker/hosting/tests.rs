@@ -166,6 +166,7 @@ fn shared() -> Arc<Shared> {
         engines: Engines::default(),
         user_changes: UserChanges::default(),
         forwarders: Forwarders::default(),
+        meters: crate::meter::Meters::new(Clocks::new(Arc::clone(&clock) as _)),
         clock: Clocks::new(clock),
         leases: Arc::default(),
         watchers: Arc::default(),

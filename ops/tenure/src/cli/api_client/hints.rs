@@ -49,7 +49,7 @@ fn of_problem(problem: &Problem, output: Output) -> Failure {
         failure = failure.with_note(printable(&format!("request: {}", problem.instance)));
     }
     match output {
-        Output::Table => failure,
+        Output::Table | Output::Csv => failure,
         Output::Json => match output::json(problem) {
             Ok(document) => failure.with_document(document + "\n"),
             Err(_) => failure,

@@ -204,7 +204,7 @@ fn finish(
 /// that is printed after the wait, so in that case the password goes to stderr first.
 pub(super) fn show_address_early(output: Output, cluster: &Cluster, generated: Option<&str>) -> Result<(), Failure> {
     match output {
-        Output::Table => with_password(generated, output::print(&address::text(cluster, generated))),
+        Output::Table | Output::Csv => with_password(generated, output::print(&address::text(cluster, generated))),
         Output::Json => {
             if let Some(generated) = generated {
                 say(&format!("password of the user default: {generated}"));

@@ -75,6 +75,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
   requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
   certificate_seconds = 7776000         # validity of certificates, 90 days. They are renewed after a third
+  usage_days = 100                      # time for which usage is kept
 
   [quotas]                              # of new tenants. tenure tenant update changes those of one tenant
   clusters_max = 100
@@ -163,6 +164,8 @@ struct Limits {
     requests_per_second: Option<NonZeroU32>,
     /// Validity of all certificates, from 10 s to ten years. They are renewed after a third of it. Default 90 days. Since 0.1.
     certificate_seconds: Option<NonZeroU64>,
+    /// Number of days for which usage is kept. Default 100. Since 0.1.
+    usage_days: Option<NonZeroU32>,
 }
 
 impl Config {
@@ -327,6 +330,9 @@ impl Config {
                 .map_or(default.node_lease, |set| Duration::from_millis(set.get())),
             replace_after: seconds(limits.replace_after_seconds, default.replace_after),
             rescue_after: seconds(limits.rescue_after_seconds, default.rescue_after),
+            usage_retention: limits.usage_days.map_or(default.usage_retention, |days| {
+                Duration::from_secs(24 * 3600) * days.get()
+            }),
             brake_percent: limits.brake_percent.unwrap_or(default.brake_percent),
             requests_per_second: limits
                 .requests_per_second

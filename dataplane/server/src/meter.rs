@@ -1,0 +1,182 @@
+//! Meters: what tenants are billed for, as the replicas of a node count it.
+//! Guarantees that each amount is collected once, also from a replica that has ended and from a worker that is stuck or has panicked.
+//! Counting takes no lock. Leaves to `control` how the amounts get to the control plane.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use tenure_types::{StreamId, WallTime};
+
+use crate::clocks::Clocks;
+use crate::worker::Watched;
+
+/// Counters of one replica. Clients count once they have logged in, so that strangers can't run up a bill.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    /// Time that the thread has spent on the replica. Includes time in which it was preempted.
+    pub(crate) busy_nanos: Counter,
+    pub(crate) requests: Counter,
+    pub(crate) input_bytes: Counter,
+    pub(crate) output_bytes: Counter,
+    /// Effects of requests.
+    pub(crate) log_bytes: Counter,
+}
+
+/// Counter that one thread increases, and any thread reads.
+#[derive(Debug, Default)]
+pub(crate) struct Counter {
+    total: AtomicU64,
+    /// Part of the total that was collected.
+    collected: AtomicU64,
+}
+
+impl Counter {
+    /// Adds an amount, as cheaply as to a plain number.
+    #[inline]
+    pub(crate) fn add(&self, amount: u64) {
+        self.total.store(self.get().wrapping_add(amount), Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn get(&self) -> u64 {
+        self.total.load(Ordering::Relaxed)
+    }
+
+    fn collect(&self) -> u64 {
+        let total = self.get();
+        total.wrapping_sub(self.collected.swap(total, Ordering::Relaxed))
+    }
+}
+
+/// Usage of a stream between two collections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Amounts {
+    pub(crate) processor: Duration,
+    pub(crate) requests: u64,
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
+    pub(crate) log_bytes: u64,
+}
+
+/// Meters of all replicas of a node.
+pub(crate) struct Meters {
+    clock: Arc<Clocks>,
+    workers: Mutex<Vec<WorkerMeters>>,
+}
+
+/// Meters of the replicas that share a thread.
+struct WorkerMeters {
+    worker: Weak<Watched>,
+    /// Processor time of the thread that was collected.
+    used: Option<Duration>,
+    meters: Vec<(StreamId, Arc<Meter>)>,
+}
+
+impl Meters {
+    pub(crate) fn new(clock: Arc<Clocks>) -> Arc<Self> {
+        let workers = Mutex::default();
+        Arc::new(Self { clock, workers })
+    }
+
+    /// Returns the meter for a new replica of a worker.
+    pub(crate) fn add(&self, worker: &Arc<Watched>, stream: StreamId) -> Arc<Meter> {
+        let (meter, weak) = (Arc::default(), Arc::downgrade(worker));
+        let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
+        match workers.iter_mut().find(|known| known.worker.ptr_eq(&weak)) {
+            Some(known) => known.meters.push((stream, Arc::clone(&meter))),
+            None => workers.push(WorkerMeters {
+                worker: weak,
+                used: worker.processor_time(),
+                meters: vec![(stream, Arc::clone(&meter))],
+            }),
+        }
+        meter
+    }
+
+    /// Returns the time, and the usage since the last call.
+    pub(crate) fn collect(&self) -> (WallTime, Vec<(StreamId, Amounts)>) {
+        let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
+        let collected = workers.iter_mut().flat_map(WorkerMeters::collect).collect();
+        workers.retain(|worker| !worker.meters.is_empty());
+        (self.clock.wall(), collected)
+    }
+}
+
+impl WorkerMeters {
+    fn collect(&mut self) -> Vec<(StreamId, Amounts)> {
+        let mut collected = Vec::new();
+        self.meters.retain_mut(|(stream, meter)| {
+            // Checked first, so that nothing is counted after the last collection.
+            let has_ended = Arc::get_mut(meter).is_some();
+            let amounts = Amounts {
+                processor: Duration::from_nanos(meter.busy_nanos.collect()),
+                requests: meter.requests.collect(),
+                input_bytes: meter.input_bytes.collect(),
+                output_bytes: meter.output_bytes.collect(),
+                log_bytes: meter.log_bytes.collect(),
+            };
+            collected.extend((amounts != Amounts::default()).then_some((*stream, amounts)));
+            !has_ended
+        });
+        // The busy times only divide the processor time of the thread: they grow when other tenants keep the processors busy.
+        let busy: Duration = collected.iter().map(|(_, amounts)| amounts.processor).sum();
+        if !busy.is_zero()
+            && let Some(used) = self.collect_processor_time()
+        {
+            for (_, amounts) in &mut collected {
+                amounts.processor = used.mul_f64(amounts.processor.div_duration_f64(busy));
+            }
+        }
+        collected
+    }
+
+    /// Returns the processor time of the thread since the last call. `None` if it is unknown, as after the thread has ended.
+    fn collect_processor_time(&mut self) -> Option<Duration> {
+        let used = self.worker.upgrade().and_then(|worker| worker.processor_time());
+        let before = std::mem::replace(&mut self.used, used);
+        used?.checked_sub(before?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_log::ManualClock;
+
+    use super::*;
+
+    fn meters() -> (Arc<Meters>, Arc<Watched>) {
+        let clock = Clocks::new(Arc::new(ManualClock::new()));
+        (Meters::new(clock), Watched::new("demo"))
+    }
+
+    #[test]
+    fn each_amount_is_collected_once_also_after_the_end_of_its_replica() {
+        let (meters, worker) = meters();
+        let meter = meters.add(&worker, StreamId::from_bits(1));
+        let requests = || Vec::from_iter(meters.collect().1.iter().map(|(_, amounts)| amounts.requests));
+        meter.requests.add(5);
+        assert_eq!((requests(), requests()), (vec![5], vec![]));
+        meter.requests.add(3);
+        drop((meter, worker));
+        assert_eq!(requests(), [3]);
+        assert!(meters.workers.lock().unwrap().is_empty());
+    }
+
+    #[test]
+    fn replicas_share_the_processor_time_of_their_thread_and_not_its_waits() {
+        let (meters, worker) = meters();
+        worker.enter();
+        let [one, other] = [1, 2].map(|stream| meters.add(&worker, StreamId::from_bits(stream)));
+        let Some(before) = worker.processor_time() else {
+            return eprintln!("skipped: /proc doesn't have this thread");
+        };
+        while worker.processor_time() == Some(before) {}
+        let hour = 3_600_000_000_000;
+        one.busy_nanos.add(hour);
+        other.busy_nanos.add(3 * hour);
+        let shares = Vec::from_iter(meters.collect().1.iter().map(|(_, amounts)| amounts.processor));
+        assert!(!shares[0].is_zero() && shares[0] * 3 == shares[1], "{shares:?}");
+        assert!(Some(shares[0] + shares[1]) <= worker.processor_time());
+    }
+}
