@@ -63,6 +63,7 @@ pub(crate) struct Client {
     is_unrestricted: Cell<bool>,
     /// Whether it has logged in at some time. From then on its connection and its memory count for the tenant.
     is_admitted: Cell<bool>,
+    has_had_user: Cell<bool>,
     /// Memory of its connection, as last reported to [`Clients::account`].
     memory_bytes: Cell<usize>,
     inbox: RefCell<Inbox>,
@@ -179,6 +180,7 @@ impl Client {
             user: RefCell::new(None),
             is_unrestricted: Cell::new(false),
             is_admitted: Cell::new(false),
+            has_had_user: Cell::new(false),
             memory_bytes: Cell::new(0),
             inbox: RefCell::default(),
             end: Cell::new(None),
@@ -229,7 +231,14 @@ impl Client {
     pub(crate) fn set_user(&self, user: Option<Arc<User>>) {
         let is_unrestricted = user.as_ref().is_some_and(|user| user.root == Selector::UNRESTRICTED);
         self.is_unrestricted.set(is_unrestricted);
+        self.has_had_user.update(|before| before || user.is_some());
         self.user.replace(user);
+    }
+
+    /// Whether its requests and bytes count as usage: it has had a user, whatever RESET has done since, and is no link of a replica.
+    #[inline]
+    pub(crate) fn is_billed(&self) -> bool {
+        self.has_had_user.get() && !self.info.borrow().is_link
     }
 
     /// Whether it has logged in at some time.

@@ -644,9 +644,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
 }
 
 impl<S> Connection<S> {
-    /// Adds the traffic of a client that is logged in to the usage, including that of its login.
+    /// Adds the traffic of a client that has logged in to the usage, including that of its login.
     fn meter_bytes(&mut self) {
-        if self.client.has_user() {
+        if self.client.is_billed() {
             let (input, output) = (self.client.input_bytes.get(), self.client.output_bytes.get());
             let (metered_input, metered_output) = std::mem::replace(&mut self.metered_bytes, (input, output));
             let meter = &self.replica.services.meter;

@@ -162,9 +162,10 @@ impl Control {
     /// Starts with the desired state on the node's disk, and the unreported usage beside it.
     pub fn new(introduction: Introduction, desired_file: DesiredFile) -> Self {
         let wanted = watch::Sender::new(desired_file.desired().cloned());
+        let source = watch::Sender::default();
         Self {
             introduction,
-            usage: Usage::open(desired_file.folder()),
+            usage: Usage::open(desired_file.folder(), source.subscribe()),
             received: Arc::new(Received {
                 stored: Mutex::new(desired_file),
                 wanted,
@@ -172,7 +173,7 @@ impl Control {
             }),
             applied: watch::Sender::default(),
             modules: None,
-            source: watch::Sender::default(),
+            source,
             fetch_errors: Mutex::default(),
             crashes: Unreported::default(),
         }

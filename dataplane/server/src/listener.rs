@@ -219,7 +219,10 @@ impl Listener {
             (Some(config), source) => {
                 running.handshakes.spawn_local(async move {
                     let handshake = this.handshake(config.into(), source, &mut arrival, &heartbeats);
-                    let stream = this.replica.metered(seat.unless_evicted(handshake)).await??;
+                    let stream = this
+                        .replica
+                        .metered_for(|| true, seat.unless_evicted(handshake))
+                        .await??;
                     Some((stream, arrival))
                 });
             }
@@ -286,7 +289,7 @@ impl Listener {
         self.replica.frontend.involve(&client);
         let (replica, forwarder) = (Rc::clone(&self.replica), (arrival.forwarder, arrival.is_open));
         running.connections.spawn_local(async move {
-            replica.metered(connection.serve()).await;
+            replica.metered_for(|| !client.is_admitted(), connection.serve()).await;
             drop(forwarder);
         });
     }

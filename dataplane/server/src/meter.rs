@@ -11,11 +11,16 @@ use tenure_types::{StreamId, WallTime};
 use crate::clocks::Clocks;
 use crate::worker::Watched;
 
+/// Busy time below which a replica without clients is collected later: the resolution of processor time.
+const BUSY_NANOS_MIN: u64 = 10_000_000;
+
 /// Counters of one replica. Clients count once they have logged in, so that strangers can't run up a bill.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// Time that the thread has spent on the replica. Includes time in which it was preempted.
     pub(crate) busy_nanos: Counter,
+    /// Further time that it has spent on clients before their login.
+    pub(crate) stranger_nanos: Counter,
     pub(crate) requests: Counter,
     pub(crate) input_bytes: Counter,
     pub(crate) output_bytes: Counter,
@@ -41,6 +46,10 @@ impl Counter {
     #[inline]
     pub(crate) fn get(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
+    }
+
+    fn uncollected(&self) -> u64 {
+        self.get().wrapping_sub(self.collected.load(Ordering::Relaxed))
     }
 
     fn collect(&self) -> u64 {
@@ -105,10 +114,14 @@ impl Meters {
 
 impl WorkerMeters {
     fn collect(&mut self) -> Vec<(StreamId, Amounts)> {
-        let mut collected = Vec::new();
+        if self.is_idle() {
+            return Vec::new();
+        }
+        let (mut collected, mut for_strangers) = (Vec::new(), Duration::ZERO);
         self.meters.retain_mut(|(stream, meter)| {
             // Checked first, so that nothing is counted after the last collection.
             let has_ended = Arc::get_mut(meter).is_some();
+            for_strangers += Duration::from_nanos(meter.stranger_nanos.collect());
             let amounts = Amounts {
                 processor: Duration::from_nanos(meter.busy_nanos.collect()),
                 requests: meter.requests.collect(),
@@ -120,7 +133,7 @@ impl WorkerMeters {
             !has_ended
         });
         // The busy times only divide the processor time of the thread: they grow when other tenants keep the processors busy.
-        let busy: Duration = collected.iter().map(|(_, amounts)| amounts.processor).sum();
+        let busy = for_strangers + collected.iter().map(|(_, amounts)| amounts.processor).sum::<Duration>();
         if !busy.is_zero()
             && let Some(used) = self.collect_processor_time()
         {
@@ -129,6 +142,15 @@ impl WorkerMeters {
             }
         }
         collected
+    }
+
+    /// Whether there is too little to collect. Spares a node with many tenants from reading the processor time of each.
+    fn is_idle(&self) -> bool {
+        self.meters.iter().all(|(_, meter)| {
+            let traffic = [&meter.requests, &meter.input_bytes, &meter.output_bytes];
+            let has_traffic = traffic.iter().any(|counter| counter.uncollected() > 0);
+            !has_traffic && meter.busy_nanos.uncollected() < BUSY_NANOS_MIN && Arc::strong_count(meter) > 1
+        })
     }
 
     /// Returns the processor time of the thread since the last call. `None` if it is unknown, as after the thread has ended.
@@ -164,19 +186,20 @@ mod tests {
     }
 
     #[test]
-    fn replicas_share_the_processor_time_of_their_thread_and_not_its_waits() {
+    fn replicas_share_the_processor_time_of_their_thread_without_its_waits_and_its_strangers() {
         let (meters, worker) = meters();
         worker.enter();
-        let [one, other] = [1, 2].map(|stream| meters.add(&worker, StreamId::from_bits(stream)));
         let Some(before) = worker.processor_time() else {
             return eprintln!("skipped: /proc doesn't have this thread");
         };
-        while worker.processor_time() == Some(before) {}
+        let [one, other] = [1, 2].map(|stream| meters.add(&worker, StreamId::from_bits(stream)));
+        while worker.processor_time() < Some(before + Duration::from_millis(50)) {}
         let hour = 3_600_000_000_000;
         one.busy_nanos.add(hour);
         other.busy_nanos.add(3 * hour);
+        other.stranger_nanos.add(4 * hour);
         let shares = Vec::from_iter(meters.collect().1.iter().map(|(_, amounts)| amounts.processor));
         assert!(!shares[0].is_zero() && shares[0] * 3 == shares[1], "{shares:?}");
-        assert!(Some(shares[0] + shares[1]) <= worker.processor_time());
+        assert!(Some((shares[0] + shares[1]) * 2) <= worker.processor_time().map(|used| used - before));
     }
 }

@@ -204,12 +204,23 @@ impl Replica {
 
     /// Runs a future of this replica, and measures the time that its thread spends on it.
     pub(crate) async fn metered<F: Future>(&self, future: F) -> F::Output {
+        self.metered_for(|| false, future).await
+    }
+
+    /// Like [`Self::metered`], for a client. The tenant isn't billed for the time in which that `is_stranger`.
+    pub(crate) async fn metered_for<F: Future>(&self, is_stranger: impl Fn() -> bool, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|cx| {
             let began = self.clock().boot();
             let polled = future.as_mut().poll(cx);
             let nanos = self.clock().boot().as_nanos().saturating_sub(began.as_nanos());
-            self.services.meter.busy_nanos.add(nanos);
+            let meter = &self.services.meter;
+            let counter = if is_stranger() {
+                &meter.stranger_nanos
+            } else {
+                &meter.busy_nanos
+            };
+            counter.add(nanos);
             polled
         })
         .await
@@ -217,7 +228,8 @@ impl Replica {
 
     /// Returns the total time that the thread has worked for the shard.
     pub(crate) fn busy(&self) -> Duration {
-        Duration::from_nanos(self.services.meter.busy_nanos.get())
+        let meter = &self.services.meter;
+        Duration::from_nanos(meter.busy_nanos.get().saturating_add(meter.stranger_nanos.get()))
     }
 
     /// Lets the thread give a sign of life, if one is requested. For loops whose steps may be slow.

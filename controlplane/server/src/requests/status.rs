@@ -307,7 +307,12 @@ fn snapshots(view: &View) -> Component {
             );
         }
     }
+    let deleted = view
+        .removals
+        .iter()
+        .filter(|removal| view.shard_of(removal.stream).is_none());
     let stored = view.saved.iter().map(|saved| saved.stored_bytes);
+    let stored = stored.chain(deleted.map(|removal| removal.stored_bytes));
     let stored = size(stored.fold(0, u64::saturating_add));
     let summary = format!(
         "snapshotters running: {}; {stored} stored",

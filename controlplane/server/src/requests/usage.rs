@@ -87,10 +87,12 @@ fn range(call: &Call) -> Result<(Hour, Hour), ApiError> {
     // The end of the last hour must be a time of RFC 3339, too.
     const LATEST: WallTime = WallTime::from_unix_millis(253_402_297_200_000);
     let read = |Argument(name, ..): Argument| {
-        let at = call.get(name).and_then(time_of).filter(|at| *at <= LATEST);
-        at.ok_or_else(|| {
-            ApiError::invalid_field(name, "a time from 1970 on, with its zone, such as 2026-12-01T00:00:00Z")
-        })
+        let rule = "a time from 1970 on, with its zone, such as 2026-12-01T00:00:00Z";
+        let text = call
+            .get(name)
+            .ok_or_else(|| ApiError::invalid_field(name, format!("is required: {rule}")))?;
+        let at = time_of(text).map(|at| at.min(LATEST));
+        at.ok_or_else(|| ApiError::invalid_field(name, rule))
     };
     let from = read(FROM)?;
     let Some(to) = call.get(TO.0).map(|_| read(TO)).transpose()? else {

@@ -1,6 +1,6 @@
-//! Reports of usage: collects the meters each second, and sends the totals that have changed to the control plane.
-//! Guarantees that totals which it has not confirmed are on the node's disk, from where the next process sends them. So a crash loses the
-//! last second, and a call in flight. While the control plane keeps up, nothing is written.
+//! Reports of usage: collects the meters, and sends the totals that have changed to the control plane.
+//! Guarantees that totals which it has not confirmed are on the node's disk, from where the next process sends them. So a crash loses at
+//! most the last second, and a call in flight. While the control plane keeps up, nothing is written.
 //!
 //! ```text
 //! <folder>/usage   crc32c of the content (4, little-endian), content: a `UsageReport` of `api/wire`
@@ -15,7 +15,7 @@ use std::{fs, io};
 
 use prost::Message;
 use tenure_wire::control_v1::{UsageReport, UsageTotal};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, error, warn};
@@ -28,7 +28,10 @@ use crate::generated::nodes_client::NodesClient;
 use crate::meter::Meters;
 
 /// Interval between collections.
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Minimum interval between writes of the file.
+const SAVE_INTERVAL: Duration = Duration::from_millis(750);
 
 /// Maximum number of totals in a call. Each is a statement in a transaction for which failovers may have to wait.
 const TOTALS_OF_CALL_MAX: usize = 200;
@@ -38,7 +41,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum pause after a call, as a multiple of its duration. When the database is slow, all nodes call less often.
-const PAUSE_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Usage on its way to the control plane.
 #[derive(Debug)]
@@ -56,15 +60,15 @@ struct State {
     /// Totals in the file.
     saved: Vec<UsageTotal>,
     next_call: Instant,
-    /// Whether the last round had a session.
-    had_session: bool,
+    next_save: Instant,
+    source: watch::Receiver<Option<Source>>,
     /// Whether the last attempt to write the file has failed.
     is_disk_failing: bool,
 }
 
 impl Usage {
     /// Reads what an earlier process has left in this folder. A damaged file is logged and ignored.
-    pub(super) fn open(folder: &Path) -> Self {
+    pub(super) fn open(folder: &Path, source: watch::Receiver<Option<Source>>) -> Self {
         let path = folder.join("usage");
         let saved = read(&path).unwrap_or_else(|error| {
             error!(path = %path.display(), %error, "could not read the usage that an earlier process has left, it is lost");
@@ -75,7 +79,8 @@ impl Usage {
             path,
             saved,
             next_call: Instant::now(),
-            had_session: false,
+            next_save: Instant::now(),
+            source,
             is_disk_failing: false,
         };
         Self {
@@ -99,10 +104,7 @@ impl Control {
         let mut state = Arc::clone(&self.usage.state).lock_owned().await;
         let (now, collected) = meters.collect();
         state.ledger.add(self.introduction.process.get(), now, &collected);
-        let source = self.source.borrow().clone();
-        if !std::mem::replace(&mut state.had_session, source.is_some()) && source.is_some() {
-            state.ledger.unconfirm();
-        }
+        let source = state.source();
         let mut totals = state.ledger.due(is_last);
         totals.truncate(TOTALS_OF_CALL_MAX);
         let began = Instant::now();
@@ -120,11 +122,12 @@ impl Control {
                 Ok(Ok(_)) => state.ledger.confirm(&totals),
                 failed => debug!(?failed, "the control plane has not confirmed usage"),
             }
-            state.next_call = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+            state.next_call = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
         }
         let backlog = state.ledger.due(is_last);
         self.usage.backlog.store(backlog.len(), Ordering::Relaxed);
-        if backlog != state.saved {
+        if backlog != state.saved && (is_last || began >= state.next_save) {
+            state.next_save = began + SAVE_INTERVAL;
             // Don't block this thread on a slow disk, because it also handles signals.
             let _ = spawn_blocking(move || state.save(backlog)).await;
         }
@@ -132,6 +135,15 @@ impl Control {
 }
 
 impl State {
+    /// Returns the current session. After the end of one, however short the gap, the next may be with a database from a backup.
+    fn source(&mut self) -> Option<Source> {
+        let source = self.source.borrow_and_update();
+        if source.has_changed() {
+            self.ledger.unconfirm();
+        }
+        source.clone()
+    }
+
     fn save(&mut self, totals: Vec<UsageTotal>) {
         let report = UsageReport { node: 0, totals };
         let (content, new) = (report.encode_to_vec(), self.path.with_extension("new"));
@@ -162,15 +174,37 @@ fn read(path: &Path) -> io::Result<Vec<UsageTotal>> {
 mod tests {
     use super::*;
 
+    fn open(folder: &Path) -> Arc<Mutex<State>> {
+        Usage::open(folder, watch::channel(None).1).state
+    }
+
     #[tokio::test]
-    async fn saved_totals_are_due_in_the_next_process_unless_the_file_is_damaged() {
-        let folder = tempfile::tempdir().unwrap();
-        let due = async || Usage::open(folder.path()).state.lock().await.ledger.due(false);
+    async fn confirmed_totals_are_due_again_after_a_change_of_the_session_that_no_round_has_seen() {
+        let (folder, source) = (tempfile::tempdir().unwrap(), watch::Sender::new(None));
+        let usage = Usage::open(folder.path(), source.subscribe());
+        let mut state = usage.state.lock().await;
         let totals = vec![UsageTotal {
             requests: 5,
             ..UsageTotal::default()
         }];
-        Usage::open(folder.path()).state.lock().await.save(totals.clone());
+        state.ledger = Ledger::of(totals.clone());
+        state.ledger.confirm(&totals);
+        state.source();
+        assert_eq!(state.ledger.due(false), []);
+        source.send_modify(|_| {});
+        state.source();
+        assert_eq!(state.ledger.due(false), totals);
+    }
+
+    #[tokio::test]
+    async fn saved_totals_are_due_in_the_next_process_unless_the_file_is_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        let due = async || open(folder.path()).lock().await.ledger.due(false);
+        let totals = vec![UsageTotal {
+            requests: 5,
+            ..UsageTotal::default()
+        }];
+        open(folder.path()).lock().await.save(totals.clone());
         assert_eq!(due().await, totals);
         let path = folder.path().join("usage");
         let mut bytes = fs::read(&path).unwrap();

@@ -66,7 +66,7 @@ impl Dispatch<'_, '_> {
         if !next.retries() {
             self.session.throttle = Throttle::New;
             self.replica.counters.commands_processed.update(|count| count + 1);
-            self.replica.services.meter.requests.add(self.client.has_user().into());
+            self.replica.services.meter.requests.add(self.client.is_billed().into());
         }
         self.serve_blocked();
         next

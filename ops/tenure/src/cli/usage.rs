@@ -1,5 +1,7 @@
 //! `tenure usage`
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use tenure_admin::{Usage, UsageOptions, calls};
@@ -13,9 +15,9 @@ use crate::printable::printable;
 
 const EXAMPLES: &str = "\
 Examples:
-  tenure usage                                                        # this month so far, by cluster
+  tenure usage                                                           # this month so far, by cluster
   tenure usage --cluster shop --from '6h ago' --per hour
-  tenure usage --from 2026-11-01 --to 2026-12-01 --by tenant -o csv   # November, to bill from";
+  tenure usage --from 2026-11-01 --to 2026-12-01 -A --by tenant -o csv   # November, to bill from";
 
 const CSV_HEAD: &str = "from,to,tenant,tenant_id,cluster,cluster_id,memory_byte_hours,processor_seconds,requests,input_bytes,\
     output_bytes,log_bytes,stored_byte_hours\n";
@@ -28,7 +30,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = day_or_moment)]
     from: Option<String>,
     /// End, which is not included. Rounded up to a whole hour. Default: now.
-    #[arg(long, value_name = "TIME", value_parser = day_or_moment, requires = "from")]
+    #[arg(long, value_name = "TIME", value_parser = day_or_moment)]
     to: Option<String>,
     /// Give each hour a row, or each 24 hours since --from. Default: one row for the whole time.
     #[arg(long, value_name = "PERIOD", value_parser = ["hour", "day"])]
@@ -92,7 +94,7 @@ fn table(rows: &[Usage], has_periods: bool) -> String {
     ) else {
         return "Nothing was used in this time.\n".to_owned();
     };
-    let hour = |at: &str| at.replace(":00.000Z", "Z");
+    let hour = |at: &str| at.replace(".000Z", "Z");
     let byte_hours = |amount| format!("{}·h", size::text(amount));
     let owner = if rows.iter().any(|row| row.cluster.is_some()) {
         "CLUSTER"
@@ -100,9 +102,9 @@ fn table(rows: &[Usage], has_periods: bool) -> String {
         "TENANT"
     };
     let mut table = Table::new(&[owner, "MEMORY", "PROCESSOR", "REQUESTS", "IN", "OUT", "LOG", "STORED"]);
-    for row in rows {
+    for (row, name) in rows.iter().zip(names(rows)) {
         table.push(&[
-            Vec::from_iter([&row.tenant].into_iter().chain(&row.cluster).map(String::as_str)).join("/"),
+            name,
             byte_hours(row.memory_byte_hours),
             format!("{:.1}s", row.processor_seconds),
             row.requests.to_string(),
@@ -116,6 +118,23 @@ fn table(rows: &[Usage], has_periods: bool) -> String {
         table = table.with_first_column("FROM", rows.iter().map(|row| hour(&row.from)).collect());
     }
     format!("Usage from {} to {}\n\n{table}", hour(from), hour(to))
+}
+
+/// Returns the name of each row's owner. A name that several have had is followed by the end of the id, which is its random part.
+fn names(rows: &[Usage]) -> Vec<String> {
+    let owners = rows.iter().map(|row| match (&row.cluster, &row.cluster_id) {
+        (Some(cluster), Some(id)) => (format!("{}/{cluster}", row.tenant), id),
+        _ => (row.tenant.clone(), &row.tenant_id),
+    });
+    let mut ids = BTreeMap::<_, BTreeSet<_>>::new();
+    for (name, id) in owners.clone() {
+        ids.entry(name).or_default().insert(id);
+    }
+    let distinct = |(name, id): (String, &String)| match ids.get(&name).is_some_and(|ids| ids.len() > 1) {
+        true => format!("{name} …{}", id.get(id.len().saturating_sub(6)..).unwrap_or_default()),
+        false => name,
+    };
+    owners.map(distinct).collect()
 }
 
 /// Returns the fields of the API as CSV. No name needs quotes.
@@ -139,4 +158,27 @@ fn csv(rows: &[Usage]) -> String {
         printable(&cells.map(ToString::to_string).join(",")) + "\n"
     };
     CSV_HEAD.to_owned() + &String::from_iter(rows.iter().map(line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_that_several_clusters_have_had_gets_their_ids() {
+        let row = |(cluster, id): (&str, &str)| Usage {
+            tenant: "acme".to_owned(),
+            cluster: Some(cluster.to_owned()),
+            cluster_id: Some(id.to_owned()),
+            ..Usage::default()
+        };
+        let rows = [
+            ("a", "clu_0111111"),
+            ("a", "clu_0222222"),
+            ("b", "clu_03"),
+            ("b", "clu_03"),
+        ]
+        .map(row);
+        assert_eq!(names(&rows), ["acme/a …111111", "acme/a …222222", "acme/b", "acme/b"]);
+    }
 }

@@ -454,7 +454,7 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "usage-of-strangers",
         file: "dataplane/server/src/session/dispatch.rs",
-        text: "requests.add(self.client.has_user().into())",
+        text: "requests.add(self.client.is_billed().into())",
         without: "requests.add(1)",
         target: "--package tenure-server --lib",
         test: "connection::tests::usage::a_client_counts_from_its_login_on_and_cannot_reset_that",

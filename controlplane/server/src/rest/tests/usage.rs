@@ -54,6 +54,7 @@ async fn pages_have_each_period_once() {
     let (platform, _) = used().await;
     for (options, expected) in [
         ("", &[15][..]),
+        ("&to=9999-12-31T23:59:59Z", &[15]),
         ("&per=hour", &[1, 2, 4, 8]),
         ("&per=day&by=tenant", &[7, 8]),
     ] {
@@ -96,7 +97,7 @@ async fn a_wrong_option_is_named_and_an_unknown_name_is_no_empty_bill() {
         ("from=2026-11-01", "from"),
         ("from=9000-01-01T00:00:00Z", "from"),
         ("from=1970-01-01T01:00:00Z&to=1970-01-01T01:00:00Z", "to"),
-        ("from=1970-01-01T01:00:00Z&to=9999-12-31T23:59:59Z", "to"),
+        ("from=1970-01-01T01:00:00Z&to=soon", "to"),
         ("from=1970-01-01T01:00:00Z&per=week", "per"),
         ("from=1970-01-01T01:00:00Z&by=shard", "by"),
     ] {

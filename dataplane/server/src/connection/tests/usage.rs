@@ -25,6 +25,17 @@ async fn a_client_counts_from_its_login_on_and_cannot_reset_that() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn a_reset_does_not_make_a_client_a_stranger() {
+    let users = crate::Users::of_default(Some(Sha256::digest("secret").into()));
+    let (served, mut peer) = serve_peer(ClusterLayout { users, ..cluster() }).await;
+    let pipeline = ["AUTH secret", "SET a 1", "RESET"].map(request).concat();
+    let replies = "+OK\r\n+OK\r\n+RESET\r\n";
+    peer.send(&pipeline).await;
+    peer.expect(replies).await;
+    assert_eq!(metered(&served), [3, pipeline.len() as u64, replies.len() as u64]);
+}
+
+#[tokio::test(flavor = "local")]
 async fn a_request_counts_once_whatever_it_runs_and_however_long_it_waits() {
     let (served, mut peer) = serve_peer(cluster()).await;
     let mut blocked = served.connect().await;
