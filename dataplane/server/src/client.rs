@@ -241,6 +241,15 @@ impl Client {
         self.has_had_user.get() && !self.info.borrow().is_link
     }
 
+    /// Returns the bytes that were read from it and written to it, or zeros unless it [is billed](Self::is_billed).
+    #[inline]
+    pub(crate) fn billed_bytes(&self) -> (u64, u64) {
+        match self.is_billed() {
+            true => (self.input_bytes.get(), self.output_bytes.get()),
+            false => (0, 0),
+        }
+    }
+
     /// Whether it has logged in at some time.
     pub(crate) fn is_admitted(&self) -> bool {
         self.is_admitted.get()

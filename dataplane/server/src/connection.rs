@@ -92,8 +92,6 @@ pub(crate) struct Connection<S> {
     stop: Stop,
     /// Time since which the first request in the input waits for that reason. `None` if none waits.
     waits_since: Option<BootTime>,
-    /// Bytes that were read and written, as far as the replica's meter has them.
-    metered_bytes: (u64, u64),
 }
 
 /// State of a connection.
@@ -160,7 +158,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             wake_up_for_backlog: None,
             stop: Stop::Drained,
             waits_since: None,
-            metered_bytes: (0, 0),
         }
     }
 
@@ -622,8 +619,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.client.set_waker(cx.waker());
         ready!(self.replica.services.pulse.poll_answered(cx));
+        let before = self.client.billed_bytes();
         let stepped = self.step(cx);
-        self.meter_bytes();
+        self.meter_bytes(before);
         match stepped {
             Ok(has_more) => {
                 self.watch_login(cx);
@@ -644,15 +642,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
 }
 
 impl<S> Connection<S> {
-    /// Adds the traffic of a client that has logged in to the usage, including that of its login.
-    fn meter_bytes(&mut self) {
-        if self.client.is_billed() {
-            let (input, output) = (self.client.input_bytes.get(), self.client.output_bytes.get());
-            let (metered_input, metered_output) = std::mem::replace(&mut self.metered_bytes, (input, output));
-            let meter = &self.replica.services.meter;
-            meter.input_bytes.add(input - metered_input);
-            meter.output_bytes.add(output - metered_output);
-        }
+    /// Adds the traffic since `before` to the usage. The first time, that includes the traffic of the login.
+    fn meter_bytes(&self, before: (u64, u64)) {
+        let ((input, output), meter) = (self.client.billed_bytes(), &self.replica.services.meter);
+        meter.input_bytes.add(input.saturating_sub(before.0));
+        meter.output_bytes.add(output.saturating_sub(before.1));
     }
 
     fn end_export(&mut self, ended: &Ended) {
