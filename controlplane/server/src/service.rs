@@ -80,6 +80,8 @@ pub(crate) struct Service {
     pub(crate) changes: Semaphore,
     /// Held while a change is planned. Concurrent plans would conflict, and all but one would have to be repeated.
     pub(crate) deciding: Semaphore,
+    /// Permit to add up usage. That can take seconds, in which the reconcilers need the other connections to the database.
+    pub(crate) summing: Semaphore,
     /// Permits for plugin checks.
     pub(crate) checks: Semaphore,
     /// Permits to hold a plugin module in memory.
@@ -123,6 +125,7 @@ impl Service {
             checks: Semaphore::new(CHECKS_MAX),
             modules: Semaphore::new(MODULES_MAX),
             pushing_callers: CallerPermits::default(),
+            summing: Semaphore::new(1),
             started_at: shared.clock.boot(),
             shared,
         })

@@ -1,12 +1,18 @@
 //! Reads of usage. A key of a tenant sees that tenant only, and not an earlier one with the same name.
 
+use std::time::Duration;
+
 use tenure_admin as api;
 use tenure_control_model::{Hour, Name, Role, UsageSum};
 use tenure_control_store::UsageQuery;
 use tenure_types::WallTime;
 
+use crate::service::concurrency::acquire;
 use crate::service::{Answer, ApiError, Argument, Call, Form, PAGE_SIZE, PAGE_TOKEN, Paging, Reply, Request, Scope};
 use crate::show::{time, time_of};
+
+/// Timeout of the wait for the sums of other callers.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 const FROM: Argument = Argument(
     "from",
@@ -75,6 +81,7 @@ async fn list(call: &Call) -> Result<Answer, ApiError> {
         after: position(paging.after()),
         rows_max: paging.page().rows_max,
     };
+    let _summing = acquire(&call.service.summing, TURN_TIMEOUT).await?;
     let sums = call.store().usage(&query).await?;
     if sums.is_empty() && query.after.is_none() {
         require_names(call, &query).await?;

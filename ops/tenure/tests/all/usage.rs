@@ -127,7 +127,7 @@ async fn a_stop_without_a_control_plane_and_a_deletion_lose_no_request() {
     let row = json["items"][0].as_object().unwrap();
     let [head, cells] = [0, 1].map(|line| Vec::from_iter(csv.lines().nth(line).unwrap().split(',')));
     assert_eq!((head.len(), cells.len()), (row.len(), row.len()), "{csv}");
-    // These may have changed between the two.
+    // Times and amounts that still grow may differ between the JSON and the CSV.
     let is_final = |name: &str| !matches!(name, "processor_seconds" | "stored_byte_hours" | "from" | "to");
     for (name, cell) in head.into_iter().zip(cells).filter(|(name, _)| is_final(name)) {
         assert_eq!(row[name].to_string().trim_matches('"'), cell, "{name}");

@@ -117,3 +117,18 @@ async fn a_wrong_option_is_named_and_an_unknown_name_is_no_empty_bill() {
         );
     }
 }
+
+#[tokio::test]
+async fn usage_is_added_up_for_one_request_at_a_time_while_others_are_answered() {
+    let (platform, _) = used().await;
+    let running = platform.rest.service.summing.acquire().await.unwrap();
+    let mut waiting = std::pin::pin!(platform.get(ALL));
+    for _ in 0..20 {
+        tokio::select! {
+            reply = &mut waiting => panic!("{reply:?}"),
+            reply = platform.get("/v1/events") => assert_eq!(reply.status, 200),
+        }
+    }
+    drop(running);
+    assert_eq!(waiting.await.status, 200);
+}
