@@ -6,6 +6,8 @@
 //! Before a change, a small value is copied whole, and a value that is replaced is moved into a note. Of a large value only the changed
 //! elements are copied. So to overwrite a large value costs no more than ever. Once a note restores all of a key, later changes of that key
 //! need no note.
+//!
+//! Undoable changes nest, like savepoints in SQL: a script can call a plugin, whose call fails alone or is taken back with the script.
 
 #[cfg(test)]
 mod tests;
@@ -53,6 +55,8 @@ pub(super) struct Undo {
     event_classes: EventClasses,
     /// Size of the messages at the beginning, in bytes.
     messages_bytes: usize,
+    /// Notes of the changes that enclose these.
+    outer: Option<Box<Self>>,
 }
 
 /// State before one change.
@@ -107,12 +111,9 @@ impl<V: ApplyChange> Part for PartOf<V> {
 }
 
 impl Image {
-    /// Makes changes undoable until [`Image::settle`] or [`Image::roll_back`]. Does nothing if they are already.
+    /// Makes changes undoable until [`Image::settle`] or [`Image::roll_back`], which end the innermost of several.
     /// `excess_bytes_max`: the memory that the notes may take in addition to that of the present data, see [`Image::check_undo`].
     pub fn begin_undoable(&mut self, excess_bytes_max: usize) {
-        if self.undo.is_some() {
-            return;
-        }
         self.undo = Some(Box::new(Undo {
             notes: Vec::new(),
             saved: KeyPositionMap::default(),
@@ -125,14 +126,18 @@ impl Image {
             written: (self.written.keys.len(), self.written.all),
             event_classes: self.event_classes,
             messages_bytes: self.messages.bytes(),
+            outer: self.undo.take(),
         }));
     }
 
-    /// Keeps the changes.
+    /// Keeps the changes. They become a part of the undoable changes that enclose them, if there are any.
     pub fn settle(&mut self) {
-        if let Some(undo) = self.undo.take()
-            && (undo.notes.len() >= MANY_NOTES || undo.notes.iter().any(|(_, note)| note.is_large()))
-        {
+        let Some(mut undo) = self.undo.take() else { return };
+        self.undo = undo.outer.take();
+        if let Some(outer) = &mut self.undo {
+            outer.adopt(&mut undo, &self.keyspace);
+        }
+        if undo.notes.len() >= MANY_NOTES || undo.notes.iter().any(|(_, note)| note.is_large()) {
             (self.discard)(Discarded(Removed::Notes(undo)));
         }
     }
@@ -140,6 +145,7 @@ impl Image {
     /// Undoes the changes.
     pub fn roll_back(&mut self) {
         let Some(undo) = self.undo.take() else { return };
+        self.undo = undo.outer;
         let selected = self.selected();
         for (database, note) in undo.notes.into_iter().rev() {
             self.keyspace.select(database);
@@ -319,6 +325,28 @@ impl Image {
 }
 
 impl Undo {
+    /// Takes the notes of later changes. Leaves those that it doesn't need.
+    fn adopt(&mut self, inner: &mut Self, keyspace: &Keyspace) {
+        if inner.notes.iter().any(|(_, note)| note.whole_key().is_none()) {
+            // These notes need the exact state after their changes, so all further changes must be noted.
+            (self.saved, self.all_saved) = Default::default();
+            self.copied_bytes += inner.copied_bytes;
+            self.moved_bytes += inner.moved_bytes;
+            return self.notes.append(&mut inner.notes);
+        }
+        for (database, note) in std::mem::take(&mut inner.notes) {
+            let key = note.whole_key().unwrap_or_default();
+            let position = keyspace.position(key).in_database(database);
+            if self.is_saved(position, key) {
+                inner.notes.push((database, note));
+            } else if let Note::Entry(entry) = note {
+                self.note_entry(position, entry);
+            } else {
+                self.note_missing(position, key);
+            }
+        }
+    }
+
     /// Fails if the notes would be too large with this many more bytes.
     fn admit(&self, bytes: usize) -> Result<(), CommandError> {
         let bytes_max = self.data_bytes.saturating_add(self.excess_bytes_max);
@@ -331,9 +359,7 @@ impl Undo {
     /// Whether a note restores all of a key.
     fn is_saved(&self, position: KeyPosition, key: &[u8]) -> bool {
         let note = self.saved.get(&position).and_then(|index| self.notes.get(*index));
-        self.all_saved
-            || matches!(note, Some((_, Note::Entry(entry))) if entry.key() == key)
-            || matches!(note, Some((_, Note::Missing(missing))) if **missing == *key)
+        self.all_saved || note.is_some_and(|(_, note)| note.whole_key() == Some(key))
     }
 
     /// Adds a note that restores all of a key.
@@ -365,6 +391,22 @@ impl Undo {
 }
 
 impl Note {
+    /// Returns the key, if the note restores all of one key.
+    fn whole_key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Entry(entry) => Some(entry.key()),
+            Self::Missing(key) => Some(key),
+            Self::Renamed { .. }
+            | Self::Expiry { .. }
+            | Self::Part { .. }
+            | Self::Keyspace(_)
+            | Self::Database(_)
+            | Self::Swapped(_)
+            | Self::Library { .. }
+            | Self::Scripts(_) => None,
+        }
+    }
+
     /// Whether freeing it takes long.
     fn is_large(&self) -> bool {
         match self {

@@ -188,14 +188,12 @@ impl Image {
         if new_bytes > room || has_leaked || growth.allocated_bytes > room.saturating_add(TRANSIENT_BYTES) {
             return false;
         }
-        let outer = self.undo.take();
         self.begin_undoable(usize::MAX);
         for effect in effects {
             let _ = self.apply(effect);
         }
         let fits = self.memory_bytes().saturating_sub(before) <= room;
         self.roll_back();
-        self.undo = outer;
         self.leaked_bytes = match room {
             0 => self.leaked_bytes + self.memory_bytes().saturating_sub(before),
             1.. => 0,

@@ -475,6 +475,33 @@ proptest! {
     }
 
     #[test]
+    fn inner_changes_are_taken_back_alone_or_with_the_outer_ones(
+        before in vec(change(), 0..30),
+        steps in vec((vec(change(), 0..4), vec(change(), 0..4), any::<bool>()), 1..12),
+    ) {
+        let mut image = image();
+        write_all(&mut image, &before, 0);
+        let (expected, selected) = (seen(&image), image.selected());
+        image.begin_undoable(usize::MAX);
+        for (outer, inner, is_kept) in &steps {
+            write_all(&mut image, outer, 100);
+            let (expected, selected) = (seen(&image), image.selected());
+            image.begin_undoable(usize::MAX);
+            write_all(&mut image, inner, 200);
+            if *is_kept {
+                image.settle();
+            } else {
+                image.roll_back();
+                image.select(selected);
+                prop_assert_eq!(seen(&image), expected);
+            }
+        }
+        image.roll_back();
+        image.select(selected);
+        prop_assert_eq!(seen(&image), expected);
+    }
+
+    #[test]
     fn what_is_kept_is_as_if_it_could_not_be_taken_back(before in vec(change(), 0..40), within in vec(change(), 0..40)) {
         let (mut image, mut twin) = (image(), image());
         write_all(&mut image, &before, 0);
@@ -636,4 +663,20 @@ fn many_changes_of_one_small_value_are_noted_once() {
             .unwrap();
     }
     assert!(image.undo_bytes() < 1024, "{}", image.undo_bytes());
+}
+
+#[test]
+fn notes_of_inner_changes_are_applied_to_the_state_that_they_have_left() {
+    let mut image = image();
+    write(&mut image, &Change::Set(1, 1 << 20, None), 0);
+    let expected = seen(&image);
+    image.begin_undoable(usize::MAX);
+    write(&mut image, &Change::Set(2, 1, None), 1);
+    image.begin_undoable(usize::MAX);
+    write(&mut image, &Change::Rename(1, 2), 2);
+    image.settle();
+    // An outer note restores this key, but now it has the value of the other one.
+    write(&mut image, &Change::Remove(2), 3);
+    image.roll_back();
+    assert_eq!(seen(&image), expected);
 }
