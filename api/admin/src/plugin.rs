@@ -93,3 +93,22 @@ pub enum PluginProblemKind {
     /// The node does not respond.
     Lost,
 }
+
+/// A line that a plugin has printed, or one of its faults.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PluginLogLine {
+    /// Id, such as `lin_0192…`.
+    pub id: String,
+    /// Time by the node's clock.
+    pub at: String,
+    /// Name of the node that ran the plugin, such as `data-1`.
+    pub node: String,
+    /// Name of the plugin.
+    pub plugin: String,
+    /// Version of the plugin.
+    pub version: String,
+    /// `debug`, `info`, `warn` or `error` for a line that the plugin has printed. `fault` if it has trapped or exceeded a limit.
+    pub level: String,
+    /// Text of the line.
+    pub text: String,
+}

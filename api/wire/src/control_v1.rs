@@ -96,6 +96,36 @@ pub mod enrolment_answer {
         Restart(super::Restart),
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PluginLogs {
+    /// Calling node. The caller's certificate must name the same node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// At most 200 in a call, those of each plugin in their order.
+    #[prost(message, repeated, tag = "2")]
+    pub lines: ::prost::alloc::vec::Vec<PluginLogLine>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PluginLogLine {
+    #[prost(uint64, tag = "1")]
+    pub tenant: u64,
+    #[prost(string, tag = "2")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub plugin: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub version: ::prost::alloc::string::String,
+    /// Time by the node's clock, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "5")]
+    pub at_millis: u64,
+    /// "debug", "info", "warn" or "error" for a line that the plugin has printed, or "fault".
+    #[prost(string, tag = "6")]
+    pub level: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PluginLogsStored {}
 /// Totals of usage that the control plane may not have yet. A node also stores this message on its disk.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsageReport {

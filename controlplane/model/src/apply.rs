@@ -108,6 +108,7 @@ impl World {
             | Write::RevokeApiKey(..)
             | Write::PutFailover(_)
             | Write::AddEvent(_)
+            | Write::AddPluginLog(..)
             | Write::PutAudit(_)
             | Write::Remember(_)
             | Write::PutUsage(..)

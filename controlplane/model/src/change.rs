@@ -7,8 +7,8 @@ use tenure_types::{Timeline, WallTime};
 
 use crate::{
     ApiKey, ApiKeyId, Attachment, AuditRow, Authority, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt,
-    Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, Process, Recalled,
-    Recovery, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure,
+    Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, PluginLogLine, Process,
+    Recalled, Recovery, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure,
     Snapshotter, StreamUsage, Sweep, Tenant, TenantKey,
 };
 
@@ -108,6 +108,8 @@ pub enum Write {
     /// Adds a failover attempt, or sets the outcome of the one with the same id.
     PutFailover(FailoverAttempt),
     AddEvent(Event),
+    /// Adds lines to the log of a cluster's plugins, and drops the oldest ones. Ignored if the cluster does not exist.
+    AddPluginLog(ClusterId, Vec<PluginLogLine>),
     /// Adds an audit row, or completes the one with the same id.
     PutAudit(AuditRow),
     /// Stores the response to a request with an idempotency key. Fails if the caller already used this key.
@@ -148,6 +150,7 @@ impl Change {
                     | Write::PutSavedFailure(..)
                     | Write::PutFailover(_)
                     | Write::AddEvent(_)
+                    | Write::AddPluginLog(..)
                     | Write::PutAudit(_)
                     | Write::PutUsage(..)
                     | Write::AddUsage(_)
@@ -232,6 +235,7 @@ impl Write {
             | Self::RevokeApiKey(..)
             | Self::PutFailover(..)
             | Self::AddEvent(..)
+            | Self::AddPluginLog(..)
             | Self::PutAudit(..)
             | Self::Remember(..)
             | Self::PutUsage(..)

@@ -94,6 +94,10 @@ id! {
     EventId, "evt"
 }
 id! {
+    /// Id of a line in the log of a cluster's plugins.
+    LineId, "lin"
+}
+id! {
     /// Id of an API key. The public part of the key.
     ApiKeyId, "key"
 }

@@ -43,7 +43,7 @@ pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
 pub use gateway::{Gateway, GatewayNode, SharedPort, free_client_port};
 pub use id::{
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, JoinTokenId, OperationId, PluginId, ShardId, TenantKey,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, JoinTokenId, LineId, OperationId, PluginId, ShardId, TenantKey,
 };
 pub use identity::{Authority, AuthorityState, Identity, JoinToken, Purpose};
 pub use name::{Name, NameError};
@@ -56,7 +56,8 @@ pub use placement::{
     slots_of, spread,
 };
 pub use plugin::{
-    Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion, PluginVersionError, Pushed,
+    Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginLogLine, PluginVersion,
+    PluginVersionError, Pushed,
 };
 pub use process::Process;
 pub use quota::{QuotaExceeded, check_quotas, quota_use, removals_over_quota, stored_share};

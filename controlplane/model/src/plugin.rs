@@ -4,9 +4,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use tenure_types::WallTime;
+use tenure_types::{NodeId, WallTime};
 
-use crate::{ClusterId, PluginId, Revision, TenantKey};
+use crate::{ClusterId, LineId, PluginId, Revision, TenantKey};
 
 /// Maximum total size of the modules of one tenant, in bytes.
 pub const PLUGIN_BYTES_OF_TENANT_MAX: u64 = 64 << 20;
@@ -85,6 +85,32 @@ pub struct Attachment {
     pub attached_at: WallTime,
     /// Revision of the row.
     pub revision: Revision,
+}
+
+/// Line that a plugin has printed on a node, or one of its faults.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PluginLogLine {
+    /// Id of the line. Later lines have higher ones.
+    pub id: LineId,
+    /// Time by the node's clock.
+    pub at: WallTime,
+    /// Data node that ran the plugin.
+    pub node: NodeId,
+    /// Name of the plugin.
+    pub plugin: String,
+    /// Version of the plugin.
+    pub version: PluginVersion,
+    /// One of [`PluginLogLine::LEVELS`].
+    pub level: String,
+    /// One line of text. The tenant's code has chosen it.
+    pub text: String,
+}
+
+impl PluginLogLine {
+    /// Level of a fault.
+    pub const FAULT: &str = "fault";
+    /// All levels.
+    pub const LEVELS: [&str; 5] = ["debug", "info", "warn", "error", Self::FAULT];
 }
 
 /// Version of a plugin: three numbers, as in `1.0.2`.

@@ -6,6 +6,7 @@
 mod buffer;
 mod crashes;
 mod module;
+mod plugin_logs;
 mod usage;
 pub(crate) mod users;
 
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use prost::Message;
 use sha2::{Digest, Sha256};
-use tenure_control_model::{Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, Revision, World, Write};
+use tenure_control_model::{Change, Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, Revision, World, Write};
 use tenure_control_store::StoreError;
 use tenure_types::{Host, NodeId, NodeRole, TenantLoad, Timeline};
 use tenure_wire::control_v1::{self as wire, down, up};
@@ -118,16 +119,28 @@ impl Nodes for Sessions {
     }
 
     async fn report_usage(&self, request: Request<wire::UsageReport>) -> Result<Response<wire::UsageStored>, Status> {
-        let node = NodeRole::Data.node(NodeId::new(request.get_ref().node));
-        if !Peer::of(&request).is(node) {
-            return Err(Status::permission_denied(format!(
-                "the certificate does not name {node}"
-            )));
-        }
-        let stored = self.shared.store.apply(usage::change(&request.get_ref().totals)?).await;
-        stored.map_err(|_| Status::unavailable("the database of the control plane does not answer"))?;
+        check_caller(&request, request.get_ref().node)?;
+        self.store(usage::change(&request.get_ref().totals)?).await?;
         Ok(Response::new(wire::UsageStored {}))
     }
+
+    async fn report_plugin_logs(
+        &self,
+        request: Request<wire::PluginLogs>,
+    ) -> Result<Response<wire::PluginLogsStored>, Status> {
+        check_caller(&request, request.get_ref().node)?;
+        let world = self.world.borrow().clone();
+        let world = world.ok_or_else(|| Status::unavailable("the control plane is starting"))?;
+        self.store(plugin_logs::change(&world, request.into_inner())).await?;
+        Ok(Response::new(wire::PluginLogsStored {}))
+    }
+}
+
+/// Checks that the certificate of the caller names this data node.
+fn check_caller<T>(request: &Request<T>, node: u64) -> Result<(), Status> {
+    let node = NodeRole::Data.node(NodeId::new(node));
+    let denied = || Status::permission_denied(format!("the certificate does not name {node}"));
+    Peer::of(request).is(node).then_some(()).ok_or_else(denied)
 }
 
 /// Reason why a node was not registered.
@@ -161,6 +174,11 @@ fn share_a_port(one: &Node, other: &Node) -> bool {
 }
 
 impl Sessions {
+    async fn store(&self, change: Change) -> Result<(), Status> {
+        let stored = self.shared.store.apply(change).await.map(drop);
+        stored.map_err(|_| Status::unavailable("the database of the control plane does not answer"))
+    }
+
     /// Stores the properties of a node, and its crashes.
     async fn register(&self, registration: &Registration) -> Result<(), NotRegistered> {
         for _ in 1..REGISTER_ATTEMPTS_MAX {

@@ -12,8 +12,8 @@ use std::net::{IpAddr, SocketAddr};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Hour, JoinTokenId, Lowered, Name, OperationId,
-    PluginId, PluginVersion, Revision, ShardId, TenantKey,
+    ApiKeyId, AuditId, ClusterId, EventId, FailoverId, FinalSnapshot, Hour, JoinTokenId, LineId, Lowered, Name,
+    OperationId, PluginId, PluginVersion, Revision, ShardId, TenantKey,
 };
 use tenure_types::{Address, ClusterSpec, Epoch, Host, Incarnation, NodeId, StreamId, TenantId, TenantSpec, WallTime};
 
@@ -176,7 +176,7 @@ macro_rules! text_columns {
 }
 
 text_columns! {
-    Address, ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Host, IpAddr, JoinTokenId, Name, OperationId, PluginId,
+    Address, ApiKeyId, AuditId, ClusterId, EventId, FailoverId, Host, IpAddr, JoinTokenId, LineId, Name, OperationId, PluginId,
     PluginVersion, ShardId, SocketAddr, TenantKey,
 }
 

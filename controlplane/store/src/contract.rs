@@ -83,6 +83,7 @@ macro_rules! store_contract {
             plugin::versions_and_modules_are_unique_within_a_tenant,
             plugin::an_attachment_is_read_with_its_plugin,
             plugin::deleting_a_tenant_deletes_its_plugins,
+            plugin::a_cluster_keeps_its_newest_log_lines_and_apart_from_them_its_newest_faults,
             row::a_row_is_completed_by_its_id,
             row::a_revoked_key_keeps_the_time_of_its_first_revocation,
             row::every_row_is_read_back_as_it_was_written,

@@ -21,6 +21,7 @@ mod nodes;
 mod object_store;
 mod open;
 mod operations;
+mod plugin_logs;
 mod plugins;
 mod postgres;
 mod processes;
@@ -43,8 +44,8 @@ mod usage;
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginVersion, Remembered,
-    TenantKey, UsageSum, World,
+    OperationId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginLogLine, PluginVersion,
+    Remembered, TenantKey, UsageSum, World,
 };
 use tenure_types::WallTime;
 
@@ -90,6 +91,9 @@ pub trait Store: Send + Sync {
 
     /// Returns the module of a plugin version.
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Returns a page of the log of a cluster's plugins, newest first.
+    async fn plugin_log(&self, cluster: ClusterId, page: &Page) -> Result<Vec<PluginLogLine>, StoreError>;
 
     /// Returns the operation with this id.
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError>;

@@ -81,6 +81,11 @@ const MIGRATIONS: Migrations = &[
     ),
     (23, "quotas", include_str!("../migrations/sqlite/0023_quotas.sql")),
     (24, "usage", include_str!("../migrations/sqlite/0024_usage.sql")),
+    (
+        25,
+        "plugin logs",
+        include_str!("../migrations/sqlite/0025_plugin_logs.sql"),
+    ),
 ];
 
 impl SqliteStore {

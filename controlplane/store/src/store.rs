@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, Plugin, PluginId, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
+    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
 };
 use tenure_types::WallTime;
 
@@ -15,8 +15,8 @@ use crate::counters::Versions;
 use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, UsageQuery, api_keys, attachments, audit_log, clusters, control_planes, counters,
-    events, failovers, gateway, identities, nodes, object_store, operations, plugins, processes, recovery, remembered,
-    removals, replicas, reports, saved, shards, snapshotters, tenants, usage,
+    events, failovers, gateway, identities, nodes, object_store, operations, plugin_logs, plugins, processes, recovery,
+    remembered, removals, replicas, reports, saved, shards, snapshotters, tenants, usage,
 };
 
 /// Store of the control plane in an SQL database.
@@ -139,6 +139,10 @@ impl<E: Engine> Store for SqlStore<E> {
 
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError> {
         reading!(self, sql => plugins::module(sql, plugin).await)
+    }
+
+    async fn plugin_log(&self, cluster: ClusterId, page: &Page) -> Result<Vec<PluginLogLine>, StoreError> {
+        reading!(self, sql => plugin_logs::page(sql, cluster, page).await)
     }
 
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError> {
@@ -268,6 +272,7 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::RevokeApiKey(id, at) => api_keys::revoke(sql, *id, *at).await,
         Write::PutFailover(attempt) => failovers::put(sql, attempt).await,
         Write::AddEvent(event) => events::add(sql, event).await,
+        Write::AddPluginLog(cluster, lines) => plugin_logs::add(sql, *cluster, lines).await,
         Write::PutAudit(row) => audit_log::put(sql, row).await,
         Write::Remember(response) => remembered::add(sql, response).await,
         Write::PutUsage(process, row) => usage::put(sql, *process, row).await,

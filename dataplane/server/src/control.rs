@@ -16,6 +16,7 @@ mod desired_file;
 mod fetch;
 mod ledger;
 mod modules;
+mod plugin_logs;
 mod plugins;
 mod session;
 #[cfg(test)]
@@ -201,6 +202,7 @@ impl Control {
             never = self.apply_all(node) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,
+            never = Box::pin(self.report_plugin_logs(node)) => never,
         }
     }
 

@@ -153,5 +153,21 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportUsage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores lines that plugins have printed, and their faults. Is not repeated after an error.
+        pub async fn report_plugin_logs(
+            &mut self,
+            request: impl tonic::IntoRequest<::tenure_wire::control_v1::PluginLogs>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::PluginLogsStored>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tenure.control.v1.Nodes/ReportPluginLogs");
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportPluginLogs"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -64,7 +64,7 @@ pub use layout::{
 };
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
-pub use plugin::{PluginReport, PluginStats};
+pub use plugin::{LogLine, PluginReport, PluginStats};
 pub use replica::{Loading, Refused, ReplicaReport};
 pub use snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
 pub use tenure_ownership::Standing;

@@ -43,7 +43,7 @@ use crate::gateway::{Gateway, Origin};
 use crate::leases::{observe_all, renew_all};
 use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
-use crate::plugin::{Attached, PluginReport};
+use crate::plugin::{Attached, LogLine, PluginReport};
 use crate::replica::ReplicaReport;
 use crate::snapshots::Snapshots;
 use crate::worker::{
@@ -338,6 +338,20 @@ impl DataNode {
     /// Returns the plugins that run on the node, one for each cluster.
     pub fn plugins(&self) -> Vec<PluginReport> {
         reported(&self.plugins.borrow(), &self.shared.clock)
+    }
+
+    /// Returns the same plugins, with their state.
+    pub(crate) fn attached_plugins(&self) -> Vec<Arc<Attached>> {
+        self.plugins.borrow().clone()
+    }
+
+    /// Removes and returns the log lines of all plugins. For a node without a [`Control`](crate::Control), which would collect them.
+    pub fn collect_plugin_logs(&self) -> Vec<LogLine> {
+        let plugins = self.attached_plugins();
+        plugins
+            .iter()
+            .flat_map(|plugin| plugin.log.collect(usize::MAX))
+            .collect()
     }
 
     /// Resolves when a report has changed since this call: at once for a standing, an incarnation or an epoch, within a second for other

@@ -7,10 +7,10 @@
 //! Leaves to [`tenure_plugin_abi::Module`]: WebAssembly and its limits. Leaves to the turn: leases, held replies, credit.
 //!
 //! ```text
-//!   ClusterLayout.plugins ──▶ Attached (one for the node: health, tally)
+//!   ClusterLayout.plugins ──▶ Attached (one for the node: health, tally, log)
 //!                                ▼
 //!   name ──▶ Plugins (one for each worker) ──▶ PluginCommand ──▶ Turn::run_plugin ──▶ Instance::call(CallHost)
-//!                                                                   ▲ image, output ──┘ native commands, reply
+//!                                                                   ▲ image ──────────┘ native commands, reply
 //! ```
 
 mod attached;
@@ -20,6 +20,7 @@ mod evictor;
 mod guest_log;
 mod health;
 mod natives;
+mod recorded_reply;
 mod running;
 mod tally;
 #[cfg(test)]
@@ -35,6 +36,7 @@ pub use attached::PluginReport;
 pub(crate) use call_host::{CallHost, CallOptions, EFFECTS_BYTES_MAX};
 pub(crate) use command::PluginCommand;
 pub(crate) use evictor::Evictor;
+pub use guest_log::LogLine;
 pub(crate) use natives::Natives;
 pub(crate) use running::{FoundPlugin, Plugins, Running};
 pub use tally::PluginStats;

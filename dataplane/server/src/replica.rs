@@ -83,7 +83,7 @@ pub(crate) use self::renew::renew_now;
 pub(crate) use self::replicas::Replicas;
 pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
-pub(crate) use self::turn::{MemoryNeed, ReplyTo, ScriptEnd, ScriptInfo, Turn};
+pub(crate) use self::turn::{MemoryNeed, ScriptEnd, ScriptInfo, Turn};
 
 /// Reason for refusing a command on data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

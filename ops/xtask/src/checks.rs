@@ -19,6 +19,7 @@ mod pure_dependencies;
 mod pure_source;
 mod sources;
 mod tests;
+mod unsafe_code;
 
 use anyhow::Result;
 
@@ -110,6 +111,11 @@ pub(crate) const ALL: &[Check] = &[
         name: "lints",
         rule: "all packages use the lints of the workspace",
         run: Run::Tree(lints::run),
+    },
+    Check {
+        name: "unsafe",
+        rule: "only the host calls of the SDK contain unsafe code",
+        run: Run::Tree(unsafe_code::run),
     },
     Check {
         name: "promises",

@@ -32,6 +32,8 @@ pub trait Instance {
     fn call(&mut self, command: usize, host: Box<dyn Host>) -> (Box<dyn Host>, Result<(), Failure>);
     /// Lets an eviction policy judge the keys of a round. After a fault the instance must be dropped.
     fn evict(&mut self, round: &mut EvictionRound) -> Result<(), Fault>;
+    /// Removes and returns the lines that the last call has printed, also if it failed.
+    fn take_log(&mut self) -> Vec<(LogLevel, String)>;
     /// Current size of the instance's memory, in bytes.
     fn memory_bytes(&self) -> usize;
 }
@@ -55,8 +57,6 @@ pub trait Host: 'static {
     fn now_millis(&self) -> u64;
     /// Returns the next random number. Each call has its own seed.
     fn random(&mut self) -> u64;
-    /// Writes a line to the plugin's log.
-    fn log(&mut self, level: LogLevel, text: &str);
     /// Converts the host back to its concrete type.
     fn into_any(self: Box<Self>) -> Box<dyn Any>;
 }
@@ -141,6 +141,12 @@ pub enum Fault {
         /// Description by the runtime.
         trap: String,
     },
+    /// The guest has ended the call, because it found a bug in itself.
+    #[error("panicked: {text}")]
+    Panic {
+        /// Description by the guest: one line of limited length.
+        text: String,
+    },
     /// Stack overflow.
     #[error("used up its stack")]
     StackOverflow,
@@ -191,6 +197,7 @@ impl Fault {
             Self::NoRoom | Self::NoShare { .. } => true,
             Self::TimeOut { .. }
             | Self::Trap { .. }
+            | Self::Panic { .. }
             | Self::StackOverflow
             | Self::Memory { .. }
             | Self::Misuse { .. }
@@ -204,7 +211,7 @@ impl Fault {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::TimeOut { .. } => "timeout",
-            Self::Trap { .. } => "trap",
+            Self::Trap { .. } | Self::Panic { .. } => "trap",
             Self::StackOverflow => "stack",
             Self::Memory { .. } => "memory",
             Self::Misuse { .. } => "misuse",

@@ -24,9 +24,12 @@ pub use manifest::{
 };
 pub use shape::{ReplyShape, ShapeError};
 
-/// Interface of command plugins: name of the module that guests import, and of the function that they export. A minor
-/// version only adds functions.
+/// Interface of command plugins: name of the module that guests import, and of the function that they export for all
+/// commands. A guest can export one function under the name of each command instead.
 pub const COMMAND_INTERFACE: &str = "tenure_command_1_0";
+
+/// Name of the module with the functions of version 1.1, which are those of 1.0 and more.
+pub const COMMAND_INTERFACE_1_1: &str = "tenure_command_1_1";
 
 /// Interface of eviction policies: name of the function that guests export besides `init`.
 pub const EVICT_INTERFACE: &str = "tenure_evict_1_0";

@@ -172,6 +172,9 @@ pub enum ManifestError {
         /// Error and its position.
         reason: String,
     },
+    /// The parts of a manifest differ in more than their commands.
+    #[error("the manifest describes several plugins: a module has the commands of one plugin, or one eviction policy")]
+    Parts,
     /// The name of the plugin is invalid.
     #[error(
         "the plugin's name {name:?} is invalid: use up to {NAME_BYTES_MAX} lower-case letters, digits and _, starting with a letter"
@@ -262,14 +265,25 @@ pub enum ManifestError {
 }
 
 impl Manifest {
-    /// Parses a manifest and checks it.
+    /// Parses a manifest and checks it. It can have several parts, one after the other, that differ only in their commands: a linker joins
+    /// what a compiler has written for each function.
     pub fn parse(json: &[u8]) -> Result<Self, ManifestError> {
         if json.len() > MANIFEST_BYTES_MAX {
             return Err(ManifestError::TooLong { bytes: json.len() });
         }
-        let manifest: Self = serde_json::from_slice(json).map_err(|error| ManifestError::Syntax {
-            reason: error.to_string(),
-        })?;
+        let syntax = |reason| ManifestError::Syntax { reason };
+        let parts = serde_json::Deserializer::from_slice(json).into_iter::<Self>();
+        let mut parts = parts.map(|part| part.map_err(|error| syntax(error.to_string())));
+        let mut manifest = parts.next().unwrap_or_else(|| Err(syntax("it is empty".to_owned())))?;
+        let mut commands = std::mem::take(&mut manifest.commands);
+        for part in parts {
+            let mut part = part?;
+            commands.append(&mut part.commands);
+            if part != manifest || part.policy.is_some() {
+                return Err(ManifestError::Parts);
+            }
+        }
+        manifest.commands = commands;
         manifest.check()?;
         Ok(manifest)
     }

@@ -1,6 +1,6 @@
 /* GDSF (Cherkasova 1998): evicts the key with the fewest uses per byte. Priorities are relative to the highest priority of an evicted key,
  * so keys that were popular long ago are evicted eventually. */
-#include "../sdk/tenure_evict.h"
+#include "tenure_evict.h"
 
 typedef union {
     uint64_t state;
@@ -22,4 +22,4 @@ static void remove(const tenure_key *key) {
     if (key->score > age) age = key->score;
 }
 
-TENURE_SCORER("gdsf.json")
+TENURE_SCORER

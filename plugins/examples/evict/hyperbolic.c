@@ -1,5 +1,5 @@
 /* Hyperbolic caching (Blankstein, Sen, Freedman, ATC 2017): evicts the key with the fewest uses for its age and size. */
-#include "../sdk/tenure_evict.h"
+#include "tenure_evict.h"
 
 static void init(void) {}
 static void miss(tenure_key *key) { (void)key; }
@@ -9,4 +9,4 @@ static double eviction(const tenure_key *key) {
 }
 static void remove(const tenure_key *key) { (void)key; }
 
-TENURE_SCORER("hyperbolic.json")
+TENURE_SCORER

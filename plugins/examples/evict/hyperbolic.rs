@@ -1,17 +1,32 @@
-//! Hyperbolic caching (Blankstein, Sen, Freedman, ATC 2017): evicts the key with the fewest uses for its age and size.
-#![no_std]
+//! Hyperbolic caching (Blankstein, Sen, Freedman, ATC 2017).
 
-#[path = "../sdk/tenure_evict.rs"]
-mod tenure_evict;
+use tenure_sdk::evict::{Candidate, Scorer};
+use tenure_sdk::policy;
 
-use tenure_evict::{Key, Scorer};
+#[derive(Default)]
+struct Policy;
 
-struct Hyperbolic;
-
-impl Scorer for Hyperbolic {
-    fn eviction(&mut self, key: &Key) -> f64 {
+/// Evicts the key with the fewest uses for its age and size.
+#[policy]
+impl Scorer for Policy {
+    /// Of a sample of keys, the one with the lowest score is evicted.
+    fn eviction(&mut self, key: &Candidate) -> f64 {
         (f64::from(key.uses) + 1.0) / (f64::from(key.age_millis) + 1.0) / f64::from(key.bytes)
     }
 }
 
-scorer!("hyperbolic.json", Hyperbolic, Hyperbolic);
+#[cfg(test)]
+mod tests {
+    use tenure_sdk::testing::Shard;
+
+    #[test]
+    fn a_small_key_outlasts_large_ones() {
+        let shard = Shard::with_memory(1 << 20);
+        shard.run("SET small 1");
+        for number in 0..100 {
+            assert_eq!(shard.call(("SET", number, "x".repeat(50_000))), "OK");
+        }
+        assert!(shard.run("DBSIZE").to::<u64>().unwrap() < 30);
+        assert_eq!(shard.run("EXISTS small"), 1);
+    }
+}

@@ -1,5 +1,5 @@
 /* LRU: evicts the key that was not used for the longest time. */
-#include "../sdk/tenure_evict.h"
+#include "tenure_evict.h"
 
 static void init(void) {}
 static void miss(tenure_key *key) { (void)key; }
@@ -7,4 +7,4 @@ static void hit(tenure_key *key) { (void)key; }
 static double eviction(const tenure_key *key) { return -(double)key->idle_millis; }
 static void remove(const tenure_key *key) { (void)key; }
 
-TENURE_SCORER("lru.json")
+TENURE_SCORER

@@ -1,17 +1,15 @@
-//! LRU: evicts the key that was not used for the longest time.
-#![no_std]
+//! LRU, from a sample of keys.
 
-#[path = "../sdk/tenure_evict.rs"]
-mod tenure_evict;
+use tenure_sdk::evict::{Candidate, Scorer};
+use tenure_sdk::policy;
 
-use tenure_evict::{Key, Scorer};
-
+#[derive(Default)]
 struct Lru;
 
+/// Evicts the key that was not used for the longest time.
+#[policy]
 impl Scorer for Lru {
-    fn eviction(&mut self, key: &Key) -> f64 {
+    fn eviction(&mut self, key: &Candidate) -> f64 {
         -f64::from(key.idle_millis)
     }
 }
-
-scorer!("lru.json", Lru, Lru);

@@ -1,6 +1,6 @@
 /* S3-FIFO (Yang et al., SOSP 2023): new keys enter a small queue with a tenth of the memory. Keys that are used twice there move to the main
  * queue, where each use delays the eviction once. */
-#include "../sdk/tenure_evict.h"
+#include "tenure_evict.h"
 
 enum { NEW, MAIN };
 
@@ -27,4 +27,4 @@ static void remove(const tenure_key *key) {
     is_filling = 0;
 }
 
-TENURE_QUEUE("s3fifo.json")
+TENURE_QUEUE

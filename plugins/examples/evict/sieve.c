@@ -1,5 +1,5 @@
 /* SIEVE (Zhang et al., NSDI 2024): a hand moves through the keys by age and evicts the first one that was not used since its last visit. */
-#include "../sdk/tenure_evict.h"
+#include "tenure_evict.h"
 
 static void init(void) {}
 static void miss(tenure_key *key) { (void)key; }
@@ -11,4 +11,4 @@ static uint32_t eviction(uint32_t queue, const tenure_key *key) {
 }
 static void remove(const tenure_key *key) { (void)key; }
 
-TENURE_QUEUE("sieve.json")
+TENURE_QUEUE

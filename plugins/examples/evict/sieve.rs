@@ -1,21 +1,19 @@
 //! SIEVE (Zhang et al., NSDI 2024): a hand moves through the keys by age and evicts the first one that was not used
 //! since its last visit.
-#![no_std]
 
-#[path = "../sdk/tenure_evict.rs"]
-mod tenure_evict;
+use tenure_sdk::evict::{Candidate, Queue, Verdict};
+use tenure_sdk::policy;
 
-use tenure_evict::{Key, Queue, Verdict};
-
+#[derive(Default)]
 struct Sieve;
 
+/// Evicts the oldest key that was not used since it was last looked at.
+#[policy]
 impl Queue for Sieve {
-    fn eviction(&mut self, _queue: u32, key: &Key) -> Verdict {
+    fn eviction(&mut self, _queue: u8, key: &Candidate) -> Verdict {
         match key.hits {
             0 => Verdict::Evict,
             _ => Verdict::Keep { hits: 0 },
         }
     }
 }
-
-queue!("sieve.json", Sieve, Sieve);

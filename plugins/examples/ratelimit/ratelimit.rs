@@ -1,131 +1,53 @@
-//! RATELIMIT.TAKE and RATELIMIT.PEEK: a rate limit with fixed time windows.
-//! Allows at most `limit` requests per window. The key holds the number of requests and the end of the window as text,
-//! and expires with the window.
-#![no_std]
+//! A rate limit with fixed time windows. The key holds the number of requests, and expires with the window.
 
-#[path = "../sdk/tenure.rs"]
-mod tenure;
+use std::num::NonZeroU32;
 
-use tenure::{Fetched, Refused, refuse, refuse_with, reply};
+use tenure_sdk::{Key, Result, call, command, now_millis};
 
-plugin!(manifest: "ratelimit.json", commands: [take, peek]);
+/// Whether a request is allowed, the number of remaining requests, and the milliseconds until the window ends.
+type Decision = (u32, u32, u64);
 
-/// Maximum of the limit and of the window's length in milliseconds, which is about 31 years.
-const NUMBER_MAX: u64 = 1_000_000_000_000;
-
-const KEY_BYTES_MAX: usize = 1024;
-
-struct Window {
-    taken: u64,
-    ends_at: u64,
-}
-
-fn take() -> Result<(), Refused> {
-    decide(true)
-}
-
-fn peek() -> Result<(), Refused> {
-    decide(false)
-}
-
-fn decide(takes: bool) -> Result<(), Refused> {
-    let mut key = [0; KEY_BYTES_MAX];
-    let Some(key) = tenure::argument(1, &mut key) else {
-        return refuse("ERR the key is too long");
-    };
-    let limit = number(2)?;
-    let window_millis = number(3)?;
-    let now = tenure::now_millis();
-    let mut window = read(key)?.filter(|window| window.ends_at > now).unwrap_or(Window {
-        taken: 0,
-        ends_at: now + window_millis,
-    });
-    let is_there = window.taken < limit;
-    if is_there && takes {
-        window.taken += 1;
-        write(key, &window)?;
+/// Counts a request. Replies with 1 if it is allowed, the remaining requests, and the milliseconds until the window ends.
+#[command(write, fast, complexity = "O(1)")]
+fn take(key: Key, limit: u32, window_millis: NonZeroU32) -> Result<Decision> {
+    let (taken, left_millis) = window(key, window_millis)?;
+    if taken >= limit {
+        return Ok((0, 0, left_millis));
     }
-    reply::array(3);
-    reply::integer(is_there.into());
-    reply::integer(limit.saturating_sub(window.taken) as i64);
-    reply::integer((window.ends_at - now) as i64);
-    Ok(())
+    key.set_until(taken + 1, now_millis() + left_millis)?;
+    Ok((1, limit - taken - 1, left_millis))
 }
 
-fn number(argument: u32) -> Result<u64, Refused> {
-    let mut buffer = [0; 16];
-    let text = tenure::argument(argument, &mut buffer);
-    match text.and_then(parse).filter(|number| (1..=NUMBER_MAX).contains(number)) {
-        Some(number) => Ok(number),
-        None => refuse("ERR limit and window_millis must be whole numbers from 1 to 1000000000000"),
+/// Replies like RATELIMIT.TAKE, but counts no request.
+#[command(fast, complexity = "O(1)")]
+fn peek(key: Key, limit: u32, window_millis: NonZeroU32) -> Result<Decision> {
+    let (taken, left_millis) = window(key, window_millis)?;
+    Ok(((taken < limit).into(), limit.saturating_sub(taken), left_millis))
+}
+
+/// Returns the requests in the current window, and the milliseconds until it ends.
+fn window(key: Key, window_millis: NonZeroU32) -> Result<(u32, u64)> {
+    match call::<i64>(("PTTL", key))? {
+        left_millis @ 1.. => Ok((key.get()?.unwrap_or(0), left_millis.unsigned_abs())),
+        _ => Ok((0, window_millis.get().into())),
     }
 }
 
-fn parse(text: &[u8]) -> Option<u64> {
-    let mut number = 0_u64;
-    for byte in text {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        number = number.checked_mul(10)?.checked_add(digit.into())?;
-    }
-    (!text.is_empty()).then_some(number)
-}
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
 
-fn read(key: &[u8]) -> Result<Option<Window>, Refused> {
-    let mut buffer = [0; 256];
-    match tenure::get(key) {
-        Fetched::Missing => Ok(None),
-        Fetched::Error => refuse_with(tenure::result(&mut buffer)),
-        Fetched::Found => match parse_window(tenure::result(&mut buffer)) {
-            Some(window) => Ok(Some(window)),
-            None => refuse("ERR the key holds something else than a rate limit"),
-        },
-    }
-}
+    use tenure_sdk::testing::Shard;
 
-fn parse_window(text: &[u8]) -> Option<Window> {
-    let mut parts = text.split(|byte| *byte == b' ');
-    let (taken, ends_at) = (parse(parts.next()?)?, parse(parts.next()?)?);
-    parts.next().is_none().then_some(Window { taken, ends_at })
-}
-
-fn write(key: &[u8], window: &Window) -> Result<(), Refused> {
-    let mut text = Text {
-        bytes: [0; 41],
-        begin: 41,
-    };
-    text.put_number(window.ends_at);
-    text.put(b' ');
-    text.put_number(window.taken);
-    match tenure::set(key, text.bytes.get(text.begin..).unwrap_or_default(), window.ends_at) {
-        Ok(()) => Ok(()),
-        Err(_) => refuse_with(tenure::result(&mut [0; 256])),
-    }
-}
-
-/// Buffer that is filled from its end.
-struct Text {
-    bytes: [u8; 41],
-    begin: usize,
-}
-
-impl Text {
-    fn put(&mut self, byte: u8) {
-        self.begin = self.begin.saturating_sub(1);
-        if let Some(place) = self.bytes.get_mut(self.begin) {
-            *place = byte;
-        }
-    }
-
-    fn put_number(&mut self, mut number: u64) {
-        loop {
-            self.put(b'0' + (number % 10) as u8);
-            number /= 10;
-            if number == 0 {
-                return;
-            }
-        }
+    #[test]
+    fn each_window_allows_as_many_requests_as_the_limit() {
+        let shard = Shard::new();
+        assert_eq!(shard.run("RATELIMIT.TAKE k 2 60000"), [1, 1, 60_000]);
+        shard.advance(Duration::from_secs(20));
+        assert_eq!(shard.run("RATELIMIT.PEEK k 2 60000"), [1, 1, 40_000]);
+        assert_eq!(shard.run("RATELIMIT.TAKE k 2 60000"), [1, 0, 40_000]);
+        assert_eq!(shard.run("RATELIMIT.TAKE k 2 60000"), [0, 0, 40_000]);
+        shard.advance(Duration::from_secs(86_400));
+        assert_eq!(shard.run("RATELIMIT.TAKE k 2 60000"), [1, 1, 60_000]);
     }
 }

@@ -5,7 +5,7 @@ use std::any::Any;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use tenure_plugin_abi::{Called, Compiler, Fetched, Host, LogLevel, Module, Piece, Unfit};
+use tenure_plugin_abi::{Called, Compiler, Fetched, Host, Module, Piece, Unfit};
 use tenure_plugin_examples::{faulty, ratelimit};
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_types::TenantId;
@@ -48,8 +48,6 @@ impl Host for Idle {
     fn random(&mut self) -> u64 {
         0
     }
-
-    fn log(&mut self, _level: LogLevel, _text: &str) {}
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self

@@ -37,7 +37,7 @@ impl Compiled {
     ) -> Result<Self, Unfit> {
         let module = wasmtime::Module::from_binary(linker.engine(), wasm).map_err(|error| invalid(&error))?;
         check_size(&module, wasm.len())?;
-        check_exports(&module, manifest.kind)?;
+        check_exports(&module, &manifest)?;
         let instance = linker.instantiate_pre(&module).map_err(|error| invalid(&error))?;
         Ok(Self {
             name: Arc::from(manifest.name.as_str()),
@@ -78,7 +78,7 @@ fn check_size(module: &wasmtime::Module, wasm_bytes: usize) -> Result<(), Unfit>
     at_most("bytes when it is compiled", bytes as u64, bytes_max as u64)
 }
 
-fn check_exports(module: &wasmtime::Module, kind: Kind) -> Result<(), Unfit> {
+fn check_exports(module: &wasmtime::Module, manifest: &Manifest) -> Result<(), Unfit> {
     let lacks = |name: &str, expected: &str| Unfit::Export {
         name: name.to_owned(),
         expected: expected.to_owned(),
@@ -93,16 +93,22 @@ fn check_exports(module: &wasmtime::Module, kind: Kind) -> Result<(), Unfit> {
             && ty.results().all(is_i32)
             && ty.results().len() == 1
     };
-    let functions: &[(&str, usize, &str)] = match kind {
-        Kind::Command => &[(COMMAND_INTERFACE, 1, "a function of one i32 that returns an i32")],
-        Kind::Evict => &[
-            ("init", 0, "a function without parameters that returns an i32"),
-            (EVICT_INTERFACE, 1, "a function of one i32 that returns an i32"),
-        ],
+    let (of_none, of_one) = (
+        "a function without parameters that returns an i32",
+        "a function of one i32 that returns an i32",
+    );
+    let names = manifest.commands.iter().map(|command| command.name.as_str());
+    let exports = |name| module.get_export(name).is_some();
+    let functions = match manifest.kind {
+        Kind::Evict => vec![("init", 0, of_none), (EVICT_INTERFACE, 1, of_one)],
+        Kind::Command if exports(COMMAND_INTERFACE) || !names.clone().any(exports) => {
+            vec![(COMMAND_INTERFACE, 1, of_one)]
+        }
+        Kind::Command => names.map(|name| (name, 1, of_one)).collect(),
     };
     for (name, parameters, expected) in functions {
         match module.get_export(name) {
-            Some(ExternType::Func(ty)) if takes(&ty, *parameters) => {}
+            Some(ExternType::Func(ty)) if takes(&ty, parameters) => {}
             _ => return Err(lacks(name, expected)),
         }
     }

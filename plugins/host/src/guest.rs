@@ -44,6 +44,8 @@ pub(crate) struct Guest {
     pub(crate) clock: Clock,
     shape: ReplyShape,
     refusal: Option<String>,
+    /// Lines that the current call has printed.
+    pub(crate) lines: Vec<(LogLevel, String)>,
     usage: Usage,
 }
 
@@ -51,7 +53,6 @@ pub(crate) struct Guest {
 struct Usage {
     host_calls: usize,
     bytes: usize,
-    log_lines: usize,
 }
 
 impl Guest {
@@ -66,6 +67,7 @@ impl Guest {
             clock: Clock::new(start_millis),
             shape: ReplyShape::default(),
             refusal: None,
+            lines: Vec::new(),
             usage: Usage::default(),
         }
     }
@@ -81,6 +83,7 @@ impl Guest {
         self.clock.restart(limit_millis);
         self.shape.clear();
         self.refusal = None;
+        self.lines.clear();
         self.usage = Usage::default();
         self.result.clear();
     }
@@ -128,12 +131,9 @@ impl Guest {
 
     /// Writes a line to the log, unless the call has written the maximum number of lines.
     pub(crate) fn log(&mut self, level: LogLevel, text: &[u8]) {
-        if self.usage.log_lines == LOG_LINES_MAX {
-            return;
+        if self.lines.len() < LOG_LINES_MAX {
+            self.lines.push((level, refusal::line(text, LOG_LINE_BYTES_MAX)));
         }
-        self.usage.log_lines += 1;
-        let line = refusal::line(text, LOG_LINE_BYTES_MAX);
-        self.host.log(level, &line);
     }
 
     pub(crate) fn count_host_call(&mut self) -> Result<(), Fault> {
@@ -196,8 +196,6 @@ impl Host for NoHost {
     fn random(&mut self) -> u64 {
         0x9e37_79b9_7f4a_7c15
     }
-
-    fn log(&mut self, _level: LogLevel, _text: &str) {}
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self

@@ -5,7 +5,7 @@
 mod command;
 mod wasi;
 
-use tenure_plugin_abi::{COMMAND_INTERFACE, Fault};
+use tenure_plugin_abi::{COMMAND_INTERFACE, COMMAND_INTERFACE_1_1, Fault};
 use wasmtime::{Caller, Extern, Linker};
 
 use crate::guest::Guest;
@@ -23,6 +23,7 @@ pub(crate) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 pub(crate) fn is_offered(module: &str, name: &str) -> bool {
     match module {
         COMMAND_INTERFACE => command::NAMES.contains(&name),
+        COMMAND_INTERFACE_1_1 => command::NAMES.contains(&name) || command::NAMES_1_1.contains(&name),
         WASI => wasi::is_offered(name),
         _ => false,
     }

@@ -3,7 +3,9 @@
 //! makes compilation expensive: bytes, functions, code and locals per function, tables. wasmtime then checks that it is
 //! valid WebAssembly.
 
-use tenure_plugin_abi::{COMMAND_INTERFACE, MANIFEST_SECTION, MODULE_BYTES_MAX, Manifest, Unfit};
+use tenure_plugin_abi::{
+    COMMAND_INTERFACE, COMMAND_INTERFACE_1_1, MANIFEST_SECTION, MODULE_BYTES_MAX, Manifest, Unfit,
+};
 use wasmparser::{BinaryReaderError, Encoding, FunctionBody, Import, Parser, Payload, TypeRef};
 
 use crate::imports;
@@ -23,8 +25,8 @@ pub const TABLE_ELEMENTS_MAX: u64 = 20_000;
 /// Size of a page of WebAssembly memory in bytes.
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// Checks the limits of a module and returns its manifest.
-pub(crate) fn inspect(wasm: &[u8]) -> Result<Manifest, Unfit> {
+/// Checks the limits of a module without compiling it, and returns its manifest.
+pub fn inspect(wasm: &[u8]) -> Result<Manifest, Unfit> {
     if wasm.len() > MODULE_BYTES_MAX {
         return Err(Unfit::TooLarge {
             bytes: wasm.len(),
@@ -105,12 +107,13 @@ fn check_import(import: &Import<'_>) -> Result<(), Unfit> {
         return Ok(());
     }
     let of_interface = module.strip_prefix("tenure_");
-    let offered = if module == COMMAND_INTERFACE || module == imports::WASI {
-        format!("the functions of {COMMAND_INTERFACE} and {}", imports::WASI)
+    let interfaces = format!("{COMMAND_INTERFACE}, {COMMAND_INTERFACE_1_1}");
+    let offered = if [COMMAND_INTERFACE, COMMAND_INTERFACE_1_1, imports::WASI].contains(&module) {
+        format!("the functions of {interfaces} and {}", imports::WASI)
     } else if of_interface.is_some() {
-        format!("this version of Tenure supports {COMMAND_INTERFACE}, but the module needs another version")
+        format!("this version of Tenure supports {interfaces}, but the module needs another version")
     } else {
-        format!("only {COMMAND_INTERFACE} and {}", imports::WASI)
+        format!("only {interfaces} and {}", imports::WASI)
     };
     Err(Unfit::UnknownImport {
         module: shown(module),
@@ -152,7 +155,7 @@ pub(crate) fn at_most(what: &str, wants: u64, max: u64) -> Result<(), Unfit> {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for map_err")]
-fn invalid(error: BinaryReaderError) -> Unfit {
+pub(crate) fn invalid(error: BinaryReaderError) -> Unfit {
     Unfit::Invalid {
         reason: error.to_string(),
     }

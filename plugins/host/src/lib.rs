@@ -21,11 +21,13 @@ mod instance_quota;
 mod memory_limit;
 mod plugin_host;
 mod refusal;
+mod rewrite;
 mod running;
 mod ticker;
 
 pub use guest::{CALL_BYTES_MAX, HOST_CALLS_MAX, LOG_LINE_BYTES_MAX, LOG_LINES_MAX};
-pub use inspect::{FUNCTION_BYTES_MAX, FUNCTIONS_MAX, LOCALS_MAX, TABLE_ELEMENTS_MAX};
+pub use inspect::{FUNCTION_BYTES_MAX, FUNCTIONS_MAX, LOCALS_MAX, TABLE_ELEMENTS_MAX, inspect};
 pub use plugin_host::{HostError, Options, PluginHost};
 pub use refusal::MESSAGE_BYTES_MAX;
+pub use rewrite::{with_joined_data, with_manifest};
 pub use running::START_MILLIS_MAX;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tenure_plugin_abi::{
     COMMAND_INTERFACE, EVICT_INTERFACE, EVICT_MILLIS_MAX, EVICT_START_MILLIS_MAX, Failure, Fault, Host, Instance, Kind,
-    Manifest, ROUND_BYTES, read_answers, write_round,
+    LogLevel, Manifest, ROUND_BYTES, read_answers, write_round,
 };
 use tenure_types::{EvictionRound, PolicyKind};
 use wasmtime::{InstancePre, PoolConcurrencyLimitError, Store, StoreContextMut, Trap, TypedFunc, UpdateDeadline};
@@ -22,8 +22,8 @@ const TICKS: u64 = 1;
 
 pub(crate) struct Running {
     store: Store<Guest>,
-    /// Exported function. Takes the index of a command, or the number of keys in a round.
-    function: TypedFunc<i32, i32>,
+    /// Exported functions: one for each command, or only one. They take the index of a command, or the number of keys in a round.
+    functions: Vec<TypedFunc<i32, i32>>,
     /// Address of an eviction policy's rounds in its memory, and its method. `None` for plugins with commands.
     policy: Option<(usize, PolicyKind)>,
     ticker: Arc<Ticker>,
@@ -51,13 +51,13 @@ impl Running {
         store.epoch_deadline_callback(check_clock);
         store.set_epoch_deadline(TICKS);
         let call = ticker.begin();
-        let begun = begin(&mut store, instance, manifest.kind);
+        let begun = begin(&mut store, instance, manifest);
         drop(call);
-        let (function, round) = begun.map_err(|error| fault(error, store.data()))?;
+        let (functions, round) = begun.map_err(|error| fault(error, store.data()))?;
         let policy = manifest.policy.map(|kind| (round, kind));
         Ok(Self {
             store,
-            function,
+            functions,
             policy,
             ticker,
             call_millis: match manifest.kind {
@@ -69,10 +69,14 @@ impl Running {
         })
     }
 
-    fn run(&mut self, argument: i32) -> Result<i32, Fault> {
+    fn run(&mut self, argument: usize) -> Result<i32, Fault> {
+        let function = match self.functions.as_slice() {
+            [only] => only,
+            each => each.get(argument).ok_or(Fault::Misuse { function: "a command" })?,
+        };
         self.store.set_epoch_deadline(TICKS);
         let call = self.ticker.begin();
-        let returned = self.function.call(&mut self.store, argument);
+        let returned = function.call(&mut self.store, i32::try_from(argument).unwrap_or(i32::MAX));
         drop(call);
         returned.map_err(|error| fault(error, self.store.data()))
     }
@@ -82,7 +86,7 @@ impl Running {
         let (at, kind) = self.policy.ok_or(Fault::Misuse { function })?;
         self.store.data_mut().begin_round(self.call_millis);
         write_round(round, round_memory(&mut self.store, at)?);
-        let returned = self.run(i32::try_from(round.keys.len()).unwrap_or(0))?;
+        let returned = self.run(round.keys.len())?;
         if returned != 0 {
             return Err(Fault::Nonsense { what: "an error code" });
         }
@@ -97,9 +101,7 @@ impl Instance for Running {
             return (host, Err(Fault::Trap { trap }.into()));
         }
         self.store.data_mut().begin(host, self.call_millis);
-        // The guest refuses numbers that are not in its manifest.
-        let returned = self.run(i32::try_from(command).unwrap_or(i32::MAX));
-        let outcome = match returned {
+        let outcome = match self.run(command) {
             Ok(returned) => self.store.data_mut().outcome(returned),
             Err(fault) => Err(fault.into()),
         };
@@ -117,31 +119,42 @@ impl Instance for Running {
         outcome
     }
 
+    fn take_log(&mut self) -> Vec<(LogLevel, String)> {
+        std::mem::take(&mut self.store.data_mut().lines)
+    }
+
     fn memory_bytes(&self) -> usize {
         let memory = self.store.data().memory;
         memory.map_or(0, |memory| memory.data_size(&self.store))
     }
 }
 
-/// Creates an instance and runs its initialization. Returns the exported function, and the address of the rounds if it
+/// Creates an instance and runs its initialization. Returns the exported functions, and the address of the rounds if it
 /// is an eviction policy.
 fn begin(
     store: &mut Store<Guest>,
     instance: &InstancePre<Guest>,
-    kind: Kind,
-) -> wasmtime::Result<(TypedFunc<i32, i32>, usize)> {
+    manifest: &Manifest,
+) -> wasmtime::Result<(Vec<TypedFunc<i32, i32>>, usize)> {
     let instance = instance.instantiate(&mut *store)?;
     store.data_mut().memory = instance.get_memory(&mut *store, "memory");
     if let Some(initialize) = instance.get_func(&mut *store, "_initialize") {
         initialize.typed::<(), ()>(&*store)?.call(&mut *store, ())?;
     }
-    match kind {
-        Kind::Command => Ok((instance.get_typed_func(store, COMMAND_INTERFACE)?, 0)),
+    match manifest.kind {
+        Kind::Command if instance.get_export(&mut *store, COMMAND_INTERFACE).is_some() => {
+            Ok((vec![instance.get_typed_func(store, COMMAND_INTERFACE)?], 0))
+        }
+        Kind::Command => {
+            let commands = manifest.commands.iter();
+            let functions = commands.map(|command| instance.get_typed_func(&mut *store, &command.name));
+            Ok((functions.collect::<wasmtime::Result<_>>()?, 0))
+        }
         Kind::Evict => {
             let init = instance.get_typed_func::<(), i32>(&mut *store, "init")?;
             let at = usize::try_from(init.call(&mut *store, ())?.cast_unsigned()).unwrap_or(usize::MAX);
             round_memory(store, at)?;
-            Ok((instance.get_typed_func(store, EVICT_INTERFACE)?, at))
+            Ok((vec![instance.get_typed_func(store, EVICT_INTERFACE)?], at))
         }
     }
 }
@@ -176,7 +189,7 @@ fn fault(error: wasmtime::Error, guest: &Guest) -> Fault {
         },
     };
     // A guest whose allocator runs out of memory usually aborts or accesses an invalid address.
-    if matches!(fault, Fault::Trap { .. }) {
+    if matches!(fault, Fault::Trap { .. } | Fault::Panic { .. }) {
         return guest.memory_limit.fault().unwrap_or(fault);
     }
     fault

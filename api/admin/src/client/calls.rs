@@ -8,8 +8,8 @@ use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
     CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
     JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin,
-    Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster,
-    UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
+    PluginLogLine, Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant,
+    UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -256,6 +256,15 @@ pub fn get_plugin(tenant: &str, name: &str, version: &str) -> Call<Plugin> {
 #[must_use]
 pub fn delete_plugin(tenant: &str, name: &str, version: &str) -> Call<Nothing> {
     delete(Target::path(&["tenants", tenant, "plugins", name, "versions", version]))
+}
+
+/// `GET /v1/tenants/{tenant}/clusters/{cluster}/plugin-logs`
+#[must_use]
+pub fn list_plugin_logs(tenant: &str, cluster: &str, page: &Page) -> Call<List<PluginLogLine>> {
+    list(
+        Target::path(&["tenants", tenant, "clusters", cluster, "plugin-logs"]),
+        page,
+    )
 }
 
 /// `PUT /v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}`

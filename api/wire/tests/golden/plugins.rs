@@ -1,5 +1,5 @@
 //! Golden rows for plugins. Data nodes store their desired state on disk, so these messages are stored too.
-//! The bytes were checked once against the Python implementation of protobuf.
+//! The bytes of the stored ones were checked once against the Python implementation of protobuf.
 
 use prost::bytes::Bytes;
 use tenure_wire::control_v1::*;
@@ -7,7 +7,21 @@ use tenure_wire::control_v1::*;
 use super::Row;
 
 pub(super) fn rows() -> Vec<Row> {
+    let lines = vec![PluginLogLine {
+        tenant: 1,
+        cluster: "c".to_owned(),
+        plugin: "p".to_owned(),
+        version: "v".to_owned(),
+        at_millis: 5,
+        level: "l".to_owned(),
+        text: "t".to_owned(),
+    }];
     vec![
+        Row::of(
+            PluginLogs { node: 9, lines },
+            "08 09  12 13  08 01  12 01 63  1a 01 70  22 01 76  28 05  32 01 6c  3a 01 74",
+        ),
+        Row::of(PluginLogsStored {}, ""),
         Row::of(
             plugin(),
             "0a 09 726174656c696d6974  12 05 312e302e32 \

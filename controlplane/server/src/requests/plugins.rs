@@ -1,4 +1,4 @@
-//! Requests about versions of plugins.
+//! Requests about versions of plugins, and about their logs.
 //! Every accepted module was compiled and started once, in another process. Pushing the same bytes again returns the same plugin. The
 //! bytes of a version never change. A version that is attached cannot be deleted, because a node that starts fetches its module.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tenure_admin as api;
 use tenure_control_model::{
-    Change, Event, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, TenantKey, Write, quota_use,
+    Change, Event, LineId, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, TenantKey, Write, quota_use,
 };
 use tenure_control_store::Limit;
 use tenure_plugin_abi::{Kind, MODULE_BYTES_MAX, Manifest};
@@ -27,7 +27,7 @@ use crate::view::{View, new_id};
 /// Timeout for a permit to check a module.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a check. Longer than the check's own limits.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
 const NAME: Argument = Argument("name", Form::Text, "Limits the list to versions of this plugin.");
 
@@ -58,6 +58,24 @@ async fn list(call: &Call) -> Result<Answer, ApiError> {
         |body| body.id.clone(),
         without_manifest,
     )
+}
+
+pub(crate) const LIST_LOGS: Request = Request {
+    name: "list_plugin_logs",
+    doc: "Lists what the plugins of a cluster have printed, and their faults, newest first.\n\n\
+          A cluster keeps its newest 400 lines and its newest 100 faults.",
+    options: &[PAGE_SIZE, PAGE_TOKEN],
+    replies: &[Reply::page::<api::PluginLogLine>()],
+    run: |call| Box::pin(list_logs(call)),
+    // A plugin can print data, which a viewer can't read.
+    ..Request::read(Role::Admin, Scope::Tenant)
+};
+
+async fn list_logs(call: &Call) -> Result<Answer, ApiError> {
+    let paging = Paging::read(call, |key| key.parse::<LineId>().is_ok())?;
+    let cluster = call.cluster(&call.view)?.id;
+    let lines = call.store().plugin_log(cluster, &paging.page()).await?;
+    paging.answer(lines, |line| line.id.to_string(), show::plugin_log_line)
 }
 
 pub(crate) const DELETE: Request = Request {

@@ -62,6 +62,7 @@ pub(super) const ROUTES: &[Route] = routes! {
     "plugins" {
         PUT    "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::ATTACH,
         DELETE "/v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}"          => crate::operations::plugins::DETACH,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/plugin-logs"             => plugins::LIST_LOGS,
         POST   "/v1/tenants/{tenant}/plugins"                                    => plugins::PUSH,
         GET    "/v1/tenants/{tenant}/plugins"                                    => plugins::LIST,
         GET    "/v1/tenants/{tenant}/plugins/{name}/versions/{version}"          => plugins::GET,

@@ -108,3 +108,16 @@ fn hex(sha256: &[u8; 32]) -> String {
         hex
     })
 }
+
+/// Returns a line of a plugin's log.
+pub(crate) fn plugin_log_line(line: tenure_control_model::PluginLogLine) -> api::PluginLogLine {
+    api::PluginLogLine {
+        id: line.id.to_string(),
+        at: time(line.at),
+        node: data_node(line.node),
+        plugin: line.plugin,
+        version: line.version.to_string(),
+        level: line.level,
+        text: line.text,
+    }
+}

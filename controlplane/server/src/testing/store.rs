@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, Plugin, PluginId, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
+    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
 };
 use tenure_control_store::{Counter, Page, Store, StoreError, UsageQuery};
 use tenure_types::WallTime;
@@ -113,6 +113,10 @@ impl Store for FaultyStore {
 
     async fn module(&self, plugin: PluginId) -> Result<Option<Vec<u8>>, StoreError> {
         self.inner.module(plugin).await
+    }
+
+    async fn plugin_log(&self, cluster: ClusterId, page: &Page) -> Result<Vec<PluginLogLine>, StoreError> {
+        self.inner.plugin_log(cluster, page).await
     }
 
     async fn operation(&self, id: OperationId) -> Result<Option<Operation>, StoreError> {

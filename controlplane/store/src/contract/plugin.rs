@@ -1,13 +1,14 @@
 //! Rules for plugins, their modules and their attachments to clusters.
 
 use tenure_control_model::{
-    Attachment, Change, Expect, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, Revision,
-    TenantKey, Write,
+    Attachment, Change, Expect, LineId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId,
+    PluginLogLine, Revision, TenantKey, Write,
 };
 
 use super::UnderTest;
 use super::sample::*;
-use crate::{Limit, StoreError};
+use crate::plugin_logs::{FAULTS_MAX, PRINTED_MAX};
+use crate::{Limit, Page, StoreError};
 
 fn assert_full(result: Result<u64, StoreError>, expected: Limit) {
     match result {
@@ -199,4 +200,44 @@ pub async fn deleting_a_tenant_deletes_its_plugins(under_test: &mut impl UnderTe
     apply(&store, single(Write::DeleteTenant(tenant(1).id, Revision::FIRST))).await;
     assert_eq!(store.plugins(tenant(1).id, None, &all()).await.unwrap(), []);
     assert_eq!(store.module(plugin(1).id).await.unwrap(), None);
+}
+
+/// The lines end with their cluster, and those of an unknown cluster fail nothing.
+pub async fn a_cluster_keeps_its_newest_log_lines_and_apart_from_them_its_newest_faults(
+    under_test: &mut impl UnderTest,
+) {
+    let store = under_test.store();
+    apply_base(&store).await;
+    let (own, unknown) = (cluster(7), cluster(8).id);
+    apply(&store, single(Write::PutCluster(own.clone(), Expect::Absent))).await;
+    let lines = |level: &str, numbers: std::ops::Range<u32>| {
+        let line = |number: u32| PluginLogLine {
+            id: LineId::new(number.into()),
+            at: at(number.into()),
+            node: node(1).id,
+            plugin: plugin(1).name,
+            version: plugin(1).version,
+            level: level.to_owned(),
+            text: format!("line {number}"),
+        };
+        Vec::from_iter(numbers.map(line))
+    };
+    let change = single(Write::AddPluginLog(unknown, lines("info", 0..1)))
+        .with(Write::AddPluginLog(own.id, lines("fault", 0..FAULTS_MAX + 3)))
+        .with(Write::AddPluginLog(own.id, lines("info", 1000..1005 + PRINTED_MAX)));
+    apply(&store, change).await;
+    let page = Page {
+        rows_max: 1000,
+        ..all()
+    };
+    let mut kept = [
+        lines("fault", 3..FAULTS_MAX + 3),
+        lines("info", 1005..1005 + PRINTED_MAX),
+    ]
+    .concat();
+    kept.reverse();
+    assert_eq!(store.plugin_log(own.id, &page).await.unwrap(), kept);
+    assert_eq!(store.plugin_log(unknown, &page).await.unwrap(), []);
+    apply(&store, single(Write::DeleteCluster(own.id, Revision::FIRST))).await;
+    assert_eq!(store.plugin_log(own.id, &page).await.unwrap(), []);
 }

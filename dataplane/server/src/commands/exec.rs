@@ -44,11 +44,6 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     }
     // A reply says that nobody has changed the watched keys. That needs the lease, even if nothing was queued.
     let can_run = can_run_all(transaction, watch.is_some(), call.turn);
-    let mut queue = transaction.queue().iter();
-    if transaction.has_plugins() && queue.any(|queued| queued.command.spec().flags.has(Flags::RUNS_SCRIPT)) {
-        call.session.transaction = None;
-        return Err(SessionError::ScriptAndPlugin);
-    }
     let (need, writes) = (memory_need(transaction), transaction.may_write());
     let queued_bytes = transaction.memory_bytes();
     if let Err(because) = can_run.and_then(|()| call.turn.begin_transaction(need, writes, queued_bytes)) {
@@ -67,7 +62,7 @@ fn exec(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let may_reach_ceiling = need != MemoryNeed::None
         && queued_bytes.saturating_mul(STORED_PER_BYTE_MAX) + STRUCTURES_BYTES > call.turn.image().room_bytes();
     let is_large = writes && queued_bytes > LARGE_BYTES;
-    if (is_large || may_reach_ceiling || may_fill_turn(transaction)) && !transaction.has_plugins() {
+    if is_large || may_reach_ceiling || may_fill_turn(transaction) {
         call.turn.begin_undoable();
     }
     call.reply.array(transaction.len());

@@ -37,12 +37,12 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(750);
 const TOTALS_OF_CALL_MAX: usize = 200;
 
 /// Timeout of a call, and of the last one of a process.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum pause after a call, as a multiple of its duration. When the database is slow, all nodes call less often.
-const PAUSE_FACTOR: u32 = 10;
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+pub(super) const PAUSE_FACTOR: u32 = 10;
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Usage on its way to the control plane.
 #[derive(Debug)]

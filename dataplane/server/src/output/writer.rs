@@ -4,7 +4,6 @@
 //! rest of it is not written. Leaves to the caller: dropping such a reply, and replying with an error.
 
 use tenure_engine::{CommandError, Protocol, Reply};
-use tenure_plugin_abi::Piece;
 use tenure_resp::{ReplyWriter, Version};
 
 use super::Chunks;
@@ -33,23 +32,6 @@ impl<'o> Writer<'o> {
             version,
             output_bytes_max,
             is_too_long: false,
-        }
-    }
-
-    /// Writes a piece of a plugin's reply.
-    pub(crate) fn piece(&mut self, piece: Piece<'_>) {
-        match piece {
-            Piece::Simple(text) => self.simple(text.as_bytes()),
-            Piece::Error(text) => self.error(text.as_bytes()),
-            Piece::Integer(number) => self.integer(number),
-            Piece::Bulk(bytes) => self.bulk(bytes),
-            Piece::Null => self.null(),
-            Piece::Array(replies) => self.array(replies),
-            Piece::Map(pairs) => self.map(pairs),
-            Piece::Set(replies) => self.set(replies),
-            Piece::Double(number) => self.double(number),
-            Piece::Boolean(yes) => self.boolean(yes),
-            Piece::Verbatim { format, text } => self.verbatim(format, text.as_bytes()),
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tenure_plugin_abi::{Fault, Instance, Module};
 use tenure_types::{BootTime, TenantCode};
 
+use super::guest_log::GuestLog;
 use super::health::Health;
 use super::tally::{PluginStats, Tally};
 use crate::cluster_name::ClusterName;
@@ -42,6 +43,7 @@ pub(crate) struct Attached {
     pub(crate) layout: PluginLayout,
     pub(super) health: Health,
     pub(super) tally: Tally,
+    pub(crate) log: GuestLog,
     /// Whether the tenant may run plugins.
     is_on: AtomicBool,
 }
@@ -54,6 +56,7 @@ impl Attached {
             layout,
             health: Health::default(),
             tally: Tally::default(),
+            log: GuestLog::default(),
             is_on: cluster.tenant_spec.plugins.into(),
         }
     }

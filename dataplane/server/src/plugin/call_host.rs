@@ -1,4 +1,4 @@
-//! Host of a plugin's call: the data, the arguments and the output that it works on.
+//! Host of a plugin's call: the data and the arguments that it works on, and its reply.
 //!
 //! The guest can access only the keys that its request declares, and only through native commands. There are limits for
 //! what it writes, overwrites and receives, and it has the permissions of its client. A call that exceeds either fails, whatever the
@@ -10,9 +10,10 @@ use std::sync::Arc;
 
 use tenure_engine::command::{Call, Command, Flags, Spec, specs};
 use tenure_engine::{Args, CommandError, Effect, Image, ImageOptions, OwnedArgs, Protocol, Random, Reply};
-use tenure_plugin_abi::{Called, Fetched, Host, LogLevel, Piece};
-use tenure_types::{BootTime, EvictionPolicy, User, WallTime};
+use tenure_plugin_abi::{Called, Fetched, Host, Piece};
+use tenure_types::{EvictionPolicy, User, WallTime};
 
+use super::recorded_reply::RecordedReply;
 use super::{Natives, PluginError, Running};
 use crate::access::{Denial, check};
 use crate::output::{Chunks, Writer};
@@ -41,8 +42,7 @@ const SHOWN_BYTES_MAX: usize = 64;
 pub(crate) struct CallHost {
     /// Data of the shard.
     image: Image,
-    /// Output for the reply.
-    output: Chunks,
+    reply: RecordedReply,
     plugin: Weak<Running>,
     natives: Rc<Natives>,
     args: OwnedArgs,
@@ -62,10 +62,7 @@ pub(crate) struct CallHost {
 /// Options of a call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CallOptions {
-    pub(crate) protocol: Protocol,
-    pub(crate) output_bytes_max: usize,
     pub(crate) seed: u64,
-    pub(crate) now: BootTime,
     /// Flags in the spec of the command.
     pub(crate) flags: Flags,
     /// Maximum size of all effects of the turn, in bytes.
@@ -82,16 +79,13 @@ impl CallHost {
         };
         Self {
             image: Image::new(nothing),
-            output: Chunks::default(),
+            reply: RecordedReply::default(),
             plugin: Rc::downgrade(plugin),
             natives: Rc::clone(natives),
             args: OwnedArgs::default(),
             keys: Vec::new(),
             options: CallOptions {
-                protocol: Protocol::Resp2,
-                output_bytes_max: 0,
                 seed: 0,
-                now: BootTime::from_nanos(0),
                 flags: Flags::NONE,
                 effects_bytes_max: 0,
             },
@@ -117,14 +111,19 @@ impl CallHost {
         self.failure = None;
     }
 
-    /// Exchanges the data and the output with those of the turn, before the call and after it.
-    pub(crate) fn swap(&mut self, image: &mut Image, output: &mut Chunks) {
+    /// Exchanges the data with that of the turn, before the call and after it.
+    pub(crate) fn swap(&mut self, image: &mut Image) {
         std::mem::swap(&mut self.image, image);
-        std::mem::swap(&mut self.output, output);
     }
 
-    /// Ends a call. Returns the error with which it fails, whatever the guest returned. Frees large buffers.
-    pub(crate) fn end(&mut self) -> Option<PluginError> {
+    /// Ends a call, and writes its reply if the guest has succeeded. Returns the error with which it fails, whatever the guest returned. Frees
+    /// large buffers.
+    pub(crate) fn end(&mut self, to: Option<&mut dyn Reply>) -> Option<PluginError> {
+        if let Some(to) = to.filter(|_| self.failure.is_none()) {
+            self.reply.write(to);
+            self.failure = to.check_length().err().map(PluginError::from);
+        }
+        self.reply.clear(REUSED_BYTES_MAX);
         let args_bytes = self.args.as_args().bytes().max(self.native_args.as_args().bytes());
         if args_bytes.max(self.answer.memory_bytes()) > REUSED_BYTES_MAX {
             self.args = OwnedArgs::default();
@@ -392,11 +391,7 @@ impl Host for CallHost {
     }
 
     fn reply(&mut self, piece: Piece<'_>) {
-        let mut reply = Writer::new(&mut self.output, self.options.protocol, self.options.output_bytes_max);
-        reply.piece(piece);
-        if let Err(too_long) = reply.check_length() {
-            self.failure.get_or_insert(too_long.into());
-        }
+        self.reply.push(piece);
     }
 
     fn now_millis(&self) -> u64 {
@@ -405,12 +400,6 @@ impl Host for CallHost {
 
     fn random(&mut self) -> u64 {
         self.random.next()
-    }
-
-    fn log(&mut self, level: LogLevel, text: &str) {
-        if let Some(plugin) = self.plugin.upgrade() {
-            plugin.log.write(&plugin.attached, self.options.now, level, text);
-        }
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

@@ -93,7 +93,8 @@ fn arity(command: &CommandManifest) -> Arity {
 
 fn flags(command: &CommandManifest) -> Flags {
     let flag = |flag: &Flag| match flag {
-        Flag::Write => Flags::WRITE,
+        // A plugin can write far more than it was sent.
+        Flag::Write => Flags::WRITE.and(Flags::AMPLIFIES),
         Flag::Readonly => Flags::READONLY,
         Flag::Denyoom => Flags::DENYOOM,
         Flag::Fast => Flags::FAST,

@@ -32,7 +32,7 @@ impl Evictor {
         let ends_at = Rc::new(Cell::new(clock.boot()));
         let asked_until = Rc::clone(&ends_at);
         let guest = Guest::new(policy.policy_kind()?, move |round| {
-            asked.evict(round, asked_until.get(), || clock.boot())
+            asked.evict(round, asked_until.get(), &clock)
         });
         Some(Self {
             policy: Rc::clone(policy),

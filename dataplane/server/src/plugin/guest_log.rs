@@ -1,58 +1,80 @@
-//! Log output of plugins.
-//! Limits the lines per second of one plugin on one worker. The number of dropped lines is logged.
+//! Log of a plugin on a node: what it has printed, and its faults, until they are collected for its tenant.
+//! The number of waiting lines is limited, and printed lines can't displace faults. Dropped lines are counted. Collecting never waits for a
+//! thread of the tenant.
 
-use std::cell::Cell;
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
 
 use tenure_plugin_abi::LogLevel;
-use tenure_types::BootTime;
-use tracing::{debug, error, info, warn};
+use tenure_types::WallTime;
 
-use super::Attached;
+/// Number of waiting lines from which on printed lines are dropped, and from which on faults are.
+const PRINTED_MAX: usize = 100;
+const LINES_MAX: usize = 120;
 
-const LINES_MAX: u32 = 10;
-const INTERVAL: Duration = Duration::from_secs(1);
+/// Line in the log of a plugin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogLine {
+    /// Time of the call.
+    pub at: WallTime,
+    /// Level of a line that the plugin has printed. `None` for a fault.
+    pub level: Option<LogLevel>,
+    /// One line of text.
+    pub text: String,
+}
+
+impl LogLine {
+    /// Returns the name of its level: `debug`, `info`, `warn`, `error` or `fault`.
+    pub fn level_name(&self) -> &'static str {
+        match self.level {
+            Some(LogLevel::Debug) => "debug",
+            Some(LogLevel::Info) => "info",
+            Some(LogLevel::Warn) => "warn",
+            Some(LogLevel::Error) => "error",
+            None => "fault",
+        }
+    }
+}
 
 #[derive(Debug, Default)]
-pub(super) struct GuestLog {
-    since: Cell<Option<BootTime>>,
-    lines: Cell<u32>,
-    dropped: Cell<u64>,
+pub(crate) struct GuestLog(Mutex<Waiting>);
+
+#[derive(Debug, Default)]
+struct Waiting {
+    lines: VecDeque<LogLine>,
+    /// Number of lines that were dropped and not reported yet, and the time of the last one.
+    dropped: Option<(u64, WallTime)>,
 }
 
 impl GuestLog {
-    pub(super) fn write(&self, of: &Attached, now: BootTime, level: LogLevel, text: &str) {
-        let (tenant, cluster, plugin) = (of.cluster.tenant.get(), &of.cluster.name, &of.layout.name);
-        match self.admit(now) {
-            None => return,
-            Some(0) => {}
-            Some(dropped) => warn!(tenant, cluster, plugin, dropped, "dropped log lines of a plugin"),
-        }
-        match level {
-            LogLevel::Debug => debug!(tenant, cluster, plugin, text, "log line of a plugin"),
-            LogLevel::Info => info!(tenant, cluster, plugin, text, "log line of a plugin"),
-            LogLevel::Warn => warn!(tenant, cluster, plugin, text, "log line of a plugin"),
-            LogLevel::Error => error!(tenant, cluster, plugin, text, "log line of a plugin"),
+    pub(super) fn write(&self, line: LogLine) {
+        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if waiting.lines.len() < if line.level.is_some() { PRINTED_MAX } else { LINES_MAX } {
+            waiting.lines.push_back(line);
+        } else {
+            waiting.dropped = Some((waiting.dropped.map_or(0, |(lines, _)| lines) + 1, line.at));
         }
     }
 
-    /// Checks whether a line may be logged. Returns the number of lines that were dropped before it, unless that was
-    /// already reported.
-    fn admit(&self, now: BootTime) -> Option<u64> {
-        let is_new = self
-            .since
-            .get()
-            .is_none_or(|since| now.elapsed_since(since) >= INTERVAL);
-        if is_new {
-            self.since.set(Some(now));
-            self.lines.set(0);
-        }
-        if self.lines.get() == LINES_MAX {
-            self.dropped.set(self.dropped.get().saturating_add(1));
-            return None;
-        }
-        self.lines.set(self.lines.get() + 1);
-        Some(if is_new { self.dropped.take() } else { 0 })
+    /// Whether lines wait to be collected.
+    pub(crate) fn has_lines(&self) -> bool {
+        self.0.try_lock().is_ok_and(|waiting| !waiting.lines.is_empty())
+    }
+
+    /// Removes the oldest lines, at most `lines_max`. The last of them reports dropped lines, if there are any and `lines_max` is above 1.
+    pub(crate) fn collect(&self, lines_max: usize) -> Vec<LogLine> {
+        let Ok(mut waiting) = self.0.try_lock() else {
+            return Vec::new();
+        };
+        let dropped = waiting.dropped.take_if(|_| lines_max > 1).map(|(lines, at)| LogLine {
+            at,
+            level: Some(LogLevel::Warn),
+            text: format!("{lines} lines were dropped: the plugin prints more than can be stored"),
+        });
+        let lines = waiting.lines.len().min(lines_max - usize::from(dropped.is_some()));
+        let collected = waiting.lines.drain(..lines).chain(dropped).collect();
+        waiting.lines.shrink_to_fit();
+        collected
     }
 }
 
@@ -61,13 +83,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_limited_and_dropped_ones_are_counted() {
+    fn waiting_lines_are_limited_and_leave_space_for_faults() {
         let log = GuestLog::default();
-        let at = |millis: u64| BootTime::from_nanos(millis * 1_000_000);
-        let admitted = |millis| (0..50).filter_map(|_| log.admit(at(millis))).collect::<Vec<_>>();
-        assert_eq!(admitted(5), [0; 10]);
-        assert_eq!(admitted(1004), Vec::<u64>::new());
-        assert_eq!(log.admit(at(1005)), Some(90));
-        assert_eq!(log.admit(at(1005)), Some(0));
+        for level in [Some(LogLevel::Info), None] {
+            for number in 0..1000 {
+                let (at, text) = (WallTime::from_unix_millis(1), number.to_string());
+                log.write(LogLine { at, level, text });
+            }
+        }
+        let texts = |lines_max| Vec::from_iter(log.collect(lines_max).into_iter().map(|line| line.text));
+        assert_eq!(texts(1), ["0"]);
+        let dropped = "1880 lines were dropped: the plugin prints more than can be stored";
+        assert_eq!(texts(3), ["1", "2", dropped]);
+        let rest = log.collect(usize::MAX);
+        let faults = rest.iter().filter(|line| line.level.is_none()).count();
+        assert_eq!((rest.len(), faults, log.has_lines()), (117, 20, false));
     }
 }

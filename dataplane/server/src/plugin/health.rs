@@ -83,11 +83,12 @@ impl Health {
         record.faults.clear();
         let length = record.newest.as_ref().map_or(QUARANTINE_MIN, |newest| newest.next(now));
         let until = now.saturating_add(length);
-        record.newest = Some(Quarantine {
-            until,
-            length,
-            fault: fault.clone(),
-        });
+        let mut fault = fault.clone();
+        if let Fault::Panic { text } = &mut fault {
+            // It can have data, which other clients and viewers must not read.
+            "tenure plugin logs shows where".clone_into(text);
+        }
+        record.newest = Some(Quarantine { until, length, fault });
         self.until_nanos.store(until.as_nanos(), Ordering::Relaxed);
         Some(length)
     }
@@ -149,6 +150,15 @@ mod tests {
             "{description}"
         );
         assert_eq!((health.quarantine(at(70)), health.description(at(70))), (None, None));
+    }
+
+    #[test]
+    fn a_quarantine_does_not_repeat_the_text_of_a_panic() {
+        let (health, text) = (Health::default(), "secret".to_owned());
+        for _ in 0..=FAULTS_MAX {
+            health.note(at(1), &Fault::Panic { text: text.clone() });
+        }
+        assert!(!health.description(at(2)).unwrap().contains(&text));
     }
 
     #[test]

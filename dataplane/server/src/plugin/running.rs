@@ -15,9 +15,9 @@ use tenure_plugin_abi::{Failure, Fault, Instance};
 use tenure_types::{BootTime, EvictionRound, PolicyKind};
 use tracing::{debug, error, warn};
 
-use super::guest_log::GuestLog;
-use super::{Attached, CallHost, Natives, PluginCommand, PluginError};
+use super::{Attached, CallHost, LogLine, Natives, PluginCommand, PluginError};
 use crate::budget::{Budget, Share};
+use crate::clocks::Clocks;
 
 /// Maximum length of a command's name, in bytes.
 const NAME_BYTES_MAX: usize = tenure_plugin_abi::COMMAND_NAME_BYTES_MAX;
@@ -138,7 +138,6 @@ impl Plugins {
 /// Plugin on this worker.
 pub(crate) struct Running {
     pub(super) attached: Arc<Attached>,
-    pub(super) log: GuestLog,
     natives: Rc<Natives>,
     /// Instance for the next call. `None` before the first call, during a call, and after a fault.
     instance: Cell<Option<Box<dyn Instance>>>,
@@ -162,7 +161,6 @@ impl Running {
     fn new(attached: &Arc<Attached>, plugins: &Plugins) -> Rc<Self> {
         Rc::new(Self {
             attached: Arc::clone(attached),
-            log: GuestLog::default(),
             natives: Rc::clone(&plugins.natives),
             memory: plugins.budget.memory_bytes.take_anyway(0),
             instance: Cell::new(None),
@@ -198,27 +196,25 @@ impl Running {
         self.host.set(Some(host));
     }
 
-    /// Runs the command with this index, and records its duration. `boot` reads the clock. If no host is returned, the
-    /// data on which the call worked is lost.
+    /// Runs a command, and records its duration. If no host is returned, the data on which the call worked is lost.
     pub(crate) fn call(
         &self,
-        number: usize,
+        command: &PluginCommand,
         host: Box<CallHost>,
-        boot: impl Fn() -> BootTime,
+        clock: &Clocks,
     ) -> (Option<Box<CallHost>>, Result<(), PluginError>) {
         let (mut instance, _inside) = match self.attached.enter(self.instance.take()) {
             Ok(entered) => entered,
-            Err(fault) => return (Some(host), Err(self.note_fault(boot(), fault))),
+            Err(fault) => return (Some(host), Err(self.note_fault(clock, command.name(), fault))),
         };
-        let begun_at = boot();
-        let (host, outcome) = instance.call(number, host);
-        let ended_at = boot();
-        self.attached.tally.note_call(ended_at.elapsed_since(begun_at));
+        let begun_at = clock.boot();
+        let (host, outcome) = instance.call(command.number(), host);
+        self.note_call(clock, begun_at, &mut *instance);
         let host = host.into_any().downcast::<CallHost>().ok();
         let outcome = match outcome {
             Err(Failure::Fault(fault)) => {
                 self.note_memory(0);
-                return (host, Err(self.note_fault(ended_at, fault)));
+                return (host, Err(self.note_fault(clock, command.name(), fault)));
             }
             Err(Failure::Refused { message }) => {
                 self.attached.tally.note_refusal();
@@ -237,32 +233,35 @@ impl Running {
 
     /// Lets the eviction policy judge the keys of a round, and records the duration. Returns false if it failed or must
     /// not run now.
-    pub(super) fn evict(&self, round: &mut EvictionRound, until: BootTime, boot: impl Fn() -> BootTime) -> bool {
-        let begun_at = boot();
+    pub(super) fn evict(&self, round: &mut EvictionRound, until: BootTime, clock: &Clocks) -> bool {
+        let begun_at = clock.boot();
         if begun_at >= until || self.check(begun_at).is_err() {
             return false;
         }
         let entered = self.attached.enter(self.instance.take());
         let judged = entered.and_then(|(mut instance, _inside)| {
-            instance.evict(round)?;
-            Ok(instance)
+            let judged = instance.evict(round);
+            self.note_call(clock, begun_at, &mut *instance);
+            judged.map(|()| instance)
         });
-        let ended_at = boot();
-        self.attached.tally.note_call(ended_at.elapsed_since(begun_at));
         match judged {
             Ok(instance) => self.keep(instance),
             Err(fault) => {
                 self.note_memory(0);
-                self.note_fault(ended_at, fault);
+                self.note_fault(clock, "eviction", fault);
                 return false;
             }
         }
         true
     }
 
-    /// Records a call that exceeded a limit as a fault, whatever the guest returned.
-    pub(crate) fn note_excess(&self, now: BootTime, excess: Fault) {
-        self.note_fault(now, excess);
+    /// Records the duration of a call that has just ended, and what it has printed.
+    fn note_call(&self, clock: &Clocks, begun_at: BootTime, instance: &mut dyn Instance) {
+        self.attached.tally.note_call(clock.boot().elapsed_since(begun_at));
+        for (level, text) in instance.take_log() {
+            let (at, level) = (clock.wall(), Some(level));
+            self.attached.log.write(LogLine { at, level, text });
+        }
     }
 
     pub(crate) fn name(&self) -> String {
@@ -283,19 +282,31 @@ impl Running {
         self.memory.set(bytes);
     }
 
-    fn note_fault(&self, now: BootTime, fault: Fault) -> PluginError {
+    /// Records a fault. `during`: name of the command, for the tenant's log.
+    pub(crate) fn note_fault(&self, clock: &Clocks, during: &str, fault: Fault) -> PluginError {
+        let log = |text| {
+            let at = clock.wall();
+            self.attached.log.write(LogLine { at, level: None, text });
+        };
+        log(format!("{during}: {fault}"));
         let Attached { cluster, layout, .. } = &*self.attached;
         let (tenant, cluster, plugin, version) = (cluster.tenant.get(), &cluster.name, &layout.name, &layout.version);
         self.attached.tally.note_fault(&fault);
+        // The text of a panic can have data of the tenant, so the operator's log gets only the reason.
+        let reason = fault.reason();
         if fault.is_want_of_room() {
             // Not a warning: every call fails as long as this lasts, and no quarantine limits the messages.
             debug!(tenant, cluster, plugin, version, "no capacity for a plugin instance");
         } else {
-            warn!(tenant, cluster, plugin, version, %fault, "call of a plugin failed");
+            warn!(tenant, cluster, plugin, version, reason, "call of a plugin failed");
         }
-        if let Some(length) = self.attached.health.note(now, &fault) {
+        if let Some(length) = self.attached.health.note(clock.boot(), &fault) {
             let seconds = length.as_secs();
-            error!(tenant, cluster, plugin, version, seconds, %fault, "plugin quarantined after too many faults");
+            log(format!("quarantined for {seconds} s after too many faults"));
+            error!(
+                tenant,
+                cluster, plugin, version, seconds, reason, "plugin quarantined after too many faults"
+            );
         }
         PluginError::Failed {
             name: layout.name.clone(),

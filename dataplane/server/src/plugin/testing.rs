@@ -186,6 +186,10 @@ impl Instance for FakeInstance {
         Ok(())
     }
 
+    fn take_log(&mut self) -> Vec<(LogLevel, String)> {
+        Vec::new()
+    }
+
     fn memory_bytes(&self) -> usize {
         65_536 + self.calls
     }
@@ -243,7 +247,6 @@ impl FakeInstance {
             }
             "ROLL" => {
                 let (one, two) = (host.random(), host.random());
-                host.log(LogLevel::Info, "rolled");
                 assert_ne!(one, two);
                 host.reply(Piece::Integer(i64::from_ne_bytes(one.to_ne_bytes())));
             }

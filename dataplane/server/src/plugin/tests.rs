@@ -12,8 +12,7 @@ use tenure_types::{Clock, ClusterSpec};
 use super::testing::FakePlugin;
 use super::{Attached, FoundPlugin};
 use crate::layout::ClusterLayout;
-use crate::output::Chunks;
-use crate::replica::ReplyTo;
+use crate::output::{Chunks, Writer};
 use crate::testing::{Served, cluster, request, serve, serve_peer, two_shards, until};
 
 /// Replicas apply the effects of a call, and don't need the plugin for that.
@@ -33,11 +32,8 @@ async fn the_effects_of_a_call_are_replayed_without_the_plugin() {
         let Some(FoundPlugin::Command(command)) = served.replica.plugins().find(words[0].as_bytes()) else {
             panic!("no such command");
         };
-        let to = ReplyTo {
-            output: &mut Chunks::default(),
-            protocol: Protocol::Resp2,
-            output_bytes_max: 1 << 20,
-        };
+        let mut output = Chunks::default();
+        let to = &mut Writer::new(&mut output, Protocol::Resp2, 1 << 20);
         let _ = turn.run_plugin(&command, args.as_args(), None, to);
     }
     let effects = turn.image().take_effects();
@@ -72,11 +68,7 @@ fn run_alone(served: &Served, words: &str) -> (String, bool, usize) {
     let mut turn = served.replica.begin_turn();
     let before = turn.image().effects_bytes();
     let mut output = Chunks::default();
-    let to = ReplyTo {
-        output: &mut output,
-        protocol: Protocol::Resp2,
-        output_bytes_max: 1 << 20,
-    };
+    let to = &mut Writer::new(&mut output, Protocol::Resp2, 1 << 20);
     let answer = match turn.run_plugin(&command, args, None, to) {
         Ok(()) => String::from_utf8_lossy(output.first()).into_owned(),
         Err(refusal) => refusal.to_string(),
@@ -219,6 +211,29 @@ async fn within_a_transaction_only_the_call_that_fails_is_undone() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn within_a_script_a_call_fails_alone_or_is_taken_back_with_the_script() {
+    let (served, _) = served().await;
+    let mut peer = served.connect().await;
+    let script = "redis.call('T2.PUT','a','1');redis.pcall('T2.TRAP','a','2');return(redis.call('T2.READ','a'))";
+    peer.ask(&format!("EVAL {script} 0"), "$1\r\n1\r\n").await;
+    let read_only = "-ERR Write commands are not allowed from read-only scripts.\r\n";
+    peer.ask("EVAL_RO return(redis.pcall('T2.PUT','a','3')) 0", read_only)
+        .await;
+    // The interpreter stops a script that needs too much memory.
+    let fill = "local\tt={};while(true)do\tt[#t+1]=string.rep('x',2^20)..#t\tend";
+    let script = format!("redis.call('SET','b','1');redis.call('T2.PUT','a','4');{fill}");
+    peer.ask(&format!("EVAL {script} 0"), "-").await;
+    peer.skip_until("\r\n").await;
+    peer.ask("MGET a b", "*2\r\n$1\r\n1\r\n$-1\r\n").await;
+
+    peer.ask("MULTI", "+OK\r\n").await;
+    peer.ask("T2.PUT a 5", "+QUEUED\r\n").await;
+    peer.ask("EVAL return(redis.call('T2.READ','a')) 0", "+QUEUED\r\n")
+        .await;
+    peer.ask("EXEC", "*2\r\n+OK\r\n$1\r\n5\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn a_transaction_with_a_plugin_is_answered_after_the_commit_of_its_last_record() {
     let (served, _) = served().await;
     let mut peer = served.connect().await;
@@ -249,9 +264,9 @@ async fn plugins_that_are_turned_off_neither_start_nor_run() {
         served.replica.plugins().replace(&attached);
         peer.ask("T2.NOOP", if is_on { "+1.0.0\r\n" } else { refused }).await;
         let running = served.replica.plugins().eviction_policy().unwrap();
-        let [now, until] = [1, 2].map(tenure_types::BootTime::from_nanos);
+        let (clock, until) = (served.replica.clock(), tenure_types::BootTime::from_nanos(u64::MAX));
         assert_eq!(
-            running.evict(&mut tenure_types::EvictionRound::default(), until, || now),
+            running.evict(&mut tenure_types::EvictionRound::default(), until, clock),
             is_on
         );
         assert_eq!((plugin.instances(), policy.instances()), (instances, instances));
@@ -494,6 +509,7 @@ async fn plugins_obey_the_memory_limit_like_native_commands() {
     peer.expect("+OK\r\n").await;
     let full = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
     peer.ask("T2.PUT b x", full).await;
+    peer.ask("EVAL return(redis.pcall('T2.PUT','b','x')) 0", full).await;
     // Without the flag `denyoom`, the command may run and do what needs no memory.
     peer.ask("T2.PUTALL b x", full).await;
     peer.ask("T2.RUN a STRLEN a", "$7\r\n:4000\r\n\r\n").await;

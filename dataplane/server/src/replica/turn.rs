@@ -18,7 +18,6 @@ use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
 
 use self::overdue::Spoiled;
-pub(crate) use self::plugin_call::ReplyTo;
 pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
 use super::invalidate::send_invalidations;
 use super::role::Role;
@@ -305,7 +304,7 @@ impl<'r> Turn<'r> {
 
     /// Starts to record undo data for [`Turn::roll_back`].
     pub(crate) fn begin_undoable(&mut self) {
-        if let Some(transaction) = &mut self.transaction {
+        if let Some(transaction) = self.transaction.as_mut().filter(|transaction| !transaction.is_undoable) {
             transaction.is_undoable = true;
             self.state.image.begin_undoable(transaction.bytes_max);
         }
@@ -359,15 +358,7 @@ impl<'r> Turn<'r> {
         check_keys(&command.spec, args)?;
         self.check_space(command.spec.flags, args)?;
         self.begin_change(command.spec.flags);
-        let (mut outcome, mut wait) = (Ok(()), None);
-        if command.spec.flags.has(Flags::DENYOOM) {
-            outcome = match self.transaction {
-                Some(transaction) if transaction.is_full && !self.has_changes() => Err(CommandError::OutOfMemory),
-                // Keys were evicted for it at its start.
-                Some(_) => Ok(()),
-                None => self.evict(),
-            };
-        }
+        let (mut outcome, mut wait) = (self.admit_memory(command.spec.flags), None);
         let amplifies = command.spec.flags.has(Flags::AMPLIFIES);
         let log_space_bytes = amplifies.then(|| self.log_space_bytes()).flatten().unwrap_or(0);
         let State { image, random, .. } = &mut *self.state;
@@ -390,6 +381,18 @@ impl<'r> Turn<'r> {
         self.note();
         outcome?;
         Ok(wait)
+    }
+
+    /// Evicts keys for a command that needs memory, or refuses it.
+    #[inline]
+    fn admit_memory(&mut self, flags: Flags) -> Result<(), CommandError> {
+        match self.transaction {
+            _ if !flags.has(Flags::DENYOOM) => Ok(()),
+            Some(transaction) if transaction.is_full && !self.has_changes() => Err(CommandError::OutOfMemory),
+            // Keys were evicted for it at its start.
+            Some(_) => Ok(()),
+            None => self.evict(),
+        }
     }
 
     /// Executes a command that was blocked on a key, after the key has changed. No keys are evicted for it, because it only moves,

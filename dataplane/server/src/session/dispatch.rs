@@ -23,8 +23,8 @@ use crate::client::{Client, MonitorLine};
 use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
-use crate::plugin::PluginError;
-use crate::replica::{Refusal, Replica, ReplyTo, Turn};
+use crate::plugin::{PluginCommand, PluginError};
+use crate::replica::{Refusal, Replica, Turn};
 use crate::statistics::{Excerpt, Execution};
 
 /// Maximum size of a reply that a command writes after its change, in bytes. INCRBYFLOAT returns up to 5 KB.
@@ -452,17 +452,9 @@ impl Dispatch<'_, '_> {
                 Ok(Next::Block)
             }
             Registered::Plugin(command) => {
-                let to = ReplyTo {
-                    output: self.output,
-                    protocol,
-                    output_bytes_max,
-                };
-                let restricted = self.client.user().filter(|_| !self.client.is_unrestricted());
-                let outcome = self.turn.run_plugin(command, args, restricted, to);
-                if let Err(Refusal::Plugin(PluginError::Denied(denial))) = &outcome {
-                    self.replica.note_denial(self.client, Context::Plugin, denial);
-                }
-                Ok(outcome.map(|()| Next::Continue)?)
+                let mut reply = Writer::new(self.output, protocol, output_bytes_max);
+                run_plugin(self.turn, self.replica, self.client, command, args, &mut reply)?;
+                Ok(Next::Continue)
             }
             Registered::Session(command) => {
                 let mut reply = Writer::new(self.output, protocol, output_bytes_max);
@@ -510,7 +502,7 @@ impl Dispatch<'_, '_> {
         let Some(transaction) = self.session.transaction.take() else {
             return Ok(Next::Continue);
         };
-        if !self.turn.is_undoable() && self.may_outgrow_output(&transaction) && !transaction.has_plugins() {
+        if !self.turn.is_undoable() && self.may_outgrow_output(&transaction) {
             self.turn.begin_undoable();
         }
         let mut outcome = Ok(Next::Continue);
@@ -586,4 +578,21 @@ impl Dispatch<'_, '_> {
         }
         next
     }
+}
+
+/// Runs the command of a plugin with the permissions of a client, and records a denial.
+pub(super) fn run_plugin(
+    turn: &mut Turn<'_>,
+    replica: &Replica,
+    client: &Client,
+    command: &PluginCommand,
+    args: Args<'_>,
+    reply: &mut dyn Reply,
+) -> Result<(), Rejection> {
+    let restricted = client.user().filter(|_| !client.is_unrestricted());
+    let outcome = turn.run_plugin(command, args, restricted, reply);
+    if let Err(Refusal::Plugin(PluginError::Denied(denial))) = &outcome {
+        replica.note_denial(client, Context::Plugin, denial);
+    }
+    Ok(outcome?)
 }

@@ -67,8 +67,6 @@ pub(crate) enum SessionError {
     ScriptWrites,
     #[error("ERR Can not run script on cluster, 'no-cluster' flag is set.")]
     ScriptNotOnCluster,
-    #[error("ERR a transaction can't have both a script and the command of a plugin")]
-    ScriptAndPlugin,
     #[error("ERR {command} FLUSH only {} SYNC|ASYNC option", if *command == "SCRIPT" { "support" } else { "supports" })]
     FlushMode { command: &'static str },
     #[error("ERR Library {name} already exists")]

@@ -14,12 +14,14 @@ use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, Scr
 use tenure_types::TenantCode;
 use tracing::debug;
 
+use super::dispatch::run_plugin;
 use super::{Dispatch, Found, KeySlots, Next, Registered, Rejection, SessionCall, SessionError};
 use crate::access::{Context, Lack, check};
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
 use crate::output::Writer;
+use crate::plugin::{FoundPlugin, PluginError};
 use crate::replica::{MemoryNeed, Refusal, ScriptInfo};
 use crate::statistics::{self, Excerpt};
 
@@ -144,9 +146,7 @@ impl Host for ScriptHost<'_, '_, '_> {
     }
 
     fn may_call(&mut self, args: Args<'_>) -> Option<bool> {
-        let Found::Command(command) = self.dispatch.table.find(args.get(0)?, args.get(1)) else {
-            return None;
-        };
+        let command = self.find(args).ok()?;
         let (spec, database) = (command.spec(), self.dispatch.session.database);
         let is_permitted = |user: Arc<_>| !spec.arity.allows(args.len()) || check(&user, &spec, args, database).is_ok();
         Some(self.dispatch.client.user().is_some_and(is_permitted))
@@ -159,10 +159,22 @@ impl Host for ScriptHost<'_, '_, '_> {
 }
 
 impl ScriptHost<'_, '_, '_> {
+    /// Finds the command of a call, among those of plugins too.
+    fn find(&self, args: Args<'_>) -> Result<Registered, CallError> {
+        let name = args.get(0).ok_or(CallError::Unknown)?;
+        if let Found::Command(command) = self.dispatch.table.find(name, args.get(1)) {
+            return Ok(command);
+        }
+        match self.dispatch.replica.plugins().find(name).ok_or(CallError::Unknown)? {
+            FoundPlugin::Command(command) => Ok(Registered::Plugin(command)),
+            FoundPlugin::NotReady { name } => {
+                Err(Rejection::from(Refusal::from(PluginError::NotReady { name })).into())
+            }
+        }
+    }
+
     fn run(&mut self, args: Args<'_>, reply: &mut dyn Reply) -> Result<(), CallError> {
-        let Found::Command(command) = self.dispatch.table.find(&args[0], args.get(1)) else {
-            return Err(CallError::Unknown);
-        };
+        let command = self.find(args)?;
         let spec = command.spec();
         if !spec.arity.allows(args.len()) {
             return Err(CallError::WrongArity);
@@ -243,8 +255,7 @@ impl Dispatch<'_, '_> {
                 })
                 .map_err(Rejection::from)?;
             }
-            // Each call of a plugin has an undo log of its own.
-            Registered::Plugin(_) => return Err(CallError::NotAllowed),
+            Registered::Plugin(command) => run_plugin(self.turn, self.replica, self.client, command, args, reply)?,
         }
         Ok(())
     }

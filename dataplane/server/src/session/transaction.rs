@@ -67,12 +67,6 @@ impl Transaction {
         queue.any(|queued| queued.command.spec().flags.may_write())
     }
 
-    /// Whether it calls a plugin. It can't be undone then, because each call of a plugin has an undo log of its own.
-    pub(crate) fn has_plugins(&self) -> bool {
-        let mut queue = self.queue.iter();
-        queue.any(|queued| matches!(queued.command, Registered::Plugin(_)))
-    }
-
     /// Estimates the maximum size of the replies, in bytes: the size of each key's value, counted once for each
     /// time that the key is named. A queued SELECT may select any database, so the largest value of a key counts.
     /// Ignores values that the transaction itself stores: if the reply has no space for one, only the command that

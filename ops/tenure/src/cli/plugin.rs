@@ -1,11 +1,17 @@
 //! `tenure plugin`: commands and eviction policies that tenants add to their clusters.
 
 pub(crate) mod attach;
+mod build;
 mod delete;
 mod detach;
+mod dev;
 mod list;
+mod logs;
+mod module;
 mod new;
 mod push;
+mod run;
+mod sdk;
 mod show;
 mod simulate;
 mod version;
@@ -22,8 +28,14 @@ use crate::printable::printable;
 
 #[derive(Subcommand)]
 pub(crate) enum Plugin {
-    /// Create a folder with a new plugin that builds, as a starting point.
+    /// Create a project with a new plugin, as a starting point.
     New(new::Arguments),
+    /// Build a project in Rust, C or Go, and write its module to plugin.wasm.
+    Build(build::Arguments),
+    /// Run a plugin on an empty shard of this machine, without a platform. The data is lost at the end.
+    Run(run::Arguments),
+    /// Build a project and attach it to a cluster at each change of its files, and show what it prints.
+    Dev(dev::Arguments),
     /// Check a module, and store it as a version of a plugin.
     Push(push::Arguments),
     /// List the plugin versions of a tenant.
@@ -32,6 +44,8 @@ pub(crate) enum Plugin {
     Show(show::Arguments),
     /// Attach a plugin to a cluster, or change its version there.
     Attach(attach::Arguments),
+    /// Show what the plugins of a cluster have printed, and why they have failed.
+    Logs(logs::Arguments),
     /// Detach a plugin from a cluster. The data that it wrote stays.
     Detach(detach::Arguments),
     /// Delete a plugin version that no cluster runs.
@@ -44,6 +58,10 @@ impl Plugin {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::New(arguments) => new::run(&arguments),
+            Self::Build(arguments) => build::run(&arguments),
+            Self::Run(arguments) => run::run(&arguments),
+            Self::Dev(arguments) => dev::run(&arguments),
+            Self::Logs(arguments) => logs::run(&arguments),
             Self::Push(arguments) => push::run(&arguments),
             Self::List(arguments) => list::run(&arguments),
             Self::Show(arguments) => show::run(&arguments),

@@ -38,6 +38,7 @@ mod lua;
 mod metrics;
 mod observe;
 mod platform_settings;
+mod plugin_projects;
 mod plugins;
 mod processes;
 mod quotas;

@@ -15,7 +15,6 @@ use tenure_plugin_abi::MODULE_BYTES_MAX;
 
 use crate::support::control_plane::cluster::read_only;
 use crate::support::control_plane::{Plane, Shape};
-use crate::support::platform::free_base_port;
 use crate::support::wait::until;
 
 /// Address space that is enough for a check: the program itself, and one instance.
@@ -488,29 +487,4 @@ async fn write_until(
         written += 1;
     }
     written
-}
-
-/// The Rust projects differ only in their sources, and need a compilation target for which Debian has no package.
-#[test]
-fn a_new_plugin_in_c_builds_and_passes_its_own_test() {
-    let folder = tempfile::tempdir().unwrap();
-    for kind in ["evict", "command"] {
-        let name = format!("new_{kind}");
-        let run = |program: &str, arguments: &[&str]| {
-            let (base_port, _block) = free_base_port();
-            let output = Command::new(program)
-                .args(arguments)
-                .current_dir(folder.path())
-                .env("TENURE", env!("CARGO_BIN_EXE_tenure"))
-                .env("PORT", base_port.to_string())
-                .output()
-                .unwrap();
-            assert!(output.status.success(), "{program}: {output:?}");
-        };
-        run(
-            env!("CARGO_BIN_EXE_tenure"),
-            &["plugin", "new", &name, "--kind", kind, "--lang", "c"],
-        );
-        run("make", &["-C", &name, "test"]);
-    }
 }

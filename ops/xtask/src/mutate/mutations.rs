@@ -804,6 +804,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "access::tests::a_plugin_can_do_only_what_its_client_may_and_changes_nothing_otherwise",
     },
     Mutation {
+        name: "nested-undo",
+        file: "dataplane/engine/src/image/undo.rs",
+        text: "(self.saved, self.all_saved) = Default::default();",
+        without: "",
+        target: "--package tenure-engine --lib",
+        test: "image::undo::tests::notes_of_inner_changes_are_applied_to_the_state_that_they_have_left",
+    },
+    Mutation {
         name: "recreated-user",
         file: "dataplane/server/src/frontend/users.rs",
         text: "user.created_at == before.created_at && ",

@@ -1,7 +1,7 @@
-//! Interface of commands, version 1.0. `ops/docs/use/plugins.md` describes it for authors of plugins.
+//! Interface of commands, versions 1.0 and 1.1. `ops/docs/use/plugins.md` describes it for authors of plugins.
 //! Every address, text and number that a guest passes is checked. Invalid arguments are a [`Fault::Misuse`].
 
-use tenure_plugin_abi::{COMMAND_INTERFACE, Called, Fault, Fetched, LogLevel, Piece};
+use tenure_plugin_abi::{COMMAND_INTERFACE, COMMAND_INTERFACE_1_1, Called, Fault, Fetched, LogLevel, Piece};
 use wasmtime::{Caller, Linker, Result};
 
 use super::enter;
@@ -9,7 +9,7 @@ use crate::guest::Guest;
 use crate::guest_memory::GuestMemory;
 use crate::refusal;
 
-/// Names of all functions.
+/// Names of the functions of version 1.0.
 pub(super) const NAMES: [&str; 23] = [
     "arg_count",
     "arg_len",
@@ -36,6 +36,9 @@ pub(super) const NAMES: [&str; 23] = [
     "log",
 ];
 
+/// Names of the functions that version 1.1 adds.
+pub(super) const NAMES_1_1: [&str; 1] = ["panic"];
+
 pub(super) fn link(linker: &mut Linker<Guest>) -> Result<()> {
     let module = COMMAND_INTERFACE;
     linker.func_wrap(module, "arg_count", arg_count)?;
@@ -61,6 +64,8 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> Result<()> {
     linker.func_wrap(module, "now_millis", now_millis)?;
     linker.func_wrap(module, "random", random)?;
     linker.func_wrap(module, "log", log)?;
+    linker.alias_module(module, COMMAND_INTERFACE_1_1)?;
+    linker.func_wrap(COMMAND_INTERFACE_1_1, "panic", panic)?;
     Ok(())
 }
 
@@ -232,6 +237,12 @@ fn fail(mut caller: Caller<'_, Guest>, text: u32, text_len: u32) -> Result<()> {
     let (memory, guest) = enter(&mut caller, "fail")?;
     guest.refuse(memory.read(text, text_len)?);
     Ok(())
+}
+
+fn panic(mut caller: Caller<'_, Guest>, text: u32, text_len: u32) -> Result<()> {
+    let (memory, _) = enter(&mut caller, "panic")?;
+    let text = refusal::line(memory.read(text, text_len)?, refusal::MESSAGE_BYTES_MAX);
+    Err(Fault::Panic { text }.into())
 }
 
 fn now_millis(mut caller: Caller<'_, Guest>) -> Result<i64> {

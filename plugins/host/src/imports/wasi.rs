@@ -148,7 +148,8 @@ fn no_strings(mut caller: Caller<'_, Guest>, function: &'static str, count: u32,
 /// Writes the time of the call in nanoseconds. All clocks show the same time.
 fn clock_time_get(mut caller: Caller<'_, Guest>, _clock: i32, _precision: i64, at: u32) -> Result<i32> {
     let (mut memory, guest) = enter(&mut caller, "clock_time_get")?;
-    let nanos = guest.host.now_millis().saturating_mul(1_000_000);
+    // An instance has no time while it starts, but the runtime of Go aborts if that is 0.
+    let nanos = guest.host.now_millis().saturating_mul(1_000_000).max(1);
     memory.write(at, &nanos.to_le_bytes())?;
     Ok(SUCCESS)
 }

@@ -115,10 +115,6 @@ impl Host for FakeHost {
         self.random
     }
 
-    fn log(&mut self, level: LogLevel, text: &str) {
-        self.logged.push((level, text.to_owned()));
-    }
-
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
     }
@@ -169,7 +165,9 @@ pub(crate) fn instance(wasm: &[u8]) -> Box<dyn Instance> {
 /// Calls a command and returns the fake host with the outcome.
 pub(crate) fn call(instance: &mut dyn Instance, number: usize, host: FakeHost) -> (FakeHost, Result<(), Failure>) {
     let (host, outcome) = instance.call(number, Box::new(host));
-    (*host.into_any().downcast().unwrap(), outcome)
+    let mut host: FakeHost = *host.into_any().downcast().unwrap();
+    host.logged.extend(instance.take_log());
+    (host, outcome)
 }
 
 /// Calls the first command of a fresh instance.

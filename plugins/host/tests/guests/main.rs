@@ -1,5 +1,5 @@
 //! Tests of real modules, mostly written as text, against a fake of the data plane.
-//! Each test is named after a rule of `ops/docs/use/plugins.md`.
+//! Each test is named after a rule of `ops/docs/use/plugins-interface.md`.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -15,4 +15,5 @@ mod random;
 mod samples;
 mod start;
 mod unfit;
+mod version_1_1;
 mod wasi;

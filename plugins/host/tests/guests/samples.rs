@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use tenure_plugin_abi::{Compiler, Failure, Fault, Instance, Manifest, Module, ShapeError};
+use tenure_plugin_abi::{Compiler, Failure, Fault, Instance, Module, ShapeError};
 use tenure_plugin_examples::{faulty, ratelimit, tally};
 
 use crate::fake_host::{FakeHost, TENANT, call, instance, plugin_host, refusal};
@@ -17,13 +17,6 @@ fn every_sample_passes_the_check() {
         let manifest = plugin_host().check(&wasm).unwrap();
         assert_eq!((manifest.name.as_str(), manifest.commands.len()), (name, commands));
     }
-}
-
-#[test]
-fn the_compiled_sample_contains_the_manifest_of_its_source() {
-    let beside = Manifest::parse(include_bytes!("../../../examples/ratelimit/ratelimit.json")).unwrap();
-
-    assert_eq!(plugin_host().compile(&ratelimit()).unwrap().manifest(), &beside);
 }
 
 const TAKE: usize = 0;

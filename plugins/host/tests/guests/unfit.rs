@@ -92,7 +92,10 @@ fn unknown_import(import: &str) -> (String, String, String) {
 fn an_unknown_import_is_named() {
     let (module, name, offered) = unknown_import(r#"(import "env" "abort" (func (param i32 i32 i32 i32)))"#);
     assert_eq!((module.as_str(), name.as_str()), ("env", "abort"));
-    assert_eq!(offered, "only tenure_command_1_0 and wasi_snapshot_preview1");
+    assert_eq!(
+        offered,
+        "only tenure_command_1_0, tenure_command_1_1 and wasi_snapshot_preview1"
+    );
 
     let (_, name, _) = unknown_import(r#"(import "tenure_command_1_0" "fork" (func))"#);
     assert_eq!(name, "fork");
@@ -107,12 +110,12 @@ fn an_unknown_import_is_named() {
 
 #[test]
 fn a_newer_interface_is_refused_with_the_supported_version() {
-    for newer in ["tenure_command_1_1", "tenure_command_2_0", "tenure_evict_1_0"] {
+    for newer in ["tenure_command_1_2", "tenure_command_2_0", "tenure_evict_1_0"] {
         let (module, _, offered) = unknown_import(&format!(r#"(import "{newer}" "get" (func))"#));
         assert_eq!(module, newer);
         assert_eq!(
             offered,
-            "this version of Tenure supports tenure_command_1_0, but the module needs another version"
+            "this version of Tenure supports tenure_command_1_0, tenure_command_1_1, but the module needs another version"
         );
     }
 }

@@ -247,5 +247,5 @@ fn all_instances_start_in_the_same_state() {
     let begin = || call(&mut *instance(&wasm), 0, FakeHost::with(["PLUG.DO"])).0.reply;
 
     assert_eq!(begin(), begin());
-    assert_eq!(begin()[2], ":0");
+    assert_eq!(begin()[2], ":1", "the runtime of Go aborts if the time is 0");
 }

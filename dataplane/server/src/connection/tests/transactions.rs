@@ -388,9 +388,8 @@ async fn a_transaction_that_restores_very_many_short_fields_is_undone() {
     peer.ask("EXISTS {a}1 {a}2 {a}3 {a}4 {a}5", ":0\r\n").await;
 }
 
-/// The limit doesn't apply, because such a transaction can't be undone.
 #[tokio::test(flavor = "local")]
-async fn a_transaction_with_a_plugins_command_is_not_stopped_by_the_limit() {
+async fn the_write_of_a_plugin_is_taken_back_with_its_transaction() {
     let plugins = vec![FakePlugin::new("t2", "1.0.0").layout()];
     let (_served, mut peer) = serve_peer(ClusterLayout {
         plugins,
@@ -401,16 +400,16 @@ async fn a_transaction_with_a_plugins_command_is_not_stopped_by_the_limit() {
         .await;
     let hash = many_fields();
     peer.ask("MULTI", "+OK\r\n").await;
+    peer.ask("T2.PUT {a}first 1", "+QUEUED\r\n").await;
     peer.ask("COPY {a}0 {a}copy", "+QUEUED\r\n").await;
     for key in 1..=9 {
         peer.send(restore(&format!("{{a}}{key}"), &hash)).await;
         peer.expect("+QUEUED\r\n").await;
     }
-    peer.ask("T2.NOOP", "+QUEUED\r\n").await;
     peer.ask("SET {a}done 1", "+QUEUED\r\n").await;
-    let restored = "+OK\r\n".repeat(9);
-    peer.ask("EXEC", &format!("*12\r\n:1\r\n{restored}+1.0.0\r\n+OK\r\n"))
-        .await;
+    peer.ask("EXEC", WRITES_TOO_MUCH).await;
+    peer.skip_until(" bytes\r\n").await;
+    peer.ask("EXISTS {a}first {a}copy {a}1 {a}done", ":0\r\n").await;
 }
 
 #[tokio::test(flavor = "local")]

@@ -5,21 +5,12 @@
 
 use std::sync::Arc;
 
-use tenure_engine::command::Flags;
-use tenure_engine::{Args, Protocol};
+use tenure_engine::{Args, Reply};
 use tenure_types::User;
 
 use super::{Turn, check_keys};
-use crate::output::Chunks;
 use crate::plugin::{CallOptions, EFFECTS_BYTES_MAX, PluginCommand, PluginError};
 use crate::replica::{Refusal, State};
-
-/// Destination and format of the reply of a plugin's command.
-pub(crate) struct ReplyTo<'o> {
-    pub(crate) output: &'o mut Chunks,
-    pub(crate) protocol: Protocol,
-    pub(crate) output_bytes_max: usize,
-}
 
 /// Error: the runtime of the guest didn't return the host.
 struct HostLost;
@@ -33,20 +24,20 @@ impl Turn<'_> {
     }
 
     /// Executes a plugin's command. The reply may leave after [`Turn::take_hold`], even if it is an error. After an error the caller must
-    /// discard what was written to the output. `user`: that of the client, if it has restrictions.
+    /// discard what was written of it. `user`: that of the client, if it has restrictions.
     pub(crate) fn run_plugin(
         &mut self,
         command: &PluginCommand,
         args: Args<'_>,
         user: Option<Arc<User>>,
-        to: ReplyTo<'_>,
+        reply: &mut dyn Reply,
     ) -> Result<(), Refusal> {
         self.can_run_plugin(command)?;
         check_keys(&command.spec(), args)?;
         self.check_space(command.spec().flags, args)?;
         self.begin_change(command.spec().flags);
         let outcome = match self.prepare(command, args) {
-            Ok(keys) => self.call(command, args, &keys, user, to),
+            Ok(keys) => self.call(command, args, &keys, user, reply),
             Err(refusal) => Ok(Err(refusal)),
         };
         match outcome {
@@ -62,9 +53,7 @@ impl Turn<'_> {
     /// Makes the changes that stay even if the call fails: evicts keys, and deletes expired ones. Returns the indexes of the keys.
     fn prepare(&mut self, command: &PluginCommand, args: Args<'_>) -> Result<Vec<usize>, Refusal> {
         let spec = command.spec();
-        if spec.flags.has(Flags::DENYOOM) && self.transaction.is_none() {
-            self.evict()?;
-        }
+        self.admit_memory(spec.flags)?;
         let image = &mut self.state.image;
         let keys = spec.key_positions(args).unwrap_or_default();
         for index in &keys {
@@ -79,7 +68,7 @@ impl Turn<'_> {
         args: Args<'_>,
         keys: &[usize],
         user: Option<Arc<User>>,
-        to: ReplyTo<'_>,
+        reply: &mut dyn Reply,
     ) -> Result<Result<(), Refusal>, HostLost> {
         let plugin = match command.plugin() {
             Ok(plugin) => plugin,
@@ -87,10 +76,7 @@ impl Turn<'_> {
         };
         let State { image, random, .. } = &mut *self.state;
         let options = CallOptions {
-            protocol: to.protocol,
-            output_bytes_max: to.output_bytes_max,
             seed: random.next(),
-            now: self.now,
             flags: command.spec().flags,
             effects_bytes_max: image.effects_bytes().saturating_add(EFFECTS_BYTES_MAX),
         };
@@ -98,14 +84,14 @@ impl Turn<'_> {
         host.begin(args, keys, user, options);
         // The host limits the undo data.
         image.begin_undoable(usize::MAX);
-        host.swap(image, to.output);
+        host.swap(image);
         let clock = self.replica.clock();
-        let (host, outcome) = plugin.call(command.number(), host, || clock.boot());
+        let (host, outcome) = plugin.call(command, host, clock);
         let mut host = host.ok_or(HostLost)?;
-        host.swap(image, to.output);
-        let broken = host.end();
+        host.swap(image);
+        let broken = host.end(outcome.is_ok().then_some(reply));
         if let Some(excess) = broken.as_ref().and_then(PluginError::as_fault) {
-            plugin.note_excess(clock.boot(), excess);
+            plugin.note_fault(clock, command.name(), excess);
         }
         let outcome = final_outcome(broken, outcome);
         plugin.give_back(host);

@@ -32,7 +32,7 @@ pub(crate) struct Waiting {
     pub(crate) timeout: Timeout,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone, Copy)]
 pub(crate) struct Timeout {
     /// Maximum time to wait, such as 90s, 5m or 1h. The operation continues after it.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = times::duration)]

@@ -1,14 +1,14 @@
-//! `tenure plugin new`: creates a folder with a plugin that builds and passes its own test.
-//! Existing files are never overwritten.
+//! `tenure plugin new`: creates a project with a plugin that builds. An existing folder is never changed.
 
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
 use tenure_plugin_abi::NAME_BYTES_MAX;
 
+use super::module::MANIFEST_FILE;
+use super::sdk::{File, Language, copy, write, write_sdk};
 use crate::cli::output::print;
 use crate::failure::{Failure, OrHint};
 
@@ -18,79 +18,45 @@ pub(crate) struct Arguments {
     #[arg(value_name = "NAME")]
     name: String,
     /// Kind of the plugin.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, default_value = "command")]
     kind: Kind,
     /// Programming language.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, default_value = "rust")]
     lang: Language,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Kind {
-    /// An eviction policy.
-    Evict,
     /// Commands.
     Command,
+    /// An eviction policy.
+    Evict,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Language {
-    /// Compiled by rustc.
-    Rust,
-    /// Compiled by clang.
-    C,
-}
-
-/// Name and text of a project file. In both, `hello` stands for the name of the plugin, and `HELLO` for the same in upper case.
-type File = (&'static str, &'static str);
-
-macro_rules! template {
-    ($name:literal) => {
-        include_str!(concat!("new/", $name))
+/// Returns the files of a project, its source first. In them, `{name}` stands for the name of the plugin, and `BOARD` for its prefix.
+fn files(kind: Kind, language: Language) -> Result<Vec<File>, Failure> {
+    let cargo = ("Cargo.toml", include_str!("new/project.toml"));
+    let manifest = (MANIFEST_FILE, include_str!("new/command.json"));
+    let mut files = match (kind, language) {
+        (Kind::Command, Language::Rust) => vec![copy!("src/lib.rs", "examples/board/board.rs"), cargo],
+        (Kind::Evict, Language::Rust) => vec![copy!("src/lib.rs", "examples/evict/hyperbolic.rs"), cargo],
+        (Kind::Command, Language::C) => vec![("plugin.c", include_str!("new/command.c")), manifest],
+        (Kind::Evict, Language::C) => vec![
+            copy!("plugin.c", "examples/evict/hyperbolic.c"),
+            (MANIFEST_FILE, include_str!("new/evict.json")),
+        ],
+        (Kind::Command, Language::Go) => vec![
+            ("plugin.go", include_str!("new/command.go")),
+            ("go.mod", "module example.com/plugin\n\ngo 1.24\n"),
+            manifest,
+        ],
+        (Kind::Evict, Language::Go) => {
+            let error = anyhow!("the runtime of Go is too slow for the time limits of an eviction policy");
+            return Err(Failure::usage(error, "use --lang rust or --lang c"));
+        }
     };
-}
-
-/// Includes a file of the guest SDK, which the examples use, too.
-macro_rules! sdk {
-    ($name:literal) => {
-        (
-            $name,
-            include_str!(concat!("../../../../../plugins/examples/sdk/", $name)),
-        )
-    };
-}
-
-/// Returns the files of a project.
-const fn files(kind: Kind, lang: Language) -> [File; 5] {
-    let (source, sdk, compile) = match (kind, lang) {
-        (Kind::Evict, Language::Rust) => (
-            ("hello.rs", template!("evict.rs")),
-            sdk!("tenure_evict.rs"),
-            template!("rust.mk"),
-        ),
-        (Kind::Evict, Language::C) => (
-            ("hello.c", template!("evict.c")),
-            sdk!("tenure_evict.h"),
-            template!("c.mk"),
-        ),
-        (Kind::Command, Language::Rust) => (
-            ("hello.rs", template!("command.rs")),
-            sdk!("tenure.rs"),
-            template!("rust.mk"),
-        ),
-        (Kind::Command, Language::C) => (("hello.c", template!("command.c")), sdk!("tenure.h"), template!("c.mk")),
-    };
-    let (manifest, test) = match kind {
-        Kind::Evict => (template!("evict.json"), template!("evict.sh")),
-        Kind::Command => (template!("command.json"), template!("command.sh")),
-    };
-    [
-        source,
-        sdk,
-        ("hello.json", manifest),
-        ("Makefile", compile),
-        ("test.sh", test),
-    ]
+    files.push((".gitignore", "/plugin.wasm\n/target\n"));
+    Ok(files)
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -107,23 +73,25 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             "use up to 16 lowercase letters, digits and underscores, with a letter first",
         ));
     }
-    let folder = Path::new(name);
+    let (folder, files) = (Path::new(name), files(arguments.kind, arguments.lang)?);
     fs::create_dir(folder)
         .with_context(|| format!("could not create the folder {name}"))
         .or_hint("choose another name, or run the command in another folder")?;
-    for (file, text) in files(arguments.kind, arguments.lang) {
-        let path = folder.join(named(file, name));
-        let written = fs::File::create_new(&path).and_then(|mut to| to.write_all(named(text, name).as_bytes()));
-        written
-            .with_context(|| format!("could not write {}", path.display()))
-            .or_hint("check the disk and the permissions of the folder")?;
+    for (file, text) in &files {
+        let text = text
+            .replace("BOARD", &name.to_ascii_uppercase())
+            .replace("{name}", name);
+        write(&folder.join(file), &text)?;
     }
+    write_sdk(folder, arguments.lang)?;
+    let try_it = match arguments.lang {
+        Language::Rust => "cargo test                           # tests it on a shard of its own",
+        Language::C | Language::Go => "tenure plugin run                    # runs it on a shard of its own",
+    };
     print(&format!(
-        "created {name}: edit {name}/{}, then\n\n  make -C {name}          # compiles {name}.wasm\n  make -C {name} test     # runs it\n",
-        named(files(arguments.kind, arguments.lang)[0].0, name)
+        "created {name}/{}. Next:\n\n  cd {name}\n  {try_it}\n  \
+         tenure plugin dev CLUSTER            # runs it in a cluster, again at each save\n  \
+         tenure plugin push --attach CLUSTER  # releases this version\n",
+        files[0].0
     ))
-}
-
-fn named(text: &str, name: &str) -> String {
-    text.replace("HELLO", &name.to_ascii_uppercase()).replace("hello", name)
 }

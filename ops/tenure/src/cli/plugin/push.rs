@@ -1,34 +1,30 @@
 //! `tenure plugin push`
-//! A text module (.wat) is assembled here, so the control plane always gets a binary module.
 
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, anyhow};
 use clap::Args;
-use tenure_admin::calls;
-use tenure_plugin_abi::MODULE_BYTES_MAX;
+use tenure_admin::{AttachPlugin, calls};
 
-use super::show;
+use super::module::module_in;
+use super::{finish, show};
 use crate::cli::api_client::{ApiArguments, TenantArgument};
+use crate::cli::operation::follow::{Timeout, Waiting};
 use crate::cli::output::say;
-use crate::failure::{Failure, OrHint};
-use crate::printable::printable_lines;
-
-/// First bytes of every module.
-const MAGIC: &[u8] = b"\0asm";
-/// Maximum size of a text module.
-const TEXT_BYTES_MAX: u64 = 64 << 20;
+use crate::failure::Failure;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// WebAssembly module, or its text format, .wat, which is assembled here.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    /// Folder of a project, which is built first, or a module: .wasm, or .wat in the text format.
+    #[arg(value_name = "PATH", default_value = ".")]
+    path: PathBuf,
     /// Only check whether the module would be accepted.
     #[arg(long)]
     dry_run: bool,
+    /// Also attach the plugin to this cluster, and wait until it runs there.
+    #[arg(long, value_name = "CLUSTER", conflicts_with = "dry_run")]
+    attach: Option<String>,
+    #[command(flatten)]
+    timeout: Timeout,
     #[command(flatten)]
     tenant: TenantArgument,
     #[command(flatten)]
@@ -37,104 +33,24 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
-    let module = module_in(&arguments.file)?;
+    let module = module_in(&arguments.path)?;
     let tenant = arguments.tenant.resolve(&client)?;
-    let call = calls::push_plugin(&tenant, module, arguments.dry_run);
-    let plugin = client.send(call)?;
+    if let Some(cluster) = &arguments.attach {
+        // A version is stored for good, so a misspelled cluster must fail before that.
+        client.send(calls::get_cluster(&tenant, cluster))?;
+    }
+    let plugin = client.send(calls::push_plugin(&tenant, module, arguments.dry_run))?;
     if arguments.dry_run {
         say("dry run: nothing was stored");
     }
-    client.output.show(&plugin, || show::text(&plugin))
-}
-
-pub(super) fn module_in(path: &Path) -> Result<Vec<u8>, Failure> {
-    let module = assembled(read(path)?, path)?;
-    if module.len() > MODULE_BYTES_MAX {
-        let error = anyhow!(
-            "{} has {} bytes, but a module can have at most {MODULE_BYTES_MAX}",
-            path.display(),
-            module.len()
-        );
-        return Err(Failure::usage(
-            error,
-            "strip its debug sections, for example with wasm-strip",
-        ));
-    }
-    Ok(module)
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let read = || {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(TEXT_BYTES_MAX).read_to_end(&mut bytes)?;
-        Ok::<_, std::io::Error>(bytes)
+    let Some(cluster) = &arguments.attach else {
+        return client.output.show(&plugin, || show::text(&plugin));
     };
-    let read = read().with_context(|| format!("could not read {}", path.display()));
-    read.or_hint("use the file of a module, .wasm or .wat")
-}
-
-fn assembled(bytes: Vec<u8>, path: &Path) -> Result<Vec<u8>, Failure> {
-    if bytes.starts_with(MAGIC) {
-        return Ok(bytes);
-    }
-    if path.extension().is_none_or(|extension| extension != "wat") {
-        let error = anyhow!("{} is not a WebAssembly module", path.display());
-        return Err(Failure::usage(
-            error,
-            "build a core module, not a component; a text module needs the extension .wat",
-        ));
-    }
-    let text = String::from_utf8(bytes).with_context(|| format!("{} is not a text file", path.display()));
-    let text = text.or_hint("a .wat file must be text in UTF-8")?;
-    wat::parse_str(&text).map_err(|mut error| {
-        error.set_path(path);
-        Failure::usage(
-            anyhow!("{}", printable_lines(&error.to_string())),
-            "correct the text at the position shown above",
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn written(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(name);
-        std::fs::write(&path, bytes).unwrap();
-        module_in(&path).map_err(|failure| failure.to_string())
-    }
-
-    #[test]
-    fn a_binary_module_is_sent_unchanged_and_a_text_module_is_assembled() {
-        let module = written("a.wat", b"(module)").unwrap();
-        assert_eq!(module, b"\0asm\x01\0\0\0");
-        assert_eq!(written("a.wasm", &module).unwrap(), module);
-        assert_eq!(written("a", &module).unwrap(), module);
-    }
-
-    #[test]
-    fn an_invalid_module_is_not_sent() {
-        for (name, bytes, message) in [
-            ("a.wasm", &b"(module)"[..], "is not a WebAssembly module"),
-            ("a.wasm", b"", "is not a WebAssembly module"),
-            ("a.wat", b"\xff\xfe", "is not a text file"),
-            ("a.wat", b"(module\n (func $a (call $b)))", "a.wat:2:"),
-        ] {
-            let failure = written(name, bytes).unwrap_err();
-            assert!(failure.contains(message) && failure.contains("\nhint: "), "{failure}");
-        }
-        let large = [b"\0asm\x01\0\0\0", &vec![0; MODULE_BYTES_MAX][..]].concat();
-        assert!(
-            written("a.wasm", &large)
-                .unwrap_err()
-                .contains("but a module can have at most 4194304")
-        );
-        let missing = module_in(Path::new("/no/such.wasm")).unwrap_err().to_string();
-        assert!(
-            missing.starts_with("error: could not read /no/such.wasm: "),
-            "{missing}"
-        );
-    }
+    say(&format!("pushed {}@{}", plugin.name, plugin.version));
+    let body = AttachPlugin {
+        version: plugin.version,
+    };
+    let change = client.send(calls::attach_plugin(&tenant, cluster, &plugin.name, &body))?;
+    let (wait, timeout) = (true, arguments.timeout);
+    finish(&client, change, &Waiting { wait, timeout })
 }

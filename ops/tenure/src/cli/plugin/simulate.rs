@@ -4,7 +4,7 @@ mod guest;
 
 use std::fs;
 use std::io::{IsTerminal, stderr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -21,7 +21,7 @@ const PERCENTS: [u64; 7] = [1, 2, 5, 10, 20, 40, 60];
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Eviction policy, such as allkeys-s3fifo, or the file of an eviction plugin, .wasm or .wat. It is marked in the table and the plot.
+    /// Eviction policy, such as allkeys-s3fifo, or an eviction plugin: its folder, .wasm or .wat. It is marked in the table and the plot.
     #[arg(value_name = "POLICY")]
     policy: String,
     /// Trace of requests: lines of time,object,size, or another format. A .zst file is decompressed; - reads standard input.
@@ -61,7 +61,7 @@ struct PolicyDocument<'a> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let plugin = match is_file(&arguments.policy) {
+    let plugin = match is_plugin(&arguments.policy) {
         true => Some(Plugin::load(&arguments.policy)?),
         false => None,
     };
@@ -176,8 +176,8 @@ fn built_in(text: &str) -> Result<EvictionPolicy, Failure> {
     Ok(policy)
 }
 
-fn is_file(policy: &str) -> bool {
-    [".wasm", ".wat"].iter().any(|end| policy.ends_with(end))
+fn is_plugin(policy: &str) -> bool {
+    [".wasm", ".wat"].iter().any(|end| policy.ends_with(end)) || Path::new(policy).is_dir()
 }
 
 fn format(text: &str) -> Result<Format, String> {

@@ -21,10 +21,10 @@ use crate::server::control::plugin_check::Outcome;
 
 /// Maximum address space of the process. The compiler handles at most 4 MiB of code, one function at a time.
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
-/// Maximum processor time of the process.
-const CPU_SECONDS_MAX: u64 = 10;
+/// Maximum processor time of the process. A small plugin in Go needs 8 s on a slow machine.
+const CPU_SECONDS_MAX: u64 = 15;
 /// Timeout of a check. Longer than the maximum processor time, so that a module is not rejected because the machine is overloaded.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(22);
 /// Maximum size of a result. It contains the manifest, as JSON.
 const OUTCOME_BYTES_MAX: u64 = 4 * (MANIFEST_BYTES_MAX as u64);
 
@@ -187,7 +187,7 @@ mod tests {
         for (script, expected) in [
             (
                 "kill -XCPU $$",
-                "unfit: the module took more than 10 s of processor time to compile",
+                "unfit: the module took more than 15 s of processor time to compile",
             ),
             ("kill -KILL $$", "unavailable: the checking process was killed"),
             (

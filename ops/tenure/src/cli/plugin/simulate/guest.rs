@@ -11,7 +11,7 @@ use tenure_plugin_abi::{Compiler, Fault, Instance, Module};
 use tenure_plugin_host::{Options, PluginHost};
 use tenure_types::{EvictionRound, PolicyKind, TenantId};
 
-use super::super::push;
+use super::super::module::{module_in, unfit};
 use crate::failure::{DEFECT, Failure, OrHint};
 
 /// Maximum number of plugin instances. A tenant can use an eighth of them, so up to 256 simulations run at once.
@@ -29,14 +29,12 @@ struct Faults(Mutex<(u64, Option<Fault>)>);
 
 impl Plugin {
     pub(super) fn load(path: &str) -> Result<Self, Failure> {
-        let module = push::module_in(Path::new(path))?;
+        let module = module_in(Path::new(path))?;
         let options = Options {
             instances_max: INSTANCES_MAX,
         };
         let host = PluginHost::new(options).or_hint(DEFECT)?;
-        let module = host
-            .compile(&module)
-            .map_err(|unfit| Failure::usage(unfit, "correct the plugin: see use/plugins-evict.md in the book"))?;
+        let module = host.compile(&module).map_err(unfit)?;
         let kind = module.manifest().policy.ok_or_else(|| {
             let error = anyhow!("{path} adds commands and is no eviction policy");
             Failure::usage(error, "simulate a plugin of kind evict")

@@ -41,14 +41,9 @@ typedef struct {
 #define TENURE_KEEP(hits) (3u | (uint32_t)(uint8_t)(hits) << 8)
 #define TENURE_MOVE(queue, hits) (4u | (uint32_t)(uint8_t)(hits) << 8 | (uint32_t)(queue) << 16)
 
-/* Adds a manifest to the module. Takes the path of a file relative to the source. */
-#define TENURE_MANIFEST(file) \
-    __asm__(".section .custom_section.tenure_manifest,\"\",@\n.incbin \"" file "\"\n.text\n")
-
 #define TENURE_EXPORT(name) __attribute__((export_name(#name))) int32_t name
 
-#define TENURE_ROUND(manifest) \
-    TENURE_MANIFEST(manifest); \
+#define TENURE_ROUND \
     static tenure_round tenure; \
     static void tenure_meet(tenure_key *key) { \
         if (key->is_new) miss(key); \
@@ -60,8 +55,8 @@ typedef struct {
     }
 
 /* Defines the exports of a policy that scores keys. */
-#define TENURE_SCORER(manifest) \
-    TENURE_ROUND(manifest) \
+#define TENURE_SCORER \
+    TENURE_ROUND \
     TENURE_EXPORT(tenure_evict_1_0)(int32_t count) { \
         tenure_key *lowest = tenure.keys; \
         for (tenure_key *key = tenure.keys; key < tenure.keys + count; key++) { \
@@ -74,8 +69,8 @@ typedef struct {
     }
 
 /* Defines the exports of a policy that judges keys in the order of queues. */
-#define TENURE_QUEUE(manifest) \
-    TENURE_ROUND(manifest) \
+#define TENURE_QUEUE \
+    TENURE_ROUND \
     TENURE_EXPORT(tenure_evict_1_0)(int32_t count) { \
         static uint32_t queue = UINT32_MAX; /* queue to evict from, until a key of it is evicted */ \
         if (queue != tenure.queue) queue = shrink(tenure.queue_bytes); \
