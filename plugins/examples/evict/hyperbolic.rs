@@ -9,7 +9,7 @@ struct Policy;
 /// Evicts the key with the fewest uses for its age and size.
 #[policy]
 impl Scorer for Policy {
-    /// Of a sample of keys, the one with the lowest score is evicted.
+    /// Returns the score of a key. The node evicts the sampled key with the lowest score.
     fn eviction(&mut self, key: &Candidate) -> f64 {
         (f64::from(key.uses) + 1.0) / (f64::from(key.age_millis) + 1.0) / f64::from(key.bytes)
     }

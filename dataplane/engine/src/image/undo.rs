@@ -328,7 +328,7 @@ impl Undo {
     /// Takes the notes of later changes. Leaves those that it doesn't need.
     fn adopt(&mut self, inner: &mut Self, keyspace: &Keyspace) {
         if inner.notes.iter().any(|(_, note)| note.whole_key().is_none()) {
-            // These notes need the exact state after their changes, so all further changes must be noted.
+            // A partial note is valid only for the state right after its change, so all later changes must be noted.
             (self.saved, self.all_saved) = Default::default();
             self.copied_bytes += inner.copied_bytes;
             self.moved_bytes += inner.moved_bytes;

@@ -85,7 +85,7 @@ impl Health {
         let until = now.saturating_add(length);
         let mut fault = fault.clone();
         if let Fault::Panic { text } = &mut fault {
-            // It can have data, which other clients and viewers must not read.
+            // The text of a panic can contain data, which other clients and viewers must not read.
             "tenure plugin logs shows where".clone_into(text);
         }
         record.newest = Some(Quarantine { until, length, fault });

@@ -302,7 +302,7 @@ fn a_new_plugin_in_c_builds_and_runs() {
     assert_eq!(shard.run("GAME.ADD b ann many"), "ERR value is not a valid float");
 }
 
-/// It isn't run, because a debug build of Tenure needs many minutes to compile the runtime of Go.
+/// Only builds the module: a debug build of Tenure compiles the runtime of Go too slowly to run it.
 #[test]
 fn a_new_plugin_in_go_builds() {
     let Some(go) = program("TENURE_GO", "go 1.24 or newer") else {
