@@ -171,12 +171,12 @@ async fn the_built_in_client_prints_what_redis_cli_prints_and_repeats_no_command
         assert!(ours.0 == Some(0) && ours.1.contains("v20000"), "{ours:?}");
         // Without redis-cli, this compares the built-in client with itself.
         let theirs = run(&["--", form], SCRIPT);
-        let differs = ours
-            .1
-            .lines()
-            .zip(theirs.1.lines())
-            .find(|(ours, theirs)| ours != theirs);
-        assert_eq!((differs, ours.1.len()), (None, theirs.1.len()), "{form}");
+        // After a command that took half a second, redis-cli prints a line such as `(0.52s)`.
+        let is_duration = |line: &str| line.starts_with('(') && line.ends_with("s)");
+        let theirs = Vec::from_iter(theirs.1.split('\n').filter(|line| !is_duration(line)));
+        let ours = Vec::from_iter(ours.1.split('\n'));
+        let differs = ours.iter().zip(&theirs).find(|(ours, theirs)| ours != theirs);
+        assert_eq!((differs, ours.len()), (None, theirs.len()), "{form}");
     }
     let typed = run(
         &["--built-in", "--", "--no-raw"],
