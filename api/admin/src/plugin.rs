@@ -35,7 +35,7 @@ pub struct Plugin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AttachPlugin {
-    /// Version to attach, such as `1.0.2`. It must have been pushed before.
+    /// Version to attach, such as `1.0.2`. It must have been pushed before, or be built in.
     #[schema(pattern = r"^((0|[1-9][0-9]{0,5})\.){2}(0|[1-9][0-9]{0,5})$")]
     pub version: String,
 }

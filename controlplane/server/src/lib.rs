@@ -10,6 +10,7 @@
 //!                                     sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
 //! ```
 
+mod built_in;
 mod clients;
 mod convert;
 mod desired;
@@ -40,6 +41,7 @@ mod timeline;
 mod view;
 mod workflow;
 
+pub use built_in::{BuiltInPlugin, BuiltInPlugins};
 pub use clients::Clients;
 pub use identity::{OwnIdentity, ca_pem, first_authorities, renew_expired};
 pub use metrics::Metrics;

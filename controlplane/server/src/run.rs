@@ -20,6 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tonic::transport::Server;
 use tracing::error;
 
+use crate::built_in::BuiltInPlugins;
 use crate::generated::nodes_server::NodesServer;
 use crate::generated::snapshotters_server::SnapshottersServer;
 use crate::identity::{OwnIdentity, Port, ca_pem, connections};
@@ -61,6 +62,8 @@ pub struct Parts {
     pub process: Arc<dyn OwnProcess>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
+    /// Plugins that come with Tenure.
+    pub built_in_plugins: BuiltInPlugins,
     /// Names of commands, for the rules of users.
     pub vocabulary: Vocabulary,
     /// State of the backups of the database.
@@ -121,6 +124,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         clock: parts.clock,
         observed,
         plugin_check: parts.plugin_check,
+        built_in_plugins: parts.built_in_plugins,
         vocabulary: parts.vocabulary,
         wake: Arc::new(Notify::new()),
         supplied: parts.supplied,

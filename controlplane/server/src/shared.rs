@@ -12,6 +12,7 @@ use tenure_log::Log;
 use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
+use crate::built_in::BuiltInPlugins;
 use crate::metrics::Metrics;
 use crate::observed::Observed;
 use crate::options::Options;
@@ -35,6 +36,8 @@ pub struct Shared {
     pub backups: watch::Receiver<BackupState>,
     /// Check of pushed plugin modules.
     pub plugin_check: Arc<dyn PluginCheck>,
+    /// Plugins that come with Tenure.
+    pub built_in_plugins: BuiltInPlugins,
     /// Names of commands, for the rules of users.
     pub vocabulary: Vocabulary,
     /// Wakes the reconcilers for another pass.

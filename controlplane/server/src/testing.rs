@@ -443,6 +443,17 @@ pub(crate) fn seen(node: u64, shard: u32, standing: Standing) -> ReplicaSeen {
 #[derive(Debug)]
 pub(crate) struct FakePluginCheck;
 
+/// Returns one built-in plugin: `bloom@1.0.0`, with the command `BF.TAKE`.
+pub(crate) fn built_in_plugins() -> &'static [crate::BuiltInPlugin] {
+    const MANIFEST: &[u8] = br#"{"name":"bloom","version":"1.0.0","kind":"command",
+        "commands":[{"name":"BF.TAKE","arity":1,"flags":["write"],"keys":[]}]}"#;
+    static ALL: std::sync::LazyLock<[crate::BuiltInPlugin; 1]> = std::sync::LazyLock::new(|| {
+        let (manifest, module) = (Manifest::parse(MANIFEST).unwrap(), [b"\0asm", MANIFEST].concat());
+        [crate::BuiltInPlugin { manifest, module }]
+    });
+    &*ALL
+}
+
 #[async_trait]
 impl PluginCheck for FakePluginCheck {
     async fn check(&self, module: &[u8]) -> Result<Manifest, PluginCheckError> {

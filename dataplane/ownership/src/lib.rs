@@ -13,6 +13,7 @@ pub mod nominate;
 mod pipeline;
 mod standing;
 mod ticket;
+mod tokens;
 
 pub use atomic_time::AtomicTime;
 pub use epoch::OwnedEpoch;
@@ -24,3 +25,4 @@ pub use pipeline::{
 };
 pub use standing::Standing;
 pub use ticket::Ticket;
+pub use tokens::Tokens;

@@ -24,7 +24,7 @@ use tenure_types::{BootTime, Lsn, WallTime};
 
 use super::group_commit::GroupCommit;
 use super::hazards::Hazards;
-use super::{Lease, LogPosition, OwnedEpoch, Standing, Ticket};
+use super::{Lease, LogPosition, OwnedEpoch, Standing, Ticket, Tokens};
 
 /// Engine version of the records that this program writes, and the newest that it reads.
 pub const ENGINE_VERSION: EngineVersion = EngineVersion::new(PAYLOAD_VERSION);
@@ -89,6 +89,7 @@ pub struct Pipeline {
     /// Keys that the open turn has changed.
     changed: Vec<KeyPosition>,
     group_commit: GroupCommit,
+    tokens: Tokens,
     /// Times at which records were first sent that were released since the last call of [`Pipeline::take_released`].
     released_sent_at: Vec<BootTime>,
     /// Number of turns that were released since the last call of [`Pipeline::note_answered_turns`].
@@ -208,6 +209,7 @@ impl Pipeline {
             hazards: Hazards::default(),
             changed: Vec::new(),
             group_commit: GroupCommit::default(),
+            tokens: Tokens::default(),
             released_sent_at: Vec::new(),
             answered_turns: 0,
         }
@@ -216,6 +218,11 @@ impl Pipeline {
     /// Returns the lease of the epoch.
     pub fn lease(&self) -> &Lease {
         &self.lease
+    }
+
+    /// Returns the fencing tokens of the epoch.
+    pub fn tokens(&mut self) -> &mut Tokens {
+        &mut self.tokens
     }
 
     /// Applies a new clock reading, with the time of the last jump. Must be called before the lease is checked.

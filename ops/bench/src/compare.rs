@@ -22,6 +22,7 @@ use crate::redis_raft::RedisRaft;
 use crate::server::{Kind, Member, Server};
 use crate::target::{Section, Target, targets};
 use crate::three_copies::{self, ThreeCopies};
+use crate::throttle::{self, Throttled};
 use crate::usage::{Cpu, scheduling};
 
 /// Approximate duration of one measurement.
@@ -62,6 +63,7 @@ pub(crate) struct Compared {
     pub(crate) samples: Vec<Sample>,
     pub(crate) curves: Vec<Curve>,
     pub(crate) three_copies: Vec<ThreeCopies>,
+    pub(crate) throttled: Vec<Throttled>,
     pub(crate) bytes_per_key: Vec<BytesPerKey>,
 }
 
@@ -144,6 +146,10 @@ pub(crate) async fn compare(options: Options) -> Result<Compared> {
     if wanted(Section::S5) && peers.valkey.is_some() {
         three_copies = run.three_copies().await?;
     }
+    let mut throttled = Vec::new();
+    if wanted(Section::S16) {
+        throttled = run.throttled(if options.quick { 10_000 } else { 200_000 }).await?;
+    }
     let mut bytes_per_key = Vec::new();
     if wanted(Section::S10) {
         bytes_per_key = memory::compare(&peers, &binary, &within, options.quick).await?;
@@ -164,6 +170,7 @@ pub(crate) async fn compare(options: Options) -> Result<Compared> {
         samples,
         curves,
         three_copies,
+        throttled,
         bytes_per_key,
     })
 }
@@ -245,7 +252,7 @@ impl Run<'_> {
     /// Starts a server. Returns Tenure also at another node.
     async fn start(&mut self, kind: Kind, channel: Channel) -> Result<(Server, Option<Server>)> {
         let (server, forwarded) = if matches!(kind, Kind::Tenure | Kind::Distant) {
-            let [server, forwarded] = platform::start(self.binary, kind, channel, self.within).await?;
+            let [server, forwarded] = platform::start(self.binary, kind, channel, self.within, false).await?;
             (server, Some(forwarded))
         } else {
             let shape = Shape {
@@ -273,6 +280,14 @@ impl Run<'_> {
             scheduling: scheduling.collect::<Result<_>>()?,
         });
         Ok(())
+    }
+
+    async fn throttled(&mut self, calls: u64) -> Result<Vec<Throttled>> {
+        print_progress("CL.THROTTLE, and the same in Lua");
+        let [tenure, _] = platform::start(self.binary, Kind::Tenure, self.channel, self.within, true).await?;
+        self.ours.extend(tenure.processes.iter().map(|member| member.pid));
+        let (other, _) = self.start(self.peers.in_memory(), self.channel).await?;
+        throttle::compare(&tenure, &other, self.rounds, calls)
     }
 
     async fn three_copies(&mut self) -> Result<Vec<ThreeCopies>> {

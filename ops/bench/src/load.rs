@@ -235,6 +235,16 @@ impl Load {
     }
 }
 
+/// Sends any request this many times, on 50 connections.
+pub(crate) fn run_request(endpoint: &Endpoint, request: &[&str], requests: u64) -> Result<Seen> {
+    let load = Load {
+        verb: Verb::Set,
+        connections: 50,
+        pipeline: 1,
+    };
+    read(endpoint, load.command(endpoint, requests).args(request).output())
+}
+
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

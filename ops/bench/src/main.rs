@@ -19,6 +19,7 @@ mod report;
 mod server;
 mod target;
 mod three_copies;
+mod throttle;
 mod usage;
 
 use std::io::{self, Write};

@@ -84,7 +84,7 @@ pub(crate) async fn compare(peers: &Peers, binary: &Path, within: &Path, quick: 
 
 async fn start(kind: Kind, peers: &Peers, binary: &Path, within: &Path) -> Result<Server> {
     if kind == Kind::Tenure {
-        let [server, _] = platform::start(binary, kind, Channel::Plain, within).await?;
+        let [server, _] = platform::start(binary, kind, Channel::Plain, within, false).await?;
         return Ok(server);
     }
     let shape = Shape {

@@ -42,7 +42,13 @@ pub(crate) fn find(named: Option<PathBuf>) -> Result<PathBuf> {
 }
 
 /// Starts a platform. Returns it twice: at the node of the primary as this kind, and at the node without a replica.
-pub(crate) async fn start(binary: &Path, kind: Kind, channel: Channel, within: &Path) -> Result<[Server; 2]> {
+pub(crate) async fn start(
+    binary: &Path,
+    kind: Kind,
+    channel: Channel,
+    within: &Path,
+    has_throttle: bool,
+) -> Result<[Server; 2]> {
     let files = tempfile::Builder::new().prefix("tenure-bench-").tempdir_in(within)?;
     let mut options = PlatformOptions::new(binary, files.path());
     (options.log.profile, options.data.profile) = (Profile::Conservative, Profile::Conservative);
@@ -61,6 +67,10 @@ pub(crate) async fn start(binary: &Path, kind: Kind, channel: Channel, within: &
     let create = ["cluster", "create", NAME, "--memory", MEMORY, tls, "--wait"];
     let _: IgnoredAny = run(binary, &platform.control, files.path(), &["tenant", "create", NAME])?;
     let created: Created = run(binary, &platform.control, files.path(), &create)?;
+    let attach = ["plugin", "attach", NAME, "throttle", "--wait"];
+    if has_throttle {
+        let _: IgnoredAny = run(binary, &platform.control, files.path(), &attach)?;
+    }
     let role_on = |node| created.role_on(&platform.data.name(node));
     let with_role = |role| {
         let found = platform.data.nodes().into_iter().find(|node| role_on(*node) == role);

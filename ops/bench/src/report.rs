@@ -18,6 +18,7 @@ pub(crate) fn tables(compared: &Compared) -> String {
     let _ = targets(&mut text, compared);
     let _ = loads(&mut text, compared);
     let _ = curves(&mut text, compared);
+    let _ = throttled(&mut text, compared);
     let _ = bytes_per_key(&mut text, compared);
     text
 }
@@ -198,6 +199,38 @@ fn curves(text: &mut String, compared: &Compared) -> std::fmt::Result {
             write!(text, " {:.2}, {:.2} |", point.p50_millis, point.p99_millis)?;
         }
         writeln!(text)?;
+    }
+    writeln!(text)
+}
+
+fn throttled(text: &mut String, compared: &Compared) -> std::fmt::Result {
+    let micros = |kind, is_plugin| {
+        let of = compared
+            .throttled
+            .iter()
+            .filter(move |of| of.kind == kind && of.is_plugin == is_plugin);
+        of.map(|of| of.micros)
+    };
+    let Some(plugin) = Spread::of(micros(Kind::Tenure, true)) else {
+        return Ok(());
+    };
+    writeln!(
+        text,
+        "S16, target < 1: time per call by `INFO commandstats`. `CL.THROTTLE` takes {} µs.\n",
+        spread(plugin)
+    )?;
+    writeln!(
+        text,
+        "| the same in Lua | µs | ratio of the plugin to it | |\n|---|---|---|---|"
+    )?;
+    for kind in [Kind::Tenure, Kind::Valkey, Kind::Redis] {
+        let ratios = micros(Kind::Tenure, true)
+            .zip(micros(kind, false))
+            .map(|(ours, theirs)| ours / theirs);
+        if let Some((script, ratio)) = Spread::of(micros(kind, false)).zip(Spread::of(ratios)) {
+            let verdict = verdict(ratio.median < 1.0);
+            writeln!(text, "| {kind} | {} | {} | {verdict} |", spread(script), spread(ratio))?;
+        }
     }
     writeln!(text)
 }

@@ -32,6 +32,8 @@ pub(crate) enum Section {
     S14,
     /// Processor time of scripts, compared with Valkey.
     S15,
+    /// Time per call of the plugin `throttle`, compared with the same algorithm in Lua.
+    S16,
 }
 
 /// Compared quantity.

@@ -57,6 +57,11 @@ pub trait Host: 'static {
     fn now_millis(&self) -> u64;
     /// Returns the next random number. Each call has its own seed.
     fn random(&mut self) -> u64;
+    /// Returns a number that is larger than that of every earlier call on the shard, and below 2^53. Constant during a call. `None` if the
+    /// command can't write.
+    fn fencing_token(&mut self) -> Option<u64>;
+    /// Whether the receiver of the reply speaks RESP3, and not RESP2.
+    fn is_resp3(&self) -> bool;
     /// Converts the host back to its concrete type.
     fn into_any(self: Box<Self>) -> Box<dyn Any>;
 }

@@ -1,5 +1,5 @@
 //! Manifest of a plugin: JSON in a custom section of the module.
-//! A parsed manifest is valid: names, numbers and texts are within their limits, all commands have the plugin's prefix,
+//! A parsed manifest is valid: names, numbers and texts are within their limits, all commands have a dot, which no native one has,
 //! and no command occurs twice. Unknown fields are refused by name.
 
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ const ARGUMENT_MAX: u32 = 1000;
 pub const MEMORY_BYTES_DEFAULT: u64 = 1 << 20;
 /// Maximum memory limit of an instance, in bytes.
 pub const MEMORY_BYTES_MAX: u64 = 16 << 20;
-/// Maximum and default processor time of one call of a command, in milliseconds.
+/// Maximum and default processor time of one call of a command, in milliseconds. A large request gets a multiple.
 pub const CALL_MILLIS_MAX: u32 = 10;
 
 /// Maximum processor time of one call of an eviction policy, in milliseconds. Applies even if the manifest allows more,
@@ -73,7 +73,7 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommandManifest {
-    /// Name of the command: the plugin's name, a dot and a word, in upper or lower case, as in `RATELIMIT.TAKE`.
+    /// Name of the command: a prefix, a dot and a word, in upper or lower case, as in `RATELIMIT.TAKE`.
     pub name: String,
     /// Number of arguments, including the name. A negative number is a minimum.
     pub arity: i32,
@@ -198,15 +198,13 @@ pub enum ManifestError {
         /// Number of commands.
         commands: usize,
     },
-    /// The name of a command is invalid or lacks the plugin's prefix.
+    /// The name of a command is invalid.
     #[error(
-        "the command {command:?} must be named {prefix}.WORD: letters, digits and _, at most {COMMAND_NAME_BYTES_MAX} characters in all"
+        "the command {command:?} must be named PREFIX.WORD: letters, digits and _, at most {COMMAND_NAME_BYTES_MAX} characters in all"
     )]
     CommandName {
         /// Name of the command.
         command: String,
-        /// Expected prefix.
-        prefix: String,
     },
     /// A command occurs twice.
     #[error("the command {command:?} occurs twice")]
@@ -302,7 +300,7 @@ impl Manifest {
             });
         }
         for (number, command) in self.commands.iter().enumerate() {
-            command.check(&self.name)?;
+            command.check()?;
             let mut before = self.commands.iter().take(number);
             if before.any(|other| other.name.eq_ignore_ascii_case(&command.name)) {
                 return Err(ManifestError::Twice {
@@ -315,13 +313,10 @@ impl Manifest {
 }
 
 impl CommandManifest {
-    fn check(&self, plugin: &str) -> Result<(), ManifestError> {
+    fn check(&self) -> Result<(), ManifestError> {
         let command = || self.name.clone();
-        if !is_command_name(&self.name, plugin) {
-            return Err(ManifestError::CommandName {
-                command: command(),
-                prefix: plugin.to_ascii_uppercase(),
-            });
+        if !is_command_name(&self.name) {
+            return Err(ManifestError::CommandName { command: command() });
         }
         let arguments_min = self.arity.unsigned_abs();
         if arguments_min == 0 || arguments_min > ARGUMENT_MAX {
@@ -404,13 +399,11 @@ fn check_text(field: &str, text: &str) -> Result<(), ManifestError> {
     Ok(())
 }
 
-fn is_command_name(name: &str, plugin: &str) -> bool {
-    let Some((prefix, word)) = name.split_once('.') else {
-        return false;
-    };
-    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    prefix.eq_ignore_ascii_case(plugin)
-        && !word.is_empty()
-        && word.bytes().all(is_part)
-        && name.len() <= COMMAND_NAME_BYTES_MAX
+fn is_command_name(name: &str) -> bool {
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let has_two_words = name
+        .split_once('.')
+        .is_some_and(|(prefix, word)| is_word(prefix) && is_word(word));
+    has_two_words && name.len() <= COMMAND_NAME_BYTES_MAX
 }

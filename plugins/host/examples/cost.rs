@@ -49,6 +49,14 @@ impl Host for Idle {
         0
     }
 
+    fn fencing_token(&mut self) -> Option<u64> {
+        None
+    }
+
+    fn is_resp3(&self) -> bool {
+        false
+    }
+
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
     }

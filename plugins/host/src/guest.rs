@@ -197,6 +197,14 @@ impl Host for NoHost {
         0x9e37_79b9_7f4a_7c15
     }
 
+    fn fencing_token(&mut self) -> Option<u64> {
+        None
+    }
+
+    fn is_resp3(&self) -> bool {
+        false
+    }
+
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
     }

@@ -17,6 +17,14 @@ use crate::ticker::Ticker;
 /// Processor time that the start of an instance may take, in milliseconds: start function and `_initialize` together.
 pub const START_MILLIS_MAX: u32 = 50;
 
+/// Number of arguments, and size of arguments in bytes, for which a call gets its time once more. Native commands, too, take longer for a
+/// larger request.
+const STEP_ARGUMENTS: usize = 100;
+const STEP_BYTES: usize = 256 << 10;
+
+/// Maximum factor by which a large request extends the time of a call.
+const TIME_FACTOR_MAX: u32 = 50;
+
 /// Number of ticks between two checks of the clock.
 const TICKS: u64 = 1;
 
@@ -100,7 +108,8 @@ impl Instance for Running {
             let trap = "it failed in an earlier call".to_owned();
             return (host, Err(Fault::Trap { trap }.into()));
         }
-        self.store.data_mut().begin(host, self.call_millis);
+        let limit_millis = limit_millis(self.call_millis, &*host);
+        self.store.data_mut().begin(host, limit_millis);
         let outcome = match self.run(command) {
             Ok(returned) => self.store.data_mut().outcome(returned),
             Err(fault) => Err(fault.into()),
@@ -127,6 +136,16 @@ impl Instance for Running {
         let memory = self.store.data().memory;
         memory.map_or(0, |memory| memory.data_size(&self.store))
     }
+}
+
+/// Returns the time limit of a call with the arguments of this host.
+fn limit_millis(call_millis: u32, host: &dyn Host) -> u32 {
+    let arguments = host.arguments();
+    // More arguments would add nothing.
+    let counted = (0..arguments).take(STEP_ARGUMENTS * TIME_FACTOR_MAX as usize);
+    let bytes: usize = counted.filter_map(|index| host.argument(index)).map(<[u8]>::len).sum();
+    let steps = u32::try_from(arguments / STEP_ARGUMENTS + bytes / STEP_BYTES).unwrap_or(u32::MAX);
+    call_millis * steps.saturating_add(1).min(TIME_FACTOR_MAX)
 }
 
 /// Creates an instance and runs its initialization. Returns the exported functions, and the address of the rounds if it

@@ -96,11 +96,8 @@ fn name(options: &Options, function: &TokenTree) -> Result<String> {
     let name = options.name.clone().unwrap_or_else(default).to_ascii_uppercase();
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == '_');
     match name.split_once('.') {
-        Some((prefix, word)) if prefix == plugin && is_word(word) => Ok(name),
-        _ => error(
-            None,
-            format!("a command of this crate must be named {plugin}.WORD, with letters, digits and _"),
-        ),
+        Some((prefix, word)) if is_word(prefix) && is_word(word) => Ok(name),
+        _ => error(None, "a command must be named PREFIX.WORD, with letters, digits and _"),
     }
 }
 

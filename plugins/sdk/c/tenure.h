@@ -44,6 +44,8 @@ TENURE_IMPORT(fail) void tenure_fail(const char *text, size_t text_len);
 TENURE_IMPORT(panic) _Noreturn void tenure_panic(const char *text, size_t text_len);
 TENURE_IMPORT(now_millis) int64_t tenure_now_millis(void);
 TENURE_IMPORT(random) int64_t tenure_random(void);
+TENURE_IMPORT(fencing_token) int64_t tenure_fencing_token(void);
+TENURE_IMPORT(protocol) int32_t tenure_protocol(void);
 TENURE_IMPORT(log) void tenure_log(int32_t level, const char *text, size_t text_len);
 
 /* Bytes of a string literal. */

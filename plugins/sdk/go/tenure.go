@@ -189,3 +189,8 @@ func fail(text string)
 
 //go:wasmimport tenure_command_1_1 panic
 func panicked(text string)
+
+// FencingToken returns a number that is larger than that of every earlier call on this shard, or 0 in a read-only command.
+//
+//go:wasmimport tenure_command_1_1 fencing_token
+func FencingToken() int64

@@ -145,16 +145,16 @@ impl<'a> Arguments<'a> {
 /// Runs a function that reads the arguments and writes the reply. Returns the value for the node.
 pub fn run_command(command: fn(&mut Arguments<'_>) -> Result) -> i32 {
     host::report_panics();
-    let all = host::arguments();
-    let Some((name, rest)) = all.split_first() else {
-        return 1;
+    let run = || {
+        let all = host::arguments()?;
+        let (name, rest) = all.split_first().ok_or(SYNTAX_ERROR)?;
+        command(&mut Arguments {
+            command: name,
+            rest,
+            has_options: false,
+        })
     };
-    let mut arguments = Arguments {
-        command: name,
-        rest,
-        has_options: false,
-    };
-    match command(&mut arguments) {
+    match run() {
         Ok(()) => 0,
         Err(error) => {
             host::fail(&error.to_string());

@@ -46,6 +46,8 @@ mod node {
         fn panic(text: *const u8, len: usize);
         fn now_millis() -> u64;
         fn random() -> u64;
+        fn fencing_token() -> u64;
+        fn protocol() -> u8;
         fn log(level: i32, text: *const u8, len: usize);
     }
 }
@@ -82,14 +84,23 @@ pub enum Level {
     Warn = 2,
 }
 
-/// Returns the arguments of the command, including its name.
-pub(crate) fn arguments() -> Vec<Vec<u8>> {
-    let argument = |index| {
-        let mut bytes = vec![0; node::arg_len(index)];
+/// Returns the arguments of the command, including its name. Refuses a request that would exceed the limits of a call: that would be a fault,
+/// and a client could get the plugin quarantined.
+pub(crate) fn arguments() -> Result<Vec<Vec<u8>>, &'static str> {
+    const TOO_LARGE: &str = "ERR a command of a plugin can have at most 30000 arguments, and 4 MiB";
+    let (count, mut bytes_left) = (node::arg_count(), 4_usize << 20);
+    if count > 30_000 {
+        return Err(TOO_LARGE);
+    }
+    let mut arguments = Vec::with_capacity(count);
+    for index in 0..count {
+        let len = node::arg_len(index);
+        bytes_left = bytes_left.checked_sub(len).ok_or(TOO_LARGE)?;
+        let mut bytes = vec![0; len];
         node::arg_read(index, bytes.as_mut_ptr(), bytes.len());
-        bytes
-    };
-    (0..node::arg_count()).map(argument).collect()
+        arguments.push(bytes);
+    }
+    Ok(arguments)
 }
 
 /// Runs a native command, and returns its reply or its error in RESP3.
@@ -154,6 +165,14 @@ pub(crate) fn now_millis() -> u64 {
 
 pub(crate) fn random() -> u64 {
     node::random()
+}
+
+pub(crate) fn fencing_token() -> u64 {
+    node::fencing_token()
+}
+
+pub(crate) fn protocol() -> u8 {
+    node::protocol()
 }
 
 /// Writes a line to the log of the plugin. Outside of WebAssembly, which is in a test, it prints the line.

@@ -49,6 +49,21 @@ pub fn random() -> u64 {
     host::random()
 }
 
+/// Returns a number that is larger than that of every earlier call on this shard, also after a failover or `FLUSHALL`. Constant during a call,
+/// and below 2^53. Fails in a command without `write`.
+pub fn fencing_token() -> Result<u64> {
+    match host::fencing_token() {
+        0 => Err("ERR a read-only command has no fencing token".into()),
+        token => Ok(token),
+    }
+}
+
+/// Returns the version of RESP that the client speaks: 2 or 3. Replies are converted by themselves, so this is needed only for a reply that
+/// has another shape in each.
+pub fn protocol() -> u8 {
+    host::protocol()
+}
+
 /// Writes a line to the log of the plugin, with the level `info`. The macro of `std` prints nothing in a plugin.
 #[macro_export]
 macro_rules! println {

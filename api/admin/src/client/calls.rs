@@ -246,6 +246,13 @@ pub fn list_plugins(tenant: &str, name: Option<&str>, page: &Page) -> Call<List<
     )
 }
 
+/// `GET /v1/tenants/{tenant}/plugins?built_in=true`. Returns all plugins that come with Tenure, or the plugin `name`.
+#[must_use]
+pub fn list_built_in_plugins(tenant: &str, name: Option<&str>, page: &Page) -> Call<List<Plugin>> {
+    let target = Target::path(&["tenants", tenant, "plugins"]).with_some("name", name);
+    list(target.with_flag("built_in", true), page)
+}
+
 /// `GET /v1/tenants/{tenant}/plugins/{name}/versions/{version}`
 #[must_use]
 pub fn get_plugin(tenant: &str, name: &str, version: &str) -> Call<Plugin> {

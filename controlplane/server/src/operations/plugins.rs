@@ -3,16 +3,22 @@
 //! A node that could not load a plugin tries again by itself, so a refusal is shown and waited for. The wait is limited, because the
 //! operation blocks others on the cluster. A failed operation does not revert the requested change.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
     Attachment, Change, Cluster, Expect, NodeReport, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion, Role, World, Write,
 };
 use tenure_control_store::Limit;
+use tenure_plugin_abi::Manifest;
 
 use super::waits::{IRREVOCABLE, OnNode, rollout};
+use crate::requests::plugins::find_or_built_in;
 use crate::service::body::Field;
-use crate::service::{Answer, ApiError, Body, Call, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached};
+use crate::service::{
+    Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached,
+};
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
@@ -25,7 +31,8 @@ pub(crate) const ATTACH: Request = Request {
     name: "attach_plugin",
     doc: "Attaches a version of a plugin to a cluster.\n\n\
           Another version of the same plugin is replaced, and so is the cluster's eviction policy by a plugin that is \
-          one. If the cluster already has this version, the operation only waits until all nodes run it.",
+          one. If the cluster already has this version, the operation only waits until all nodes run it. A built-in \
+          plugin needs no push: its first attachment copies it to the tenant.",
     options: &[IF_MATCH],
     body: Body::Json(Shape::of::<api::AttachPlugin>()),
     replies: &[Reply::started::<ClusterChange>()],
@@ -36,23 +43,61 @@ pub(crate) const ATTACH: Request = Request {
 const FIELDS: &[Field] = &[Field {
     name: "version",
     optional: false,
-    rule: "the version of a plugin that was pushed, three numbers, such as 1.0.2",
+    rule: "the version of a plugin that was pushed or is built in, three numbers, such as 1.0.2",
     is_valid: |value| value.as_str().is_some_and(|text| text.parse::<PluginVersion>().is_ok()),
 }];
 
 async fn attach(call: &Call) -> Result<Answer, ApiError> {
     let requested: api::AttachPlugin = call.read(FIELDS)?;
-    // Looked up first, so that a wrong name of a cluster is reported as such.
-    call.cluster(&call.view)?;
-    let plugin = call.plugin(call.name("name")?, &requested.version).await?;
-    call.decide(|view| plan_attach(call, view, &plugin)).await
+    match attach_version(call, &requested.version).await {
+        // Another request has stored the built-in plugin, or has changed the plugins of the cluster.
+        Err(error) if error.code == Code::Conflict => attach_version(call, &requested.version).await,
+        outcome => outcome,
+    }
 }
 
-fn plan_attach(call: &Call, view: &View, plugin: &Plugin) -> Result<Decision, ApiError> {
+async fn attach_version(call: &Call, version: &str) -> Result<Answer, ApiError> {
+    let view = call.service.view().await?;
+    // Looked up first, so that a wrong name of a cluster is reported as such.
+    let cluster = call.cluster(&view)?;
+    let (plugin, storing) = find_or_built_in(call, call.name("name")?, version).await?;
+    let mut checked = Vec::new();
+    for other in view.attachments_of(cluster.id) {
+        check_commands(&plugin, &call.plugin(&other.name, &other.version.to_string()).await?)?;
+        checked.push(other.plugin);
+    }
+    let plan = |view: &View| {
+        let decision = plan_attach(call, view, &plugin, storing.clone())?;
+        let mut attachments = view.attachments_of(cluster.id);
+        let are_checked = attachments.all(|attachment| checked.contains(&attachment.plugin));
+        are_checked.then_some(decision).ok_or_else(ApiError::conflict)
+    };
+    call.decide(plan).await
+}
+
+/// Checks that a plugin has no command of another one that the cluster runs.
+fn check_commands(plugin: &Plugin, other: &Plugin) -> Result<(), ApiError> {
+    let commands = |plugin: &Plugin| {
+        let manifest = Manifest::parse(plugin.manifest.as_bytes());
+        let commands = manifest.into_iter().flat_map(|manifest| manifest.commands);
+        BTreeSet::from_iter(commands.map(|command| command.name.to_ascii_uppercase()))
+    };
+    match commands(plugin).intersection(&commands(other)).next() {
+        Some(command) if plugin.name != other.name => {
+            let name = &other.name;
+            let detail = format!("the cluster has the command {command} from plugin {name}: detach that first");
+            Err(ApiError::new(Code::InUse, detail))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Plans the attachment, after the writes that `change` already has.
+fn plan_attach(call: &Call, view: &View, plugin: &Plugin, mut change: Change) -> Result<Decision, ApiError> {
     let cluster = call.cluster(view)?;
     call.require_idle(view, cluster, UNCHANGEABLE)?;
     let (name, version) = (plugin.name.clone(), plugin.version.to_string());
-    let mut change = attaching(view, cluster, plugin)?;
+    change.writes.extend(attaching(view, cluster, plugin)?.writes);
     if !change.writes.is_empty() {
         // Changes the etag.
         change = change.with(Write::cluster(cluster.clone()));

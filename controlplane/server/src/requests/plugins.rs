@@ -1,5 +1,5 @@
 //! Requests about versions of plugins, and about their logs.
-//! Every accepted module was compiled and started once, in another process. Pushing the same bytes again returns the same plugin. The
+//! Every pushed module was compiled and started once, in another process. Pushing the same bytes again returns the same plugin. The
 //! bytes of a version never change. A version that is attached cannot be deleted, because a node that starts fetches its module.
 
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tenure_admin as api;
 use tenure_control_model::{
-    Change, Event, LineId, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, TenantKey, Write, quota_use,
+    Change, Event, LineId, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, Write, quota_use,
 };
 use tenure_control_store::Limit;
 use tenure_plugin_abi::{Kind, MODULE_BYTES_MAX, Manifest};
@@ -15,6 +15,7 @@ use tenure_types::{Quota, QuotaUse};
 use tokio::time::timeout;
 use tracing::{error, warn};
 
+use crate::built_in::BuiltInPlugin;
 use crate::plugin_check::PluginCheckError;
 use crate::service::concurrency::acquire;
 use crate::service::{
@@ -30,19 +31,30 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
 const NAME: Argument = Argument("name", Form::Text, "Limits the list to versions of this plugin.");
+const BUILT_IN: Argument = Argument(
+    "built_in",
+    Form::Flag,
+    "Lists the plugins that come with Tenure instead, in one page. They can be attached without a push. Until then, their ids and times are \
+     placeholders.",
+);
 
 pub(crate) const GET: Request = Request {
     name: "get_plugin",
     doc: "Gets a version of a plugin, with its manifest.",
     replies: &[Reply::current::<api::Plugin>()],
-    run: |call| Box::pin(async { answer(&call.view, &find(call).await?, 200) }),
+    run: |call| Box::pin(get(call)),
     ..Request::read(Role::Viewer, Scope::Tenant)
 };
+
+async fn get(call: &Call) -> Result<Answer, ApiError> {
+    let (plugin, _) = find_or_built_in(call, call.name("name")?, call.name("version")?).await?;
+    answer(&call.view, &plugin, 200)
+}
 
 pub(crate) const LIST: Request = Request {
     name: "list_plugins",
     doc: "Lists versions of a tenant's plugins, oldest first, without their manifests.",
-    options: &[NAME, PAGE_SIZE, PAGE_TOKEN],
+    options: &[NAME, BUILT_IN, PAGE_SIZE, PAGE_TOKEN],
     replies: &[Reply::page::<api::Plugin>()],
     run: |call| Box::pin(list(call)),
     ..Request::read(Role::Viewer, Scope::Tenant)
@@ -51,6 +63,9 @@ pub(crate) const LIST: Request = Request {
 async fn list(call: &Call) -> Result<Answer, ApiError> {
     let paging = Paging::read(call, |key| key.parse::<PluginId>().is_ok())?;
     let tenant = call.tenant(&call.view)?.id;
+    if call.get(BUILT_IN.0) == Some("true") {
+        return list_built_in(call).await;
+    }
     let plugins = call.store().plugins(tenant, call.get(NAME.0), &paging.page()).await?;
     let bodies: Option<Vec<_>> = plugins.iter().map(|plugin| show::plugin(&call.view, plugin)).collect();
     paging.answer(
@@ -58,6 +73,20 @@ async fn list(call: &Call) -> Result<Answer, ApiError> {
         |body| body.id.clone(),
         without_manifest,
     )
+}
+
+async fn list_built_in(call: &Call) -> Result<Answer, ApiError> {
+    let mut items = Vec::new();
+    for BuiltInPlugin { manifest, .. } in (call.service.shared.built_in_plugins)() {
+        if call.get(NAME.0).is_none_or(|name| name == manifest.name) {
+            let (plugin, _) = find_or_built_in(call, &manifest.name, &manifest.version).await?;
+            items.push(without_manifest(
+                show::plugin(&call.view, &plugin).ok_or_else(ApiError::internal)?,
+            ));
+        }
+    }
+    let next_page_token = None;
+    Answer::ok(&api::List { items, next_page_token })
 }
 
 pub(crate) const LIST_LOGS: Request = Request {
@@ -87,7 +116,7 @@ pub(crate) const DELETE: Request = Request {
 };
 
 async fn delete(call: &Call) -> Result<Answer, ApiError> {
-    let plugin = find(call).await?;
+    let plugin = call.plugin(call.name("name")?, call.name("version")?).await?;
     let plan = |view: &View| {
         let mut clusters = Vec::from_iter(view.clusters_with(plugin.id).map(|cluster| cluster.name.as_str()));
         if !clusters.is_empty() {
@@ -134,7 +163,13 @@ async fn push(call: &Call) -> Result<Answer, ApiError> {
     }
     // Repeated when the plugin is written. Checked here to save the work of a plugin check, and for a dry run.
     check_quota(call)?;
-    let plugin = new_plugin(call, tenant, sha256, &check(call).await?)?;
+    let plugin = new_plugin(call, module, &check(call).await?)?;
+    let mut built_in = (call.service.shared.built_in_plugins)().iter();
+    if built_in.any(|built_in| built_in.manifest.name == plugin.name) {
+        let name = &plugin.name;
+        let detail = format!("{name} is the name of a built-in plugin: choose another one, for example in Cargo.toml");
+        return Err(ApiError::new(Code::Unfit, detail));
+    }
     if let Some(answer) = existing(call, &plugin).await? {
         return Ok(answer);
     }
@@ -150,8 +185,17 @@ async fn push(call: &Call) -> Result<Answer, ApiError> {
     }
 }
 
-async fn find(call: &Call) -> Result<Plugin, ApiError> {
-    call.plugin(call.name("name")?, call.name("version")?).await
+/// Returns a version of the tenant's plugin. If it is built in and the tenant has no copy yet, also returns the change that stores one.
+pub(crate) async fn find_or_built_in(call: &Call, name: &str, version: &str) -> Result<(Plugin, Change), ApiError> {
+    let missing = match call.plugin(name, version).await {
+        Err(error) if error.code == Code::NotFound => error,
+        found => return Ok((found?, Change::default())),
+    };
+    let mut all = (call.service.shared.built_in_plugins)().iter();
+    let built_in = all.find(|plugin| plugin.manifest.name == name && plugin.manifest.version == version);
+    let BuiltInPlugin { manifest, module } = built_in.ok_or(missing)?;
+    let plugin = new_plugin(call, module, manifest)?;
+    Ok((plugin.clone(), Write::AddPlugin(plugin, module.clone()).into()))
 }
 
 /// Returns the response if the tenant has this version with the same bytes, and an error if it has it with others.
@@ -202,19 +246,19 @@ async fn check(call: &Call) -> Result<Manifest, ApiError> {
     })
 }
 
-fn new_plugin(call: &Call, tenant: TenantKey, sha256: [u8; 32], manifest: &Manifest) -> Result<Plugin, ApiError> {
+fn new_plugin(call: &Call, module: &[u8], manifest: &Manifest) -> Result<Plugin, ApiError> {
     let internal = |error: &dyn std::error::Error| {
         error!(%error, "the manifest of a checked module cannot be used");
         ApiError::internal()
     };
     Ok(Plugin {
         id: PluginId::new(new_id()),
-        tenant,
+        tenant: call.tenant(&call.view)?.id,
         name: manifest.name.clone(),
         // The rules for manifests are stricter than those for versions.
         version: manifest.version.parse().map_err(|error| internal(&error))?,
-        sha256,
-        bytes: call.input.body.len() as u64,
+        sha256: Sha256::digest(module).into(),
+        bytes: module.len() as u64,
         manifest: serde_json::to_string(manifest).map_err(|error| internal(&error))?,
         evicts: manifest.kind == Kind::Evict,
         created_at: call.view.now,

@@ -169,6 +169,7 @@ mod tests {
             clock,
             observed,
             plugin_check: Arc::new(FakePluginCheck),
+            built_in_plugins: crate::testing::built_in_plugins,
             vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: watch::channel(None).1,

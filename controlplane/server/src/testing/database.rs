@@ -44,6 +44,7 @@ impl TestDatabase {
             clock: clock.clone(),
             observed: watch::channel(Arc::new(Observed::default())).1,
             plugin_check: Arc::new(FakePluginCheck),
+            built_in_plugins: crate::testing::built_in_plugins,
             vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: watch::channel(None).1,

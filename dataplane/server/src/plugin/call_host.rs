@@ -52,6 +52,7 @@ pub(crate) struct CallHost {
     /// User of the client. `None` if it may do everything.
     user: Option<Arc<User>>,
     random: Random,
+    has_taken_token: bool,
     /// Arguments of a native command.
     native_args: OwnedArgs,
     answer: Chunks,
@@ -65,6 +66,10 @@ pub(crate) struct CallOptions {
     pub(crate) seed: u64,
     /// Flags in the spec of the command.
     pub(crate) flags: Flags,
+    /// Protocol of the reply.
+    pub(crate) protocol: Protocol,
+    /// Fencing token that the call can take. `None` if it can't write.
+    pub(crate) token: Option<u64>,
     /// Maximum size of all effects of the turn, in bytes.
     pub(crate) effects_bytes_max: usize,
 }
@@ -87,10 +92,13 @@ impl CallHost {
             options: CallOptions {
                 seed: 0,
                 flags: Flags::NONE,
+                protocol: Protocol::Resp2,
+                token: None,
                 effects_bytes_max: 0,
             },
             user: None,
             random: Random::new(0),
+            has_taken_token: false,
             native_args: OwnedArgs::default(),
             answer: Chunks::default(),
             failure: None,
@@ -108,7 +116,7 @@ impl CallHost {
         }
         self.random = Random::new(options.seed);
         (self.options, self.user) = (options, user);
-        self.failure = None;
+        (self.failure, self.has_taken_token) = (None, false);
     }
 
     /// Exchanges the data with that of the turn, before the call and after it.
@@ -131,6 +139,11 @@ impl CallHost {
             self.answer = Chunks::default();
         }
         self.failure.take()
+    }
+
+    /// Whether the last call has asked for its fencing token.
+    pub(crate) fn has_taken_token(&self) -> bool {
+        self.has_taken_token
     }
 
     fn name(&self) -> String {
@@ -400,6 +413,15 @@ impl Host for CallHost {
 
     fn random(&mut self) -> u64 {
         self.random.next()
+    }
+
+    fn fencing_token(&mut self) -> Option<u64> {
+        self.has_taken_token = true;
+        self.options.token
+    }
+
+    fn is_resp3(&self) -> bool {
+        self.options.protocol == Protocol::Resp3
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

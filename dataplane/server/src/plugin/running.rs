@@ -104,12 +104,10 @@ impl Plugins {
         if let Some(command) = current.commands.get(lower) {
             return Some(FoundPlugin::Command(Rc::clone(command)));
         }
-        let (plugin, _) = lower.split_once('.')?;
-        let not_ready = current
-            .not_ready
-            .iter()
-            .find(|attached| attached.layout.name == plugin)?;
-        let name = not_ready.layout.name.clone();
+        // Only a module knows its commands, so each plugin that isn't ready may have this one. Most use their name as the prefix.
+        let (prefix, _) = lower.split_once('.')?;
+        let names = current.not_ready.iter().map(|attached| &attached.layout.name);
+        let name = names.min_by_key(|name| *name != prefix)?.clone();
         Some(FoundPlugin::NotReady { name })
     }
 

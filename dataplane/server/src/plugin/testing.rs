@@ -49,6 +49,7 @@ pub(crate) fn wasm(name: &str, version: &str) -> Vec<u8> {
         command("PANIC", 2, r#""write""#, one),
         command("DELALL", -2, r#""write""#, all),
         command("ROLL", 1, r#""readonly""#, ""),
+        command("TOKEN", 1, r#""write""#, ""),
         command("NEED", 1, r#""readonly","denyoom""#, ""),
     ];
     let commands = commands.join(",");
@@ -248,7 +249,13 @@ impl FakeInstance {
             "ROLL" => {
                 let (one, two) = (host.random(), host.random());
                 assert_ne!(one, two);
+                assert_eq!(host.fencing_token(), None, "it only reads");
                 host.reply(Piece::Integer(i64::from_ne_bytes(one.to_ne_bytes())));
+            }
+            "TOKEN" => {
+                let token = host.fencing_token();
+                assert_eq!(host.fencing_token(), token);
+                host.reply(Piece::Integer(token.unwrap().cast_signed()));
             }
             other => panic!("no command {other}"),
         }

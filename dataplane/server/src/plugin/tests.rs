@@ -129,7 +129,7 @@ async fn a_plugins_commands_are_listed_and_described_like_native_ones() {
     let mut peer = served.connect().await;
     peer.ask("COMMAND INFO t2.read", "*1\r\n*10\r\n$7\r\nt2.read\r\n:2\r\n*2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n*2\r\n+@read\r\n+@fast\r\n*0\r\n*1\r\n*6\r\n$5\r\nflags\r\n*2\r\n+RO\r\n+access\r\n").await;
     let mut peer = served.connect().await;
-    peer.ask("COMMAND LIST FILTERBY MODULE t2", "*13\r\n").await;
+    peer.ask("COMMAND LIST FILTERBY MODULE t2", "*14\r\n").await;
     let mut peer = served.connect().await;
     peer.ask(
         "COMMAND LIST FILTERBY PATTERN t2.r*",
@@ -465,7 +465,10 @@ async fn commands_of_a_plugin_that_is_not_ready_fail() {
     let (_served, mut peer) = serve_peer(layout).await;
     peer.ask("T2.Whatever x", "-PLUGIN plugin t2 is not ready on this node\r\n")
         .await;
-    peer.ask("T3.X", "-ERR unknown command 'T3.X', with args beginning with: \r\n")
+    // The prefix of its commands is not known yet.
+    peer.ask("BF.X", "-PLUGIN plugin t2 is not ready on this node\r\n")
+        .await;
+    peer.ask("X", "-ERR unknown command 'X', with args beginning with: \r\n")
         .await;
     peer.ask("MULTI", "+OK\r\n").await;
     peer.ask("T2.PUT a b", "-PLUGIN plugin t2 is not ready on this node\r\n")

@@ -45,7 +45,7 @@ pub(super) struct State {
     pub(super) highest_position: Option<Lsn>,
     /// Number of record losses of the log at the time when the image was started or last compared with the log.
     pub(super) losses: u64,
-    /// Time of the newest record that was applied to the image or created from it.
+    /// Time of the newest record that was applied to the image or created from it. A fencing token can raise it for the next record.
     pub(super) written_at: WallTime,
     /// Newest engine version that may have written to the stream, up to the highest position that an image here ever held. Older
     /// engines can't follow.

@@ -13,6 +13,7 @@ mod observe;
 mod replay;
 mod slices;
 mod store;
+mod tokens;
 mod versions;
 mod world;
 

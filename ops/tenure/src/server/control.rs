@@ -16,19 +16,22 @@ pub(super) mod secrets;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use async_trait::async_trait;
 use clap::Args;
 use tenure_control_model::World;
-use tenure_control_server::{BackupState, Options, OwnIdentity, OwnProcess, Parts, RunError, is_superseded};
+use tenure_control_server::{
+    BackupState, BuiltInPlugin, Options, OwnIdentity, OwnProcess, Parts, RunError, is_superseded,
+};
 use tenure_control_store::{OpenError, PostgresStore, SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
+use tenure_plugin_builtin::BuiltIn;
 use tenure_types::{Clock, ProcessReport};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -132,6 +135,7 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
         supplied: trust.supplied.subscribe(),
         ca_pem: trust.ca_pem.clone(),
         plugin_check: Arc::new(CheckInChild::default()),
+        built_in_plugins,
         vocabulary: tenure_server::VOCABULARY,
         options,
         api,
@@ -248,4 +252,16 @@ fn ended(error: RunError) -> Failure {
         RunError::Certificate(_) | RunError::Defect(_) | RunError::Metrics(_) => DEFECT,
     };
     Failure::new(error, hint)
+}
+
+fn built_in_plugins() -> &'static [BuiltInPlugin] {
+    static ALL: LazyLock<Vec<BuiltInPlugin>> = LazyLock::new(|| {
+        let modules = tenure_plugin_builtin::ALL.iter().map(BuiltIn::module);
+        let with_manifest = |module: Vec<u8>| {
+            let manifest = tenure_plugin_host::inspect(&module).ok()?;
+            Some(BuiltInPlugin { manifest, module })
+        };
+        modules.filter_map(with_manifest).collect()
+    });
+    &ALL
 }

@@ -747,7 +747,7 @@ fn the_newest_version_is_attached_by_default_and_printed() {
     let list = format!(r#"{{"items":[{}]}}"#, versions.join(","));
     let server = Scripted::start(move |request, _| match request.line.as_str() {
         "PUT /v1/tenants/demo/clusters/shop/plugins/ratelimit" => Answer::Json(202, change("RUNNING")),
-        line if line.ends_with("name=none&page_size=500") => ok(r#"{"items":[]}"#),
+        line if line.contains("name=none&") || line.contains("built_in=true") => ok(r#"{"items":[]}"#),
         _ => ok(list.clone()),
     });
     let attach = |plugin: &str| server.run(&["plugin", "attach", "shop", plugin, "--tenant", "demo"]);

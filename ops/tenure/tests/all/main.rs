@@ -13,6 +13,7 @@
 mod support;
 
 mod api_commands;
+mod built_in_plugins;
 mod certificates;
 mod command_line;
 mod compatibility_page;

@@ -519,11 +519,11 @@ impl Seen {
 }
 
 /// Folder with the client libraries.
-struct Libraries(PathBuf);
+pub(crate) struct Libraries(pub(crate) PathBuf);
 
 impl Libraries {
     /// Returns the folder, or `None` if the libraries are not installed.
-    fn find() -> Option<Self> {
+    pub(crate) fn find() -> Option<Self> {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("clients");
         if folder.join("installed").exists() {
             return Some(Self(folder));
@@ -550,7 +550,7 @@ impl Libraries {
     }
 
     /// Returns the command that runs a script of the folder `clients`.
-    fn command(&self, program: &Path, script: &str, url: &str, ca: &Path) -> Command {
+    pub(crate) fn command(&self, program: &Path, script: &str, url: &str, ca: &Path) -> Command {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
         let mut command = Command::new(program);
         command

@@ -804,6 +804,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "access::tests::a_plugin_can_do_only_what_its_client_may_and_changes_nothing_otherwise",
     },
     Mutation {
+        name: "token-in-record",
+        file: "dataplane/server/src/replica/turn/plugin_call.rs",
+        text: ".max(pipeline.tokens().take(token));",
+        without: ".min(pipeline.tokens().take(token));",
+        target: "--package tenure-server --lib",
+        test: "replica::tests::tokens::tokens_grow_across_owners_whose_clocks_go_back",
+    },
+    Mutation {
         name: "nested-undo",
         file: "dataplane/engine/src/image/undo.rs",
         text: "(self.saved, self.all_saved) = Default::default();",

@@ -37,7 +37,7 @@ pub(super) const NAMES: [&str; 23] = [
 ];
 
 /// Names of the functions that version 1.1 adds.
-pub(super) const NAMES_1_1: [&str; 1] = ["panic"];
+pub(super) const NAMES_1_1: [&str; 3] = ["panic", "fencing_token", "protocol"];
 
 pub(super) fn link(linker: &mut Linker<Guest>) -> Result<()> {
     let module = COMMAND_INTERFACE;
@@ -66,6 +66,8 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> Result<()> {
     linker.func_wrap(module, "log", log)?;
     linker.alias_module(module, COMMAND_INTERFACE_1_1)?;
     linker.func_wrap(COMMAND_INTERFACE_1_1, "panic", panic)?;
+    linker.func_wrap(COMMAND_INTERFACE_1_1, "fencing_token", fencing_token)?;
+    linker.func_wrap(COMMAND_INTERFACE_1_1, "protocol", protocol)?;
     Ok(())
 }
 
@@ -253,6 +255,16 @@ fn now_millis(mut caller: Caller<'_, Guest>) -> Result<i64> {
 fn random(mut caller: Caller<'_, Guest>) -> Result<i64> {
     let (_, guest) = enter(&mut caller, "random")?;
     Ok(guest.host.random().cast_signed())
+}
+
+fn fencing_token(mut caller: Caller<'_, Guest>) -> Result<i64> {
+    let (_, guest) = enter(&mut caller, "fencing_token")?;
+    Ok(guest.host.fencing_token().unwrap_or(0).cast_signed())
+}
+
+fn protocol(mut caller: Caller<'_, Guest>) -> Result<i32> {
+    let (_, guest) = enter(&mut caller, "protocol")?;
+    Ok(if guest.host.is_resp3() { 3 } else { 2 })
 }
 
 fn log(mut caller: Caller<'_, Guest>, level: i32, text: u32, text_len: u32) -> Result<()> {

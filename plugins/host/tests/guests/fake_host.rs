@@ -15,6 +15,8 @@ pub(crate) struct FakeHost {
     pub(crate) data: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) now_millis: u64,
     pub(crate) random: u64,
+    pub(crate) token: Option<u64>,
+    pub(crate) is_resp3: bool,
     /// Native commands that the guest ran.
     pub(crate) called: Vec<Vec<Vec<u8>>>,
     /// Reply to native commands.
@@ -113,6 +115,14 @@ impl Host for FakeHost {
     fn random(&mut self) -> u64 {
         self.random = self.random.wrapping_mul(31);
         self.random
+    }
+
+    fn fencing_token(&mut self) -> Option<u64> {
+        self.token
+    }
+
+    fn is_resp3(&self) -> bool {
+        self.is_resp3
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

@@ -38,10 +38,6 @@ fn an_endless_loop_of_host_calls_is_stopped() {
 #[test]
 fn work_of_the_host_counts_towards_the_time_limit() {
     let wasi = r#"(import "wasi_snapshot_preview1""#;
-    let host = FakeHost {
-        args: vec![b"PLUG.DO".to_vec(), vec![b'x'; 8 << 20]],
-        ..FakeHost::default().holding("\0", &"x".repeat(4 << 20))
-    };
     for (imports, first, again) in [
         (
             import("arg_read", "(param i32 i32 i32) (result i32)"),
@@ -70,7 +66,13 @@ fn work_of_the_host_counts_towards_the_time_limit() {
             again.repeat(2000)
         );
         let wasm = wasm_with(&MANIFEST.replace("131072", "16777216"), &fields);
-        assert_eq!(run(&wasm, host.clone()).1, Err(TIME_OUT.into()), "{again}");
+        let mut host = FakeHost::with(["PLUG.DO"]).holding("\0", &"x".repeat(4 << 20));
+        let mut expected = TIME_OUT;
+        if again.contains("arg_read") {
+            host.args.push(vec![b'x'; 8 << 20]);
+            expected = Fault::TimeOut { limit_millis: 5 * 33 };
+        }
+        assert_eq!(run(&wasm, host).1, Err(expected.into()), "{again}");
     }
 }
 

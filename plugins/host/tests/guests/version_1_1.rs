@@ -4,9 +4,11 @@ use tenure_plugin_abi::{Failure, Fault, LogLevel, ManifestError, Unfit};
 use tenure_plugin_host::{MESSAGE_BYTES_MAX, inspect, with_manifest};
 use tenure_types::{EvictionRound, JudgedKey};
 
-use crate::fake_host::{FakeHost, MANIFEST, call, command, compile, fault, instance, wasm_with};
+use crate::fake_host::{FakeHost, MANIFEST, call, command, compile, fault, instance, run, wasm_with};
 
 const PANIC: &str = r#"(import "tenure_command_1_1" "panic" (func $panic (param i32 i32)))"#;
+const TOKEN: &str = r#"(import "tenure_command_1_1" "fencing_token" (func $token (result i64)))"#;
+const PROTOCOL: &str = r#"(import "tenure_command_1_1" "protocol" (func $protocol (result i32)))"#;
 const POLICY: &str = r#"{"name":"plug","version":"1.0.0","kind":"evict","policy":"scorer"}"#;
 
 /// Returns a part of a manifest with one command.
@@ -85,8 +87,59 @@ fn a_panic_is_a_fault_with_one_short_line() {
 
 #[test]
 fn version_1_0_has_no_functions_of_1_1() {
-    let unfit = compile(&command(&PANIC.replace("1_1", "1_0"), "(i32.const 1)"));
-    assert!(matches!(unfit, Err(Unfit::UnknownImport { .. })));
+    for import in [PANIC, TOKEN, PROTOCOL] {
+        let unfit = compile(&command(&import.replace("1_1", "1_0"), "(i32.const 1)"));
+        assert!(matches!(unfit, Err(Unfit::UnknownImport { .. })), "{import}");
+    }
+}
+
+#[test]
+fn a_guest_gets_the_token_and_the_protocol_of_its_call() {
+    let imports =
+        format!(r#"{TOKEN} {PROTOCOL} (import "tenure_command_1_1" "reply_integer" (func $reply (param i64)))"#);
+    let sum = "(call $reply (i64.add (call $token) (i64.extend_i32_u (call $protocol)))) (i32.const 0)";
+    for (token, is_resp3, reply) in [(None, false, ":2"), (Some(70), true, ":73")] {
+        let host = FakeHost {
+            token,
+            is_resp3,
+            ..FakeHost::default()
+        };
+        assert_eq!(run(&command(&imports, sum), host).0.reply, [reply]);
+    }
+}
+
+#[test]
+fn endless_calls_for_tokens_or_the_protocol_end_at_a_limit() {
+    for (import, function) in [(TOKEN, "$token"), (PROTOCOL, "$protocol")] {
+        let body = format!("(loop $again (drop (call {function})) (br $again)) (i32.const 0)");
+        let fault = fault(&command(import, &body));
+        assert!(
+            matches!(fault, Fault::TooMuch { .. } | Fault::TimeOut { .. }),
+            "{fault}"
+        );
+    }
+}
+
+#[test]
+fn a_large_request_extends_the_time_of_a_call_up_to_a_limit() {
+    let endless = command("", "(loop $again (br $again)) (i32.const 0)");
+    for (arguments, bytes, limit_millis) in [(99, 1, 5), (100, 1, 10), (2, 256 << 10, 15), (1_000_000, 1, 250)] {
+        let host = FakeHost {
+            args: vec![vec![0; bytes]; arguments],
+            ..FakeHost::default()
+        };
+        assert_eq!(run(&endless, host).1, Err(Fault::TimeOut { limit_millis }.into()));
+    }
+}
+
+#[test]
+fn a_command_can_have_any_prefix_but_never_the_name_of_a_native_one() {
+    let check = |name: &str| inspect(&wasm_with(&MANIFEST.replace("PLUG.DO", name), "")).map(|_| ());
+    assert_eq!(check("BF.ADD"), Ok(()));
+    for name in ["GET", ".GET", "GET.", "A.B.C", "CONFIG|X.SET", "A B.C", "@ALL.X"] {
+        let command = name.to_owned();
+        assert_eq!(check(name), Err(ManifestError::CommandName { command }.into()));
+    }
 }
 
 #[test]

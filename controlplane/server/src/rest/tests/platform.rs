@@ -100,6 +100,7 @@ impl TestPlatform {
             clock: clock.clone(),
             observed: receiver,
             plugin_check: Arc::new(FakePluginCheck),
+            built_in_plugins: crate::testing::built_in_plugins,
             vocabulary: crate::testing::VOCABULARY,
             wake: Arc::new(Notify::new()),
             supplied: supplied.subscribe(),

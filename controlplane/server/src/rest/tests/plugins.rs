@@ -737,3 +737,51 @@ async fn a_deleted_cluster_is_not_restored_without_its_plugins_silently() {
         ["gdsf", "ratelimit"]
     );
 }
+
+#[tokio::test]
+async fn a_built_in_plugin_is_copied_to_the_tenant_when_it_is_first_attached() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    let items = async |query: &str| platform.get(&format!("{PLUGINS}{query}")).await.body["items"].clone();
+    let version = format!("{PLUGINS}/bloom/versions/1.0.0");
+    assert_eq!(items("?built_in=true").await[0]["commands"], json!(["BF.TAKE"]));
+    assert_eq!(platform.get(&version).await.status, 200);
+    assert_eq!(
+        [items("").await, items("?built_in=true&name=other").await],
+        [json!([]), json!([])]
+    );
+    assert_eq!(attach(&platform, "bloom", "1.0.1").await.status, 404);
+    let pushed = push(&platform, "bloom", "2.0.0").await;
+    assert!(
+        pushed.status == 422 && pushed.text.contains("name of a built-in plugin"),
+        "{}",
+        pushed.text
+    );
+
+    for _ in 0..2 {
+        assert_eq!(attach(&platform, "bloom", "1.0.0").await.status, 202);
+        platform.finish().await;
+    }
+    let copies = items("").await;
+    assert_eq!((&copies[0]["clusters"], &copies[1]), (&json!(["shop"]), &Value::Null));
+    assert_eq!(items("?built_in=true").await, copies);
+    let stored = platform
+        .store
+        .module(copies[0]["id"].as_str().unwrap().parse().unwrap());
+    assert_eq!(
+        stored.await.unwrap().unwrap(),
+        crate::testing::built_in_plugins()[0].module
+    );
+}
+
+#[tokio::test]
+async fn two_plugins_of_a_cluster_cannot_have_the_same_command() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    push(&platform, "bf", "1.0.0").await;
+    assert_eq!(attach(&platform, "bf", "1.0.0").await.status, 202);
+    platform.finish().await;
+    let refused = attach(&platform, "bloom", "1.0.0").await;
+    assert_eq!(refused.is(), (409, "in-use"));
+    assert!(refused.text.contains("BF.TAKE from plugin bf"), "{}", refused.text);
+}

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use tenure_engine::command::Flags;
 use tenure_engine::{Args, Reply};
 use tenure_types::User;
 
@@ -74,10 +75,14 @@ impl Turn<'_> {
             Ok(plugin) => plugin,
             Err(error) => return Ok(Err(error.into())),
         };
+        let flags = command.spec().flags;
+        let token = flags.has(Flags::WRITE).then(|| self.next_token()).flatten();
         let State { image, random, .. } = &mut *self.state;
         let options = CallOptions {
             seed: random.next(),
-            flags: command.spec().flags,
+            flags,
+            protocol: reply.protocol(),
+            token,
             effects_bytes_max: image.effects_bytes().saturating_add(EFFECTS_BYTES_MAX),
         };
         let mut host = plugin.take_host();
@@ -94,12 +99,35 @@ impl Turn<'_> {
             plugin.note_fault(clock, command.name(), excess);
         }
         let outcome = final_outcome(broken, outcome);
+        let token = token.filter(|_| host.has_taken_token());
         plugin.give_back(host);
         match outcome {
             Ok(()) => image.settle(),
             Err(_) => image.roll_back(),
         }
+        // Also after a failure, because an error can contain the token.
+        if let Some(token) = token {
+            self.take_token(token);
+        }
         Ok(outcome.map_err(Refusal::from))
+    }
+
+    fn next_token(&mut self) -> Option<u64> {
+        let (now, written_at) = (self.state.image.now(), self.state.written_at);
+        Some(self.state.role.pipeline_mut()?.tokens().next(now, written_at))
+    }
+
+    /// Lets the reply wait for a record that keeps later owners from giving out the token again, even if the call has written nothing.
+    fn take_token(&mut self, token: u64) {
+        let state = &mut *self.state;
+        let Some(pipeline) = state.role.pipeline_mut() else {
+            return;
+        };
+        state.written_at = state.written_at.max(pipeline.tokens().take(token));
+        if state.image.effects_bytes() == 0 {
+            state.image.tick();
+        }
+        self.hold = self.hold.max(Some(pipeline.open_ticket()));
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
     /// Name of the cluster.
     #[arg(value_name = "CLUSTER")]
     cluster: String,
-    /// Plugin, such as ratelimit, or one version of it, such as ratelimit@1.0.2. Default: the highest version.
+    /// Plugin of your own, or a built-in one: bloom, lock or throttle. Default version: the highest.
     #[arg(value_name = "NAME[@VERSION]")]
     plugin: PluginName,
     #[command(flatten)]
@@ -47,10 +47,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns the highest version of a plugin, and prints it.
 pub(crate) fn newest(client: &ApiClient, tenant: &str, name: &str) -> Result<PluginVersion, Failure> {
-    let list = client.all(usize::MAX, |page| calls::list_plugins(tenant, Some(name), page))?;
-    let version = highest(&list.items).ok_or_else(|| {
+    let stored = client.all(usize::MAX, |page| calls::list_plugins(tenant, Some(name), page))?;
+    let built_in = client.all(usize::MAX, |page| {
+        calls::list_built_in_plugins(tenant, Some(name), page)
+    })?;
+    let version = highest(&stored.items).max(highest(&built_in.items)).ok_or_else(|| {
         let error = anyhow!("{}", printable(&format!("{tenant} has no plugin {name}")));
-        let hint = "tenure plugin list shows existing plugins; tenure plugin push adds one";
+        let hint =
+            "tenure plugin list shows your plugins, with --built-in those of Tenure; tenure plugin push adds one";
         Failure::new(error, hint).with_exit(Exit::NotFound)
     })?;
     say(&format!("using the newest version, {name}@{version}"));

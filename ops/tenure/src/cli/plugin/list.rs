@@ -12,6 +12,9 @@ pub(crate) struct Arguments {
     /// Show only versions of this plugin.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Show the plugins that come with Tenure instead. They can be attached without a push.
+    #[arg(long)]
+    built_in: bool,
     #[command(flatten)]
     tenants: Tenants,
     #[command(flatten)]
@@ -23,10 +26,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let name = arguments.name.as_deref();
     let (owners, list) = arguments
         .tenants
-        .list(&client, |tenant, page| calls::list_plugins(tenant, name, page))?;
+        .list(&client, |tenant, page| match arguments.built_in {
+            true => calls::list_built_in_plugins(tenant, name, page),
+            false => calls::list_plugins(tenant, name, page),
+        })?;
+    let table = if arguments.built_in { table_of_built_in } else { table };
     client
         .output
         .show(&list, || arguments.tenants.label(table(&list.items), owners))
+}
+
+fn table_of_built_in(plugins: &[Plugin]) -> Table {
+    let mut table = Table::new(&["NAME", "VERSION", "DESCRIPTION"]);
+    for plugin in plugins {
+        table.push(&[plugin.name.as_str(), &plugin.version, &plugin.description]);
+    }
+    table
 }
 
 fn table(plugins: &[Plugin]) -> Table {
