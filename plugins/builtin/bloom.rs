@@ -170,7 +170,7 @@ impl Filter {
         // Any client can write the field.
         let is_valid = |layer: &[u64; 3]| matches!(layer, [1..=CAPACITY_MAX, 1..=0xffff_ffff_ffff, 1..=HASHES_MAX]);
         let (&[error_rate, expansion, items], layers) = match numbers.as_chunks().0 {
-            [first, layers @ ..] if (1..200).contains(&layers.len()) && layers.iter().all(is_valid) => (first, layers),
+            [first, layers @ ..] if (1..80).contains(&layers.len()) && layers.iter().all(is_valid) => (first, layers),
             _ => return Err(WRONG_TYPE.into()),
         };
         let layers = (0..).zip(layers).map(|(index, &[capacity, blocks, hashes])| Layer {

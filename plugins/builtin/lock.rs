@@ -2,7 +2,7 @@
 //!
 //! A holder can pause beyond its lease without noticing. So it sends its token with each write to the protected resource, which refuses a
 //! token below the highest that it has seen (Burrows, OSDI 2006; Kleppmann, "How to do distributed locking", 2016).
-//! The key holds the token, a blank and the name of the holder. Tokens come from the log, so they don't depend on the key.
+//! The key holds `lock:TOKEN:HOLDER`. Tokens come from the log, so they don't depend on the key.
 
 use std::num::NonZero;
 
@@ -10,7 +10,7 @@ use tenure_sdk::{Key, Result, call, command, fencing_token, now_millis};
 
 /// Takes a lock for some milliseconds. Returns its token, or null if it is held. A holder that repeats the call keeps its token.
 #[command(write, fast, complexity = "O(1)")]
-fn acquire(key: Key<'_>, millis: NonZero<u64>, #[named] holder: Option<&str>) -> Result<Option<u64>> {
+fn acquire(key: Key<'_>, millis: NonZero<u64>, #[named] holder: Option<&[u8]>) -> Result<Option<u64>> {
     let holder = holder.unwrap_or_default();
     let token = match read(key)? {
         None => fencing_token()?,
@@ -18,7 +18,8 @@ fn acquire(key: Key<'_>, millis: NonZero<u64>, #[named] holder: Option<&str>) ->
         Some(lock) if !holder.is_empty() && lock.holder == holder => lock.token,
         Some(_) => return Ok(None),
     };
-    key.set_until(format!("{token} {holder}"), now_millis().saturating_add(millis.get()))?;
+    let value = [format!("lock:{token}:").as_bytes(), holder].concat();
+    key.set_until(value, now_millis().saturating_add(millis.get()))?;
     Ok(Some(token))
 }
 
@@ -36,7 +37,7 @@ fn release(key: Key<'_>, token: u64) -> Result<bool> {
 
 /// Returns the token of a lock, its holder, and the milliseconds that are left. Null if it is free.
 #[command(fast, complexity = "O(1)")]
-fn info(key: Key<'_>) -> Result<Option<(u64, String, i64)>> {
+fn info(key: Key<'_>) -> Result<Option<(u64, Vec<u8>, i64)>> {
     let Some(lock) = read(key)? else { return Ok(None) };
     Ok(Some((lock.token, lock.holder, call(("PTTL", key))?)))
 }
@@ -44,7 +45,7 @@ fn info(key: Key<'_>) -> Result<Option<(u64, String, i64)>> {
 struct Lock {
     token: u64,
     /// Empty if the holder has given no name.
-    holder: String,
+    holder: Vec<u8>,
 }
 
 fn has_token(key: Key<'_>, token: u64) -> Result<bool> {
@@ -55,9 +56,10 @@ fn read(key: Key<'_>) -> Result<Option<Lock>> {
     let Some(bytes) = key.get::<Vec<u8>>()? else {
         return Ok(None);
     };
-    let lock = str::from_utf8(&bytes).ok().and_then(|text| {
-        let (token, holder) = text.split_once(' ')?;
-        let (token, holder) = (token.parse().ok()?, holder.to_owned());
+    let lock = bytes.strip_prefix(b"lock:").and_then(|rest| {
+        let mut parts = rest.splitn(2, |byte| *byte == b':');
+        let token = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+        let holder = parts.next()?.to_vec();
         Some(Lock { token, holder })
     });
     Ok(Some(lock.ok_or("WRONGTYPE the key holds a string that is no lock")?))

@@ -85,7 +85,7 @@ pub enum Level {
 }
 
 /// Returns the arguments of the command, including its name. Refuses a request that would exceed the limits of a call: that would be a fault,
-/// and a client could get the plugin quarantined.
+/// whose message doesn't tell the client what to change.
 pub(crate) fn arguments() -> Result<Vec<Vec<u8>>, &'static str> {
     const TOO_LARGE: &str = "ERR a command of a plugin can have at most 30000 arguments, and 4 MiB";
     let (count, mut bytes_left) = (node::arg_count(), 4_usize << 20);

@@ -35,6 +35,9 @@ const EFFECT_BYTES: usize = 64;
 /// Maximum size of a buffer that is reused for the next call, in bytes.
 const REUSED_BYTES_MAX: usize = 64 << 10;
 
+/// Size of the arguments and the answers of a call above which its input counts as large, in bytes.
+const LARGE_INPUT_BYTES: usize = 256 << 10;
+
 /// Maximum length of a key in an error, in bytes.
 const SHOWN_BYTES_MAX: usize = 64;
 
@@ -53,6 +56,8 @@ pub(crate) struct CallHost {
     user: Option<Arc<User>>,
     random: Random,
     has_taken_token: bool,
+    /// Size of the arguments, and of the answers so far, in bytes.
+    input_bytes: usize,
     /// Arguments of a native command.
     native_args: OwnedArgs,
     answer: Chunks,
@@ -99,6 +104,7 @@ impl CallHost {
             user: None,
             random: Random::new(0),
             has_taken_token: false,
+            input_bytes: 0,
             native_args: OwnedArgs::default(),
             answer: Chunks::default(),
             failure: None,
@@ -117,6 +123,7 @@ impl CallHost {
         self.random = Random::new(options.seed);
         (self.options, self.user) = (options, user);
         (self.failure, self.has_taken_token) = (None, false);
+        self.input_bytes = args.bytes();
     }
 
     /// Exchanges the data with that of the turn, before the call and after it.
@@ -144,6 +151,11 @@ impl CallHost {
     /// Whether the last call has asked for its fencing token.
     pub(crate) fn has_taken_token(&self) -> bool {
         self.has_taken_token
+    }
+
+    /// Whether the last call had large arguments, or has read large values.
+    pub(crate) fn has_large_input(&self) -> bool {
+        self.input_bytes > LARGE_INPUT_BYTES
     }
 
     fn name(&self) -> String {
@@ -292,7 +304,13 @@ impl CallHost {
             return self.admit_bytes(usize::MAX);
         }
         outcome?;
-        if reply.check_length().is_err() {
+        let is_too_long = reply.check_length().is_err();
+        self.input_bytes += if is_too_long {
+            ANSWER_BYTES_MAX
+        } else {
+            self.answer.len()
+        };
+        if is_too_long {
             return Err(self.fail_with(PluginError::AnswersTooMuch {
                 name: self.name(),
                 bytes_max: ANSWER_BYTES_MAX,
@@ -307,7 +325,9 @@ impl CallHost {
         }
         self.admit_key(key)?;
         self.authorize_string(&specs::GET, key)?;
-        match self.image.string(key)? {
+        let string = self.image.string(key)?;
+        self.input_bytes += string.map_or(0, <[u8]>::len);
+        match string {
             None => Ok(false),
             Some(bytes) if bytes.len() <= ANSWER_BYTES_MAX => {
                 value.extend_from_slice(bytes);

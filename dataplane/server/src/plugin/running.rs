@@ -10,9 +10,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_plugin_abi::{Failure, Fault, Instance};
 use tenure_types::{BootTime, EvictionRound, PolicyKind};
+use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
 use super::{Attached, CallHost, LogLine, Natives, PluginCommand, PluginError};
@@ -22,12 +24,16 @@ use crate::clocks::Clocks;
 /// Maximum length of a command's name, in bytes.
 const NAME_BYTES_MAX: usize = tenure_plugin_abi::COMMAND_NAME_BYTES_MAX;
 
+/// Time after the start of a cluster on a node in which requests wait for its plugins. Below the timeouts of common client libraries.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Plugins of a cluster on one worker. Shared by its replicas there.
 #[derive(Debug)]
 pub(crate) struct Plugins {
     natives: Rc<Natives>,
     budget: Rc<Budget>,
     current: RefCell<Current>,
+    started_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +57,7 @@ impl Plugins {
             natives,
             budget,
             current: RefCell::default(),
+            started_at: Instant::now(),
         };
         plugins.replace(attached);
         Rc::new(plugins)
@@ -109,6 +116,12 @@ impl Plugins {
         let names = current.not_ready.iter().map(|attached| &attached.layout.name);
         let name = names.min_by_key(|name| *name != prefix)?.clone();
         Some(FoundPlugin::NotReady { name })
+    }
+
+    /// Whether the node has just begun to host the cluster, and still fetches or compiles a plugin.
+    #[inline]
+    pub(crate) fn are_starting(&self) -> bool {
+        !self.current.borrow().not_ready.is_empty() && self.started_at.elapsed() < START_TIMEOUT
     }
 
     /// Returns all commands, ordered by name.
@@ -203,7 +216,7 @@ impl Running {
     ) -> (Option<Box<CallHost>>, Result<(), PluginError>) {
         let (mut instance, _inside) = match self.attached.enter(self.instance.take()) {
             Ok(entered) => entered,
-            Err(fault) => return (Some(host), Err(self.note_fault(clock, command.name(), fault))),
+            Err(fault) => return (Some(host), Err(self.note_fault(clock, command.name(), fault, false))),
         };
         let begun_at = clock.boot();
         let (host, outcome) = instance.call(command.number(), host);
@@ -212,7 +225,8 @@ impl Running {
         let outcome = match outcome {
             Err(Failure::Fault(fault)) => {
                 self.note_memory(0);
-                return (host, Err(self.note_fault(clock, command.name(), fault)));
+                let is_excused = host.as_ref().is_some_and(|host| host.has_large_input());
+                return (host, Err(self.note_fault(clock, command.name(), fault, is_excused)));
             }
             Err(Failure::Refused { message }) => {
                 self.attached.tally.note_refusal();
@@ -246,7 +260,7 @@ impl Running {
             Ok(instance) => self.keep(instance),
             Err(fault) => {
                 self.note_memory(0);
-                self.note_fault(clock, "eviction", fault);
+                self.note_fault(clock, "eviction", fault, false);
                 return false;
             }
         }
@@ -280,8 +294,9 @@ impl Running {
         self.memory.set(bytes);
     }
 
-    /// Records a fault. `during`: name of the command, for the tenant's log.
-    pub(crate) fn note_fault(&self, clock: &Clocks, during: &str, fault: Fault) -> PluginError {
+    /// Records a fault. `during`: name of the command, for the tenant's log. `is_excused`: whether a client may have caused it by the size of
+    /// its data. Such a fault leads to no quarantine, which would hit all other clients.
+    pub(crate) fn note_fault(&self, clock: &Clocks, during: &str, fault: Fault, is_excused: bool) -> PluginError {
         let log = |text| {
             let at = clock.wall();
             self.attached.log.write(LogLine { at, level: None, text });
@@ -295,10 +310,15 @@ impl Running {
         if fault.is_want_of_room() {
             // Not a warning: every call fails as long as this lasts, and no quarantine limits the messages.
             debug!(tenant, cluster, plugin, version, "no capacity for a plugin instance");
+        } else if is_excused {
+            debug!(
+                tenant,
+                cluster, plugin, version, reason, "call of a plugin with large input failed"
+            );
         } else {
             warn!(tenant, cluster, plugin, version, reason, "call of a plugin failed");
         }
-        if let Some(length) = self.attached.health.note(clock.boot(), &fault) {
+        if !is_excused && let Some(length) = self.attached.health.note(clock.boot(), &fault) {
             let seconds = length.as_secs();
             log(format!("quarantined for {seconds} s after too many faults"));
             error!(

@@ -459,6 +459,40 @@ async fn a_plugin_without_capacity_runs_again_once_there_is_some() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn no_client_gets_a_plugin_quarantined_by_the_size_of_its_data() {
+    let (served, _) = served().await;
+    let mut peer = served.connect().await;
+    peer.ask("SETRANGE huge 17000000 x", ":17000001\r\n").await;
+    let large_request = format!("T2.TRAP a {}", "x".repeat(300_000));
+    for words in ["T2.READ huge", "T2.PEEP huge GET huge", &large_request] {
+        for _ in 0..11 {
+            assert!(run_alone(&served, words).0.ends_with("nothing was changed"));
+        }
+        peer.ask("T2.NOOP", "+1.0.0\r\n").await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn after_a_start_requests_wait_for_their_plugin() {
+    let ready = with(&[&FakePlugin::new("t2", "1.0.0")]);
+    let mut compiling = ready.clone();
+    compiling.plugins[0].module = None;
+    let (served, mut peer) = serve_peer(compiling).await;
+    let mut lister = served.connect().await;
+    // The reply to PING shows that the request behind it has been tried.
+    for (peer, words) in [
+        (&mut peer, "T2.NOOP"),
+        (&mut lister, "COMMAND LIST FILTERBY PATTERN t2.noop"),
+    ] {
+        peer.send([request("PING"), request(words)].concat()).await;
+        peer.expect("+PONG\r\n").await;
+    }
+    served.replica.plugins().replace(&Attached::all(&ready, &[]));
+    peer.expect("+1.0.0\r\n").await;
+    lister.expect("*1\r\n$7\r\nt2.noop\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn commands_of_a_plugin_that_is_not_ready_fail() {
     let mut layout = with(&[&FakePlugin::new("t2", "1.0.0")]);
     layout.plugins[0].module = None;

@@ -246,10 +246,11 @@ impl Dispatch<'_, '_> {
             // Without a reply: the client has not moved in time, and an error would keep it here.
             return Ok(Next::Close);
         }
-        // 1. Find the command, and wait for the tenant's quotas.
+        // 1. Find the command, and wait for the tenant's quotas and for plugins that start.
         let found = self.find(name, args);
         let known = found.as_ref().ok().and_then(Option::as_ref);
         match self.awaits_quota(known, args) {
+            Ok(false) if self.awaits_plugins(known, args) => return Ok(Next::AwaitWakeUp),
             Ok(false) => {}
             Ok(true) => return Ok(Next::AwaitWakeUp),
             Err(rejection) => return Err(self.reject(known, rejection)),

@@ -148,7 +148,7 @@ fn only_the_holder_of_a_lock_can_renew_or_release_it() {
     assert_eq!(shard.call(("LOCK.RELEASE", "k", second)), true);
     assert_eq!(shard.run("LOCK.INFO k"), Value::Null);
 
-    shard.run("SET k text");
+    shard.run("SET k '221 Baker Street'");
     assert!(is_error(&shard.run("LOCK.ACQUIRE k 1000"), "WRONGTYPE"));
     assert!(is_error(
         &shard.call(("LOCK.ACQUIRE", "other", 1000, "HOLDER")),

@@ -31,15 +31,13 @@ async fn token(world: &World) -> u64 {
 async fn tokens_grow_across_owners_whose_clocks_go_back() {
     let (mut world, mut tokens) = (World::serving().await, Vec::new());
     world.clock.step_wall(Duration::from_hours(3));
-    world.renew().await;
-    world.renew().await;
     for _ in 0..3 {
+        world.clock.step_wall_back(Duration::from_hours(1));
+        world = world.restarted_as_primary().await;
         tokens.push(token(&world).await);
         world.write("SET k v").await;
         world.write("FLUSHALL").await;
         tokens.push(token(&world).await);
-        world.clock.step_wall_back(Duration::from_hours(1));
-        world = world.restarted_as_primary().await;
     }
     assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
 }

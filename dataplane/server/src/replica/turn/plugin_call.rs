@@ -96,7 +96,7 @@ impl Turn<'_> {
         host.swap(image);
         let broken = host.end(outcome.is_ok().then_some(reply));
         if let Some(excess) = broken.as_ref().and_then(PluginError::as_fault) {
-            plugin.note_fault(clock, command.name(), excess);
+            plugin.note_fault(clock, command.name(), excess, host.has_large_input());
         }
         let outcome = final_outcome(broken, outcome);
         let token = token.filter(|_| host.has_taken_token());

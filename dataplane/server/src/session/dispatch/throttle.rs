@@ -1,6 +1,6 @@
 //! Wait of a request whose tenant is above its quota of requests, or of writes to the log.
 //! Guarantees that a request counts once, and waits for at most [`WAIT_MAX`]. If its turn would come later, it is refused after that time, unless
-//! later requests of its connection may depend on it.
+//! later requests of its connection may depend on it. A wait for a plugin that starts uses the same timer.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -17,6 +17,9 @@ use crate::session::{Registered, Rejection, Transaction};
 
 /// Maximum wait of a request. Half of the shortest default timeout of common client libraries, after which the outcome would be unknown.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Interval at which a request that waits for a plugin looks for it again.
+const PLUGIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// State of the first request in the input.
 #[derive(Debug)]
@@ -68,6 +71,25 @@ impl Dispatch<'_, '_> {
             let reached = quotas.rate_use(quota, self.turn.looked_at());
             Err(Rejection::Throttled { reached, wait })
         })
+    }
+
+    /// Returns whether a request waits for the plugins of a cluster that has just started here. The client is woken afterwards. `command`: `None`
+    /// if it is unknown. Cluster clients keep the reply to COMMAND, so that waits, too.
+    #[inline]
+    pub(super) fn awaits_plugins(&mut self, command: Option<&Registered>, args: Args<'_>) -> bool {
+        let needs_plugins = |name: &[u8]| match command {
+            Some(_) => name.eq_ignore_ascii_case(b"command"),
+            None => name.contains(&b'.'),
+        };
+        if !(self.replica.plugins().are_starting() && self.client.has_user() && needs_plugins(&args[0])) {
+            return false;
+        }
+        self.session.throttle = Throttle::Waits(Box::new(Waiting {
+            sleep: Box::pin(sleep(PLUGIN_INTERVAL)),
+            reserved_bytes: 0,
+            refused: None,
+        }));
+        matches!(self.awaits_quota(command, args), Ok(true))
     }
 
     #[inline]
