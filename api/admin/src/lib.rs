@@ -45,7 +45,9 @@ pub use log::{Lease, LogGroup, LogGroups};
 pub use node::{DrainNode, Move, MoveKind, Moves, Node, NodePolicy, NodeReplica, Rebalance};
 pub use operation::{Operation, OperationError, OperationState, Step, StepState};
 pub use page::List;
-pub use plugin::{AttachPlugin, ClusterPlugin, Plugin, PluginLogLine, PluginProblem, PluginProblemKind, PluginState};
+pub use plugin::{
+    AttachPlugin, ClusterPlugin, Plugin, PluginLogLine, PluginModule, PluginProblem, PluginProblemKind, PluginState,
+};
 pub use problem::{FieldError, Problem};
 pub use process::{Process, ProcessState, Restarts, Upgrade};
 pub use record::{AuditEntry, Event};

@@ -22,6 +22,9 @@ pub struct Plugin {
     pub description: String,
     /// Commands that the plugin adds.
     pub commands: Vec<String>,
+    /// Whether the plugin is an eviction policy.
+    #[serde(default)]
+    pub evicts: bool,
     /// Names of the clusters that this version is attached to.
     pub clusters: Vec<String>,
     /// Time when the version was pushed.
@@ -29,6 +32,13 @@ pub struct Plugin {
     /// Complete manifest. Absent in lists, and when a request is repeated with the same `Idempotency-Key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<serde_json::Value>,
+}
+
+/// The WebAssembly module of a version of a plugin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PluginModule {
+    /// Bytes that were pushed, in Base64 with padding.
+    pub base64: String,
 }
 
 /// Request body of `PUT /v1/tenants/{tenant}/clusters/{cluster}/plugins/{name}`.

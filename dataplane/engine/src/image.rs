@@ -12,6 +12,7 @@ mod expire;
 mod export;
 mod load;
 mod notify;
+mod sample;
 mod undo;
 mod write;
 
@@ -22,6 +23,7 @@ use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
 pub use self::changed::{ChangedKey, ChangedKeys};
 pub(crate) use self::expire::Clock;
+use self::sample::Recording;
 use self::undo::Undo;
 pub(crate) use self::write::Events;
 use crate::event::Event;
@@ -137,6 +139,8 @@ pub struct Image {
     open: Option<OpenTurn>,
     /// See [`Image::begin_export`].
     export: Option<Box<Export>>,
+    /// See [`Image::take_sample`].
+    sample: Option<Box<Recording>>,
     /// See [`Image::unpacked_bytes`].
     unpacked_bytes: usize,
     /// Memory that effects have left behind which were tried and undone above the ceiling, in bytes.
@@ -192,6 +196,7 @@ impl Image {
             undo: None,
             open: None,
             export: None,
+            sample: None,
             unpacked_bytes: 0,
             leaked_bytes: 0,
             discard: drop,
@@ -307,6 +312,11 @@ impl Image {
         match found {
             Some(_) => self.stats.hits += 1,
             None => self.stats.misses += 1,
+        }
+        if let Some(sample) = &mut self.sample
+            && let Some(position) = self.lookups.keys.last()
+        {
+            sample.note_used(*position, found.is_some());
         }
         Ok((found, Clock::new(self.now, &self.has_hidden)))
     }
@@ -512,6 +522,9 @@ impl Image {
     pub fn forget_lookups(&mut self) {
         self.used = None;
         self.has_hidden.set(false);
+        if let Some(sample) = &mut self.sample {
+            sample.forget_used();
+        }
         for notes in [&mut self.lookups, &mut self.written] {
             notes.keys.clear();
             notes.all = false;
@@ -545,8 +558,9 @@ impl Image {
 
     /// Time since a key was last read or written. Meaningless unless the policy tracks it.
     pub fn idle(&self, key: &[u8]) -> Duration {
-        let entry = self.keyspace.get(self.keyspace.position(key), key);
-        entry.map_or(Duration::ZERO, |entry| self.keyspace.idle(entry, self.now))
+        let position = self.keyspace.position(key);
+        let entry = self.keyspace.get(position, key);
+        entry.map_or(Duration::ZERO, |entry| self.keyspace.idle(position, entry, self.now))
     }
 
     /// Frequency at which a key is read or written, on the logarithmic scale of Redis. Meaningless unless the policy tracks it.

@@ -222,10 +222,10 @@ impl Keyspace {
         }
     }
 
-    /// Time since a key of the selected database was last used. Meaningless unless the policy tracks it.
-    pub(crate) fn idle(&self, entry: &Entry, now: WallTime) -> Duration {
+    /// Time since a key was last used. Meaningless unless the policy tracks it.
+    pub(crate) fn idle(&self, position: KeyPosition, entry: &Entry, now: WallTime) -> Duration {
         match &self.queued {
-            Some(queued) => queued.idle(self.position(entry.key()), entry, now),
+            Some(queued) => queued.idle(position, entry, now),
             None => entry.access().idle(now),
         }
     }
@@ -409,7 +409,8 @@ impl Keyspace {
         Some((position, self.entry_at(position)?.key().into()))
     }
 
-    fn entry_at(&self, position: KeyPosition) -> Option<&Entry> {
+    /// Returns the entry at a position, or one of them.
+    pub(crate) fn entry_at(&self, position: KeyPosition) -> Option<&Entry> {
         let is_there = |entry: &Entry| hash_of(entry.key(), self.seed) == position.hash();
         self.table(position)?.find(position.hash(), is_there)
     }

@@ -60,7 +60,7 @@ pub(crate) fn table() -> Table {
 
 /// Returns the commands that COMMAND doesn't list.
 fn unlisted() -> impl Iterator<Item = &'static SessionCommand> {
-    refused::all().chain([&pubsub::RELAY])
+    refused::all().chain([&pubsub::RELAY, &memory::SAMPLE])
 }
 
 /// All session commands. Subcommands are part of their first word's command.

@@ -583,6 +583,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 .as_deref()
                 .map_or(0, Tracker::memory_bytes),
             if self.unflushed { UNFLUSHED_BYTES_MAX } else { 0 },
+            self.replica.sample_bytes(&self.client),
             if self.session.is_exporting() {
                 self.replica.exports.reserved_bytes()
             } else {
@@ -661,6 +662,7 @@ impl<S> Connection<S> {
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         self.end_export(&Ended::ByServer { reason: End::SentAway });
+        self.replica.end_sample(&self.client);
         self.session.unblock(&self.replica.frontend.blocked);
         if self.session.script.is_some() {
             self.replica.begin_turn().stop_script_of(&self.client);

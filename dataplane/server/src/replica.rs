@@ -26,6 +26,7 @@ mod renew;
 mod replicas;
 mod report;
 mod role;
+mod sample;
 #[cfg(test)]
 mod serving;
 mod signals;
@@ -35,7 +36,7 @@ mod take_over;
 mod tests;
 mod turn;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -154,6 +155,8 @@ pub(crate) struct Replica {
     pub(crate) frontend: Frontend,
     pub(crate) scripts: Scripts,
     pub(crate) exports: Exports,
+    /// ID of the client for which accesses are sampled.
+    pub(crate) sampling_client: Cell<Option<u64>>,
     pub(crate) owner_change: OwnerChange,
     pub(crate) signals: Signals,
     pub(crate) reporting: Reporting,
@@ -179,6 +182,7 @@ impl Replica {
             topology: parts.topology,
             plugins: parts.plugins,
             exports: Exports::default(),
+            sampling_client: Cell::new(None),
             owner_change: OwnerChange::default(),
             signals: Signals::default(),
             reporting: Reporting::new(parts.news),

@@ -1,13 +1,13 @@
 //! Simulates several policies and cache sizes, and reports the misses.
 
-use std::sync::Mutex;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use tenure_engine::eviction::{Guest, Method, QueuePolicy};
-use tenure_types::EvictionPolicy;
+use tenure_types::WallTime;
 
-use crate::{Cache, Trace, optimum_misses};
+use crate::cache::Cache;
+use crate::{Policy, Trace, optimum_misses};
 
 /// Misses of several policies in caches of several sizes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,86 +38,67 @@ impl Report {
     }
 }
 
-/// Policy from outside of the engine, to simulate besides the built-in ones.
-#[derive(Clone, Copy)]
-pub struct GuestPolicy<'a> {
-    /// Name in the report.
-    pub name: &'a str,
-    /// Creates a new instance of the policy. Called for each simulation.
-    pub start: &'a (dyn Fn() -> Guest + Sync),
-}
-
-enum Run<'a> {
-    Policy(Method),
-    Guest(GuestPolicy<'a>),
-    Optimum,
-}
-
-/// Simulates FIFO, the optimum, `guest` and every built-in policy that evicts any key, on all processors. Calls
+/// Simulates the optimum, FIFO, every built-in policy that evicts any key and `guest`, on all processors. Calls
 /// `progress` after each simulation, with the number of finished simulations and their total number.
 pub fn simulate(
     trace: &Trace,
     cache_bytes: &[u64],
-    guest: Option<GuestPolicy<'_>>,
+    guest: Option<Policy<'_>>,
     progress: impl Fn(usize, usize) + Sync,
 ) -> Report {
-    let mut policies = vec![
-        ("optimum", Run::Optimum),
-        ("fifo", Run::Policy(Method::Queues(QueuePolicy::Fifo))),
-    ];
-    let evicts_any = |policy: &EvictionPolicy| !policy.is_volatile() && *policy != EvictionPolicy::NoEviction;
-    let built_in = EvictionPolicy::ALL.into_iter().filter(evicts_any);
-    policies.extend(built_in.map(|policy| (policy.name(), Run::Policy(Method::of(policy)))));
-    policies.extend(guest.map(|guest| (guest.name, Run::Guest(guest))));
-
-    let runs: Vec<_> = policies
-        .iter()
-        .enumerate()
-        .flat_map(|(row, (_, run))| {
-            cache_bytes
-                .iter()
-                .enumerate()
-                .map(move |(column, bytes)| (row, column, run, *bytes))
-        })
-        .collect();
-    let misses = Mutex::new((0, vec![vec![0; cache_bytes.len()]; policies.len()]));
-    let next = AtomicUsize::new(0);
-    let work = || {
-        while let Some((row, column, run, bytes)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let missed = match run {
-                Run::Policy(method) => misses_of(Cache::new(*method, *bytes, trace), trace),
-                Run::Guest(guest) => misses_of(Cache::with_guest((guest.start)(), *bytes, trace), trace),
-                Run::Optimum => optimum_misses(trace, *bytes),
-            };
-            if let Ok(mut all) = misses.lock() {
-                let (done, misses) = &mut *all;
-                misses[*row][*column] = missed;
-                *done += 1;
-                progress(*done, runs.len());
-            }
-        }
+    let policies = [Policy::FIFO]
+        .into_iter()
+        .chain(Policy::all_built_in(false))
+        .chain(guest);
+    // `None` is the optimum.
+    let policies = Vec::from_iter([None].into_iter().chain(policies.map(Some)));
+    let misses = simulate_all(&policies, cache_bytes, progress, |policy, bytes| match policy {
+        Some(policy) => misses_of(policy, bytes, trace),
+        None => optimum_misses(trace, bytes),
+    });
+    let row = |(policy, misses): (&Option<Policy<'_>>, _)| Row {
+        policy: policy.map_or("optimum", |policy| policy.name).to_owned(),
+        misses,
     };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(runs.len());
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    let (_, misses) = misses.into_inner().unwrap_or_default();
     Report {
-        requests: u64::try_from(trace.requests.len()).unwrap_or(u64::MAX),
+        requests: trace.requests.len() as u64,
         cache_bytes: cache_bytes.to_vec(),
-        rows: policies
-            .into_iter()
-            .zip(misses)
-            .map(|((policy, _), misses)| Row {
-                policy: policy.to_owned(),
-                misses,
-            })
-            .collect(),
+        rows: policies.iter().zip(misses).map(row).collect(),
     }
 }
 
-fn misses_of(mut cache: Cache, trace: &Trace) -> u64 {
+/// Runs a simulation for each policy and size, on all processors. Returns a row of results for each policy.
+pub(crate) fn simulate_all<P: Sync, R: Send + Sync>(
+    policies: &[P],
+    cache_bytes: &[u64],
+    progress: impl Fn(usize, usize) + Sync,
+    simulate: impl Fn(&P, u64) -> R + Sync,
+) -> Vec<Vec<R>> {
+    let columns = cache_bytes.len();
+    let results = Vec::from_iter((0..policies.len() * columns).map(|_| OnceLock::new()));
+    let (next, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let work = || loop {
+        let number = next.fetch_add(1, Ordering::Relaxed);
+        let Some(result) = results.get(number) else { return };
+        result.get_or_init(|| simulate(&policies[number / columns], cache_bytes[number % columns]));
+        progress(done.fetch_add(1, Ordering::Relaxed) + 1, results.len());
+    };
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| (0..threads.min(results.len())).for_each(|_| drop(scope.spawn(work))));
+    let mut results = results.into_iter().filter_map(OnceLock::into_inner);
+    Vec::from_iter(policies.iter().map(|_| results.by_ref().take(columns).collect()))
+}
+
+/// Counts the misses of a policy. Each miss inserts its object.
+fn misses_of(policy: &Policy<'_>, capacity_bytes: u64, trace: &Trace) -> u64 {
+    let mut cache = Cache::new(policy, capacity_bytes, trace.sizes.len(), trace.is_stored);
     let mut misses = 0;
-    for request in &trace.requests {
-        misses += u64::from(!cache.request(*request));
+    for (request, number) in trace.requests.iter().zip(1..) {
+        cache.pass_time(WallTime::from_unix_millis(number * trace.micros_per_request / 1_000));
+        if !cache.read(request.object) {
+            misses += 1;
+            cache.write(request.object, request.bytes, None);
+        }
     }
     misses
 }

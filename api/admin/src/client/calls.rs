@@ -8,8 +8,8 @@ use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
     CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
     JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin,
-    PluginLogLine, Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status, Tenant,
-    UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
+    PluginLogLine, PluginModule, Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status,
+    Tenant, UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -257,6 +257,14 @@ pub fn list_built_in_plugins(tenant: &str, name: Option<&str>, page: &Page) -> C
 #[must_use]
 pub fn get_plugin(tenant: &str, name: &str, version: &str) -> Call<Plugin> {
     get(Target::path(&["tenants", tenant, "plugins", name, "versions", version]))
+}
+
+/// `GET /v1/tenants/{tenant}/plugins/{name}/versions/{version}/module`
+#[must_use]
+pub fn get_plugin_module(tenant: &str, name: &str, version: &str) -> Call<PluginModule> {
+    get(Target::path(&[
+        "tenants", tenant, "plugins", name, "versions", version, "module",
+    ]))
 }
 
 /// `DELETE /v1/tenants/{tenant}/plugins/{name}/versions/{version}`

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};
 use tenure_admin as api;
 use tenure_control_model::{
@@ -49,6 +50,24 @@ pub(crate) const GET: Request = Request {
 async fn get(call: &Call) -> Result<Answer, ApiError> {
     let (plugin, _) = find_or_built_in(call, call.name("name")?, call.name("version")?).await?;
     answer(&call.view, &plugin, 200)
+}
+
+pub(crate) const GET_MODULE: Request = Request {
+    name: "get_plugin_module",
+    doc: "Gets the module of a version that was pushed.",
+    replies: &[Reply::of::<api::PluginModule>(200, "The module.")],
+    run: |call| Box::pin(get_module(call)),
+    // A module is the tenant's own code.
+    ..Request::read(Role::Admin, Scope::Tenant)
+};
+
+async fn get_module(call: &Call) -> Result<Answer, ApiError> {
+    let plugin = call.plugin(call.name("name")?, call.name("version")?).await?;
+    let module = call.store().module(plugin.id).await?;
+    let module = module.ok_or_else(|| ApiError::new(Code::NotFound, "the version was just deleted"))?;
+    Answer::ok(&api::PluginModule {
+        base64: BASE64_STANDARD.encode(module),
+    })
 }
 
 pub(crate) const LIST: Request = Request {

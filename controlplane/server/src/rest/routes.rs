@@ -66,6 +66,7 @@ pub(super) const ROUTES: &[Route] = routes! {
         POST   "/v1/tenants/{tenant}/plugins"                                    => plugins::PUSH,
         GET    "/v1/tenants/{tenant}/plugins"                                    => plugins::LIST,
         GET    "/v1/tenants/{tenant}/plugins/{name}/versions/{version}"          => plugins::GET,
+        GET    "/v1/tenants/{tenant}/plugins/{name}/versions/{version}/module"   => plugins::GET_MODULE,
         DELETE "/v1/tenants/{tenant}/plugins/{name}/versions/{version}"          => plugins::DELETE,
     }
     "api-keys" {

@@ -30,6 +30,7 @@ pub(crate) fn plugin(view: &View, plugin: &Plugin) -> Option<api::Plugin> {
         bytes: plugin.bytes,
         description: manifest.description.clone(),
         commands: manifest.commands.iter().map(|command| command.name.clone()).collect(),
+        evicts: plugin.evicts,
         clusters: BTreeSet::from_iter(clusters).into_iter().collect(),
         created_at: time(plugin.created_at),
         manifest: Some(shown.inspect_err(|error| unreadable(error)).ok()?),

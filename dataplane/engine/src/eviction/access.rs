@@ -110,7 +110,7 @@ impl Access {
     }
 
     /// Number of uses, 255 at most. Meaningless unless density is tracked.
-    pub(super) fn uses(self) -> u8 {
+    pub(crate) fn uses(self) -> u8 {
         self.0[3]
     }
 

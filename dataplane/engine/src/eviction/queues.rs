@@ -150,6 +150,12 @@ impl Queues {
         self.records.memory_bytes() + self.notes.memory_bytes() + self.ghosts.memory_bytes()
     }
 
+    /// Memory that the queues take for each key in them.
+    pub fn bytes_per_key(&self) -> usize {
+        let has_notes = matches!(self.policy, QueuePolicy::Guest(_));
+        size_of::<Record>() + usize::from(has_notes) * size_of::<Notes>()
+    }
+
     /// Adds a key as the newest. Returns the number of its record, or `None` if all 2^32 numbers are in use.
     pub fn insert(&mut self, key: u64, bytes: usize, expires_at: Option<WallTime>, now: WallTime) -> Option<u32> {
         let returns = self.ghosts.take(key);

@@ -301,6 +301,7 @@ impl Image {
             for key in keys {
                 self.remove(&key);
             }
+            self.sample_flush(self.selected());
         } else {
             self.note_replaced([self.selected()]);
             let mut removed = Keyspace::new(self.keyspace.seed());

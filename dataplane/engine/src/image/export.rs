@@ -36,10 +36,11 @@ impl Image {
     pub(super) fn note_replaced(&mut self, databases: impl IntoIterator<Item = DatabaseNumber>) {
         self.written.all = true;
         self.note_flushed();
-        if let Some(export) = &mut self.export {
-            databases
-                .into_iter()
-                .for_each(|database| export.before_replacing(database));
+        for database in databases {
+            self.sample_flush(database);
+            if let Some(export) = &mut self.export {
+                export.before_replacing(database);
+            }
         }
     }
 }

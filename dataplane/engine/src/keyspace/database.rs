@@ -59,7 +59,7 @@ impl DatabaseNumber {
     }
 
     /// Returns the number that the lowest 4 bits contain.
-    pub(super) const fn of_low_bits(bits: u64) -> Self {
+    pub(crate) const fn of_low_bits(bits: u64) -> Self {
         Self(bits.to_le_bytes()[0] % Self::COUNT)
     }
 }

@@ -116,7 +116,9 @@ impl Shard {
             is_retry: false,
             log_space_bytes: usize::MAX,
         };
-        (command.run)(&mut call)
+        (command.run)(&mut call)?;
+        self.primary.sample_command(&command.spec, args.as_args());
+        Ok(())
     }
 
     /// Runs each line, and compares the reply.

@@ -63,6 +63,8 @@ mod rdb_foreign;
 #[cfg(test)]
 mod rdb_golden;
 #[cfg(test)]
+mod sample;
+#[cfg(test)]
 mod set;
 #[cfg(test)]
 mod sort;

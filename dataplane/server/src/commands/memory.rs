@@ -1,8 +1,10 @@
 //! MEMORY: the memory of this replica. Shows nothing of the process and its allocator, which tenants share.
 //! Leaves MEMORY USAGE to the engine.
 
-use tenure_engine::command::specs;
+use tenure_engine::command::{Arity, Flags, Spec, specs};
+use tenure_engine::{CommandError, SampleRate};
 
+use super::argument::{integer, is};
 use super::container::help;
 use super::info::human;
 use crate::layout::limit;
@@ -43,6 +45,33 @@ const PURGE: SessionCommand = SessionCommand::new(
     ),
     |call| {
         call.reply.ok();
+        Ok(Next::Continue)
+    },
+);
+
+/// Request of `tenure cluster advise`: `MEMORY SAMPLE one-in [STORED]`. COMMAND doesn't list it. The reply is a
+/// [`tenure_engine::SampleBatch`].
+pub(super) const SAMPLE: SessionCommand = SessionCommand::new(
+    Spec {
+        name: "memory|sample",
+        arity: Arity::AtLeast(3),
+        ..specs::MEMORY_STATS
+            .with(Flags::ADMIN.and(Flags::NO_MULTI).and(Flags::NOSCRIPT))
+            .doc(
+                "Returns the accesses to a sample of the keys since the last call.",
+                "O(1)",
+            )
+    },
+    |call| {
+        let rate = u64::try_from(integer(&call.args[2])?).ok().and_then(SampleRate::one_in);
+        let rate = rate.ok_or(CommandError::invalid("the rate must be a power of two"))?;
+        let scans = match (call.args.len(), call.args.get(3)) {
+            (3, _) => false,
+            (4, Some(word)) if is(word, "stored") => true,
+            _ => return Err(CommandError::Syntax.into()),
+        };
+        let batch = call.replica.take_sample(call.turn, call.client, rate, scans)?;
+        call.reply.bulk(&batch.encode());
         Ok(Next::Continue)
     },
 );

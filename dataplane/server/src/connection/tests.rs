@@ -16,6 +16,7 @@ mod pubsub;
 mod quotas;
 mod requests;
 mod routing;
+mod sample;
 mod scripts;
 mod slow;
 mod statistics;

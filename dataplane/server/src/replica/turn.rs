@@ -376,6 +376,7 @@ impl<'r> Turn<'r> {
             wait = call.wait;
             if outcome.is_ok() {
                 image.notify_misses(&command.spec, args);
+                image.sample_command(&command.spec, args);
             }
         }
         self.note();

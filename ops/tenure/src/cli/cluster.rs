@@ -1,10 +1,12 @@
 //! `tenure cluster`: clusters of a tenant.
 
 pub(crate) mod address;
+mod advise;
 mod ca;
 mod change_password;
 mod client_certificates;
 mod connect;
+mod connection;
 mod create;
 mod delete;
 mod details;
@@ -35,6 +37,8 @@ pub(crate) enum Cluster {
     Show(show::Arguments),
     /// Change a cluster while it serves. Its URL stays.
     Update(update::Arguments),
+    /// Sample the reads of a cluster, and show how many would miss with other eviction policies and sizes of memory.
+    Advise(advise::Arguments),
     /// Rotate the password of a cluster, or replace a lost one.
     Password(change_password::Arguments),
     /// Let clients log in by certificates, or require these.
@@ -60,6 +64,7 @@ impl Cluster {
             Self::List(arguments) => list::run(&arguments),
             Self::Show(arguments) => show::run(&arguments),
             Self::Update(arguments) => update::run(arguments),
+            Self::Advise(arguments) => advise::run(&arguments),
             Self::Password(arguments) => change_password::run(&arguments),
             Self::ClientCertificates(arguments) => client_certificates::run(&arguments),
             Self::Url(arguments) => url::run(&arguments),

@@ -13,7 +13,7 @@ mod push;
 mod run;
 mod sdk;
 mod show;
-mod simulate;
+pub(crate) mod simulate;
 mod version;
 
 use clap::Subcommand;

@@ -1,17 +1,19 @@
 //! Random commands of the whole table, from several clients: a primary, its replica, and a node that loads a snapshot and the log after
 //! it must have the same data. Keys expire and are evicted, clients block and are served by others, and scripts fail after writes.
 //! In some sequences clients are paused, monitored and tracked. An export that begins in between must have the data of that moment.
+//! A sample of the accesses must tell which keys exist.
 //! The log is in memory and the test moves the clocks. Connections, replicas and RDB files are real. Not covered: failovers, plugins.
 //!
 //! `TENURE_SEED=7 cargo test -p tenure-server --lib replay::` repeats a sequence. See [`seeds`] for longer runs.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_compat::{Generator, Script, seeds};
 use tenure_engine::rdb::{self, Content, ExportError};
 use tenure_engine::slices::SLICE_BYTES_MAX;
-use tenure_engine::{Image, Random};
+use tenure_engine::{AccessKind, DatabaseNumber, Image, Random, SampleRate};
 use tenure_ownership::Standing;
 use tenure_types::{ClusterSpec, EvictionPolicy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -170,6 +172,7 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
         observer.write_all(&OBSERVE.map(request).concat()).await.unwrap();
     }
     let snapshot_at = random.below(actions.len());
+    primary.replica.begin_turn().image().take_sample(SampleRate::ALL, false);
     let mut export = None;
     for (index, action) in actions.iter().enumerate() {
         export = export.or_else(|| Export::begin(&primary));
@@ -204,6 +207,9 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     let loaded = primary.third_node_with(setup);
     loaded.until_standing(Standing::Replica).await;
     assert_same_data(&primary, &loaded).await;
+    if !sent.script.to_uppercase().contains("SWAPDB") {
+        assert_sample_has_all_writes(primary.replica.begin_turn().image());
+    }
 
     assert_eq!(
         primary.replica.frontend.clients.list().len(),
@@ -216,6 +222,31 @@ async fn replay(actions: Vec<String>, sent: &mut Sent, totals: &mut Totals) {
     totals.expired_fields += stats.expired_fields;
     totals.evicted += stats.evicted;
     totals.snapshots += store.given() as u64;
+}
+
+/// Compares the keys that the sample has seen written and not removed with those that a new sample finds.
+fn assert_sample_has_all_writes(image: &mut Image) {
+    let mut written = BTreeMap::new();
+    for access in image.take_sample(SampleRate::ALL, false).accesses {
+        match access.kind {
+            AccessKind::Write => drop(written.insert(access.key, access)),
+            AccessKind::Remove => drop(written.remove(&access.key)),
+            AccessKind::Flush => written.retain(|_, write| write.database() != access.database()),
+            AccessKind::Hit | AccessKind::Miss | AccessKind::Stored => {}
+        }
+    }
+    image.end_sample();
+    let batches = DatabaseNumber::all().map(|_| image.take_sample(SampleRate::ALL, true));
+    for stored in batches.flat_map(|batch| batch.accesses) {
+        let write = written.remove(&stored.key).expect("a key was written unnoticed");
+        assert_eq!(write.expires_at, stored.expires_at);
+    }
+    written.retain(|_, write| write.expires_at.is_none());
+    let stats = image.stats();
+    assert!(
+        written.len() as u64 <= stats.evicted + stats.expired_fields,
+        "removed unnoticed: {written:?}"
+    );
 }
 
 /// Advances the clock of the nodes and the paused clock of tokio, and lets all tasks run until they wait.

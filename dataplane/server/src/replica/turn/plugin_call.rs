@@ -43,6 +43,9 @@ impl Turn<'_> {
         };
         match outcome {
             Ok(outcome) => {
+                if outcome.is_ok() {
+                    self.state.image.sample_command(&command.spec(), args);
+                }
                 self.note();
                 outcome
             }

@@ -2,7 +2,6 @@
 //! The password is passed in the client's environment and never in its `argv`. The client replaces this process, so
 //! signals and the exit code are its own.
 
-mod connection;
 mod replies;
 mod session;
 mod state;
@@ -20,8 +19,7 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use tenure_admin::{Cluster, calls};
 
-use super::address::host_and_port;
-use super::password;
+use super::connection::{Login, LoginArguments, address};
 use crate::cli::api_client::{ApiArguments, TenantArgument};
 use crate::failure::{Failure, OrHint};
 
@@ -35,18 +33,8 @@ pub(crate) struct Arguments {
     /// Name of the cluster.
     #[arg(value_name = "NAME")]
     name: String,
-    /// File that contains the password of the user. Default: the password in TENURE_PASSWORD, or a question at the terminal.
-    #[arg(long, value_name = "FILE")]
-    password_file: Option<PathBuf>,
-    /// User to log in as.
-    #[arg(long, value_name = "USER", default_value = "default")]
-    user: String,
-    /// Client certificate, in PEM format. It logs in as the user that it names, unless a password is given.
-    #[arg(long, value_name = "FILE", requires = "key")]
-    cert: Option<PathBuf>,
-    /// Private key of the client certificate, in PEM format.
-    #[arg(long, value_name = "FILE", requires = "cert")]
-    key: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArguments,
     /// Use the built-in client even if redis-cli is installed. It has these options of redis-cli: -n, -e, -x, --raw, --no-raw.
     #[arg(long)]
     built_in: bool,
@@ -63,16 +51,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
     let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
-    let (file, certificate) = (
-        arguments.password_file.as_deref(),
-        arguments.cert.as_deref().zip(arguments.key.as_deref()),
-    );
-    let password = match certificate {
-        Some(_) => password::given(file)?,
-        None => Some(password::for_login(file)?),
-    };
+    let password = arguments.login.password()?;
     let Some(program) = find(&env::var_os("PATH").unwrap_or_default()).filter(|_| !arguments.built_in) else {
-        let login = connection::Login::new(&cluster, address(&cluster)?, &arguments.user, password, certificate)?;
+        let login = Login::new(&cluster, &arguments.login, password)?;
         return session::run(login, &cluster.name, &arguments.arguments);
     };
     let ca = match &cluster.ca_pem {
@@ -81,10 +62,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let mut command = Command::new(&program);
     command
-        .args(client_arguments(&cluster, &arguments.user, ca.as_deref())?)
+        .args(client_arguments(&cluster, &arguments.login.user, ca.as_deref())?)
         .env_remove("REDISCLI_AUTH")
         .envs(password.map(|password| ("REDISCLI_AUTH", password)));
-    if let Some((certificate, key)) = certificate {
+    if let Some((certificate, key)) = arguments.login.certificate() {
         command.arg("--cert").arg(certificate).arg("--key").arg(key);
     }
     command.args(&arguments.arguments);
@@ -113,14 +94,6 @@ fn client_arguments(cluster: &Cluster, user: &str, ca: Option<&Path>) -> Result<
         all.extend(["--sni", host].map(OsString::from));
     }
     Ok(all)
-}
-
-/// Returns host and port of the cluster's URL.
-fn address(cluster: &Cluster) -> Result<(&str, &str), Failure> {
-    let address = cluster.url.as_deref().and_then(host_and_port);
-    address
-        .with_context(|| format!("{}/{} has no address for clients", cluster.tenant, cluster.name))
-        .or_hint("check the section [clients] in the configuration of the control plane")
 }
 
 /// Finds a client program in a `PATH`.

@@ -61,6 +61,7 @@ pub(super) fn sample() -> Plugin {
         bytes: 2048,
         description: "limits rates".to_owned(),
         commands: vec!["RATELIMIT.TAKE".to_owned(), "RATELIMIT.PEEK".to_owned()],
+        evicts: false,
         clusters: vec!["shop".to_owned(), "games".to_owned()],
         created_at: "2026-11-28T21:00:00.000Z".to_owned(),
         manifest: None,

@@ -1,6 +1,6 @@
 //! `tenure plugin simulate`
 
-mod guest;
+pub(crate) mod guest;
 
 use std::fs;
 use std::io::{IsTerminal, stderr};
@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use clap::Args;
 use serde::Serialize;
-use tenure_simulator::{Format, GuestPolicy, Report, Trace, TraceError, simulate};
+use tenure_simulator::{Format, Report, Row, Trace, TraceError, simulate};
 use tenure_types::EvictionPolicy;
 
-use self::guest::{Plugin, no_guest};
+use self::guest::{Host, Plugin};
 use crate::cli::output::{Output, Table, say, size};
 use crate::failure::{DEFECT, Failure, OrHint};
 
@@ -49,12 +49,19 @@ pub(crate) struct Arguments {
 struct Document<'a> {
     requests: u64,
     objects: usize,
+    #[serde(flatten)]
+    misses: Misses<'a>,
+}
+
+/// Misses of a report as JSON.
+#[derive(Serialize)]
+pub(crate) struct Misses<'a> {
     memory_bytes: &'a [u64],
-    policies: Vec<PolicyDocument<'a>>,
+    policies: Vec<PolicyMisses<'a>>,
 }
 
 #[derive(Serialize)]
-struct PolicyDocument<'a> {
+struct PolicyMisses<'a> {
     policy: &'a str,
     /// Number of misses for each size in `memory_bytes`.
     misses: &'a [u64],
@@ -62,7 +69,7 @@ struct PolicyDocument<'a> {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let plugin = match is_plugin(&arguments.policy) {
-        true => Some(Plugin::load(&arguments.policy)?),
+        true => Some(Host::new()?.load(Path::new(&arguments.policy))?),
         false => None,
     };
     let name = match &plugin {
@@ -81,26 +88,27 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })?;
     let trace = if arguments.traced_sizes { trace } else { trace.stored() };
     let memory = memory(&arguments.memory, trace.footprint_bytes());
-    let start = || plugin.as_ref().map_or_else(no_guest, Plugin::start);
-    let guest = plugin.as_ref().map(|plugin| GuestPolicy {
-        name: plugin.name(),
-        start: &start,
-    });
+    let guest = plugin.as_ref().map(|plugin| plugin.policy(plugin.name(), false));
     let report = simulate(&trace, &memory, guest, progress);
     if let Some(path) = &arguments.svg {
-        let svg = report.svg(name);
-        let svg = svg
-            .map_err(|error| anyhow!(error))
-            .context("could not draw the plot")
-            .or_hint(DEFECT)?;
-        fs::write(path, svg)
-            .with_context(|| format!("could not write {}", path.display()))
-            .or_hint("check the folder and its permissions")?;
+        write_plot(path, &report, name)?;
     }
-    arguments
-        .output
-        .show(&document(&report, &trace), || text(&report, &trace, name))?;
+    let document = Document {
+        requests: report.requests,
+        objects: trace.sizes.len(),
+        misses: Misses::of(&report),
+    };
+    arguments.output.show(&document, || text(&report, &trace, name))?;
     plugin.as_ref().map_or(Ok(()), Plugin::check_faults)
+}
+
+/// Writes the plot of a report to an SVG file, with a thicker line for the marked policy.
+pub(crate) fn write_plot(path: &Path, report: &Report, marked: &str) -> Result<(), Failure> {
+    let svg = report.svg(marked).map_err(|error| anyhow!(error));
+    let svg = svg.context("could not draw the plot").or_hint(DEFECT)?;
+    fs::write(path, svg)
+        .with_context(|| format!("could not write {}", path.display()))
+        .or_hint("check the folder and its permissions")
 }
 
 /// Returns the cache sizes in ascending order, without duplicates.
@@ -118,7 +126,7 @@ fn memory(named: &[u64], footprint_bytes: u64) -> Vec<u64> {
 }
 
 /// Prints the progress to stderr.
-fn progress(done: usize, all: usize) {
+pub(crate) fn progress(done: usize, all: usize) {
     if stderr().is_terminal() {
         let end = if done == all { "\r\x1b[K" } else { "" };
         eprint!("\r{done} of {all} simulations{end}");
@@ -127,24 +135,36 @@ fn progress(done: usize, all: usize) {
     }
 }
 
-fn document<'a>(report: &'a Report, trace: &Trace) -> Document<'a> {
-    let policy = |row: &'a tenure_simulator::Row| PolicyDocument {
-        policy: &row.policy,
-        misses: &row.misses,
-    };
-    Document {
-        requests: report.requests,
-        objects: trace.sizes.len(),
-        memory_bytes: &report.cache_bytes,
-        policies: report.rows.iter().map(policy).collect(),
+impl<'a> Misses<'a> {
+    pub(crate) fn of(report: &'a Report) -> Self {
+        let policy = |row: &'a Row| PolicyMisses {
+            policy: &row.policy,
+            misses: &row.misses,
+        };
+        Self {
+            memory_bytes: &report.cache_bytes,
+            policies: report.rows.iter().map(policy).collect(),
+        }
     }
 }
 
-/// Formats the misses in percent, with a column for each cache size.
 fn text(report: &Report, trace: &Trace, marked: &str) -> String {
-    let footprint = trace.footprint_bytes();
+    format!(
+        "{} requests for {} objects with a total size of {}\n\n{}",
+        report.requests,
+        trace.sizes.len(),
+        size::text(trace.footprint_bytes()),
+        table(report, marked, None),
+    )
+}
+
+/// Formats the misses in percent, with a column for each cache size. A policy and a size can be marked.
+pub(crate) fn table(report: &Report, marked: &str, marked_bytes: Option<u64>) -> Table {
     let mut head = vec!["MISSES IN %".to_owned()];
-    head.extend(report.cache_bytes.iter().map(|bytes| size::text(*bytes)));
+    for bytes in &report.cache_bytes {
+        let mark = if Some(*bytes) == marked_bytes { "*" } else { "" };
+        head.push(format!("{}{mark}", size::text(*bytes)));
+    }
     let mut table = Table::bare();
     table.push(&head);
     for row in &report.rows {
@@ -153,12 +173,7 @@ fn text(report: &Report, trace: &Trace, marked: &str) -> String {
         cells.extend(report.miss_percents(row).iter().map(|percent| format!("{percent:.2}")));
         table.push(&cells);
     }
-    format!(
-        "{} requests for {} objects with a total size of {}\n\n{table}",
-        report.requests,
-        trace.sizes.len(),
-        size::text(footprint),
-    )
+    table
 }
 
 fn built_in(text: &str) -> Result<EvictionPolicy, Failure> {

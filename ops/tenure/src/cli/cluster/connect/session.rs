@@ -12,9 +12,9 @@ use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use tenure_resp::{Value, split_line};
 
-use super::connection::{Connection, Login};
 use super::replies;
 use super::state::State;
+use crate::cli::cluster::connection::{Connection, Login};
 use crate::cli::output::say;
 use crate::failure::{Exit, Failure, OrHint};
 use crate::printable::{printable, printable_lines};

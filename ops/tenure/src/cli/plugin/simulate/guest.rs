@@ -9,6 +9,7 @@ use anyhow::anyhow;
 use tenure_engine::eviction::Guest;
 use tenure_plugin_abi::{Compiler, Fault, Instance, Module};
 use tenure_plugin_host::{Options, PluginHost};
+use tenure_simulator::Policy;
 use tenure_types::{EvictionRound, PolicyKind, TenantId};
 
 use super::super::module::{module_in, unfit};
@@ -17,9 +18,13 @@ use crate::failure::{DEFECT, Failure, OrHint};
 /// Maximum number of plugin instances. A tenant can use an eighth of them, so up to 256 simulations run at once.
 const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(8 * 256 - 1);
 
-pub(super) struct Plugin {
-    module: Arc<dyn Module>,
-    kind: PolicyKind,
+/// Compiler of the plugins of a simulation.
+pub(crate) struct Host(PluginHost);
+
+/// Compiled eviction plugin.
+pub(crate) struct Plugin {
+    name: String,
+    start: Box<dyn Fn() -> Guest + Sync>,
     faults: Arc<Faults>,
 }
 
@@ -27,41 +32,45 @@ pub(super) struct Plugin {
 #[derive(Default)]
 struct Faults(Mutex<(u64, Option<Fault>)>);
 
-impl Plugin {
-    pub(super) fn load(path: &str) -> Result<Self, Failure> {
-        let module = module_in(Path::new(path))?;
+impl Host {
+    pub(crate) fn new() -> Result<Self, Failure> {
         let options = Options {
             instances_max: INSTANCES_MAX,
         };
-        let host = PluginHost::new(options).or_hint(DEFECT)?;
-        let module = host.compile(&module).map_err(unfit)?;
+        PluginHost::new(options).map(Self).or_hint(DEFECT)
+    }
+
+    /// Compiles the plugin in a project or a file.
+    pub(crate) fn load(&self, path: &Path) -> Result<Plugin, Failure> {
+        self.compile(&module_in(path)?)
+    }
+
+    pub(crate) fn compile(&self, module: &[u8]) -> Result<Plugin, Failure> {
+        let module = self.0.compile(module).map_err(unfit)?;
+        let name = module.manifest().name.clone();
         let kind = module.manifest().policy.ok_or_else(|| {
-            let error = anyhow!("{path} adds commands and is no eviction policy");
+            let error = anyhow!("{name} adds commands and is no eviction policy");
             Failure::usage(error, "simulate a plugin of kind evict")
         })?;
-        Ok(Self {
-            module,
-            kind,
-            faults: Arc::default(),
-        })
+        let faults = Arc::<Faults>::default();
+        let of_guests = Arc::clone(&faults);
+        let start = Box::new(move || start(Arc::clone(&module), kind, Arc::clone(&of_guests)));
+        Ok(Plugin { name, start, faults })
+    }
+}
+
+impl Plugin {
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
-    pub(super) fn name(&self) -> &str {
-        &self.module.manifest().name
+    /// Returns the plugin as a policy of this name. `is_volatile`: whether it is shown only keys with an expiry.
+    pub(crate) fn policy<'a>(&'a self, name: &'a str, is_volatile: bool) -> Policy<'a> {
+        Policy::guest(name, &self.start, is_volatile)
     }
 
-    /// Returns an instance for one simulation. After a fault it is replaced, as on a node.
-    pub(super) fn start(&self) -> Guest {
-        let (module, faults) = (Arc::clone(&self.module), Arc::clone(&self.faults));
-        let running: RefCell<Option<Box<dyn Instance>>> = RefCell::new(None);
-        Guest::new(self.kind, move |round| {
-            let outcome = judge(&*module, &mut running.borrow_mut(), round);
-            outcome.map_err(|fault| faults.record(fault)).is_ok()
-        })
-    }
-
-    /// Returns an error if the plugin failed. Called after the report was shown.
-    pub(super) fn check_faults(&self) -> Result<(), Failure> {
+    /// Returns an error if the plugin has failed in a simulation.
+    pub(crate) fn check_faults(&self) -> Result<(), Failure> {
         let faults = self.faults.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (count, Some(first)) = &*faults else { return Ok(()) };
         let error = anyhow!("{} failed {count} times; the first time it {first}", self.name());
@@ -80,9 +89,13 @@ impl Faults {
     }
 }
 
-/// Returns a guest that evicts nothing.
-pub(super) fn no_guest() -> Guest {
-    Guest::new(PolicyKind::Scorer, |_| false)
+/// Returns an instance for one simulation. After a fault it is replaced, as on a node.
+fn start(module: Arc<dyn Module>, kind: PolicyKind, faults: Arc<Faults>) -> Guest {
+    let running: RefCell<Option<Box<dyn Instance>>> = RefCell::new(None);
+    Guest::new(kind, move |round| {
+        let outcome = judge(&*module, &mut running.borrow_mut(), round);
+        outcome.map_err(|fault| faults.record(fault)).is_ok()
+    })
 }
 
 fn judge(module: &dyn Module, running: &mut Option<Box<dyn Instance>>, round: &mut EvictionRound) -> Result<(), Fault> {

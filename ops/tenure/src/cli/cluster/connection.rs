@@ -1,15 +1,16 @@
-//! Connection of the built-in client: TCP, TLS and the login.
+//! Connection to a cluster, for the built-in client and for `advise`: TCP, TLS and the login.
 //! The password is sent only to a server whose certificate names the host of the cluster's URL, unless the cluster has no TLS.
-//! Connecting and the login have a deadline. Replies have none, because commands such as `BLPOP` wait.
+//! Connecting and the login have a deadline. Replies need none, because commands such as `BLPOP` wait.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
+use clap::Args;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use rustls_pki_types::pem::PemObject;
@@ -18,14 +19,33 @@ use tenure_admin::Cluster;
 use tenure_identity::{Certificate, client_config};
 use tenure_resp::{Value, Version, decode, encode_request};
 
+use super::address::host_and_port;
+use super::password;
 use crate::failure::{Exit, Failure, OrHint};
 
-/// Timeout of each step up to the login. Longer than a failover, for which nodes hold new connections.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout of each step up to the login, and of [`Connection::ask`]. Longer than a failover, for which nodes hold new connections.
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause in the bytes of a reply after which they are decoded. Decoding after every read would take quadratic time.
 const PAUSE: Duration = Duration::from_millis(2);
 /// Maximum size of a reply.
 const REPLY_BYTES_MAX: usize = 2 << 30;
+
+/// Flags for the login to a cluster.
+#[derive(Args)]
+pub(super) struct LoginArguments {
+    /// File that contains the password of the user. Default: the password in TENURE_PASSWORD, or a question at the terminal.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// User to log in as.
+    #[arg(long, value_name = "USER", default_value = "default")]
+    pub(super) user: String,
+    /// Client certificate, in PEM format. It logs in as the user that it names, unless a password is given.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    cert: Option<PathBuf>,
+    /// Private key of the client certificate, in PEM format.
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+}
 
 /// Address and credentials of a cluster. Has no `Debug`, because of the password.
 pub(super) struct Login {
@@ -48,26 +68,41 @@ pub(super) struct Connection {
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
+impl LoginArguments {
+    /// Returns the files of the client certificate and of its key.
+    pub(super) fn certificate(&self) -> Option<(&Path, &Path)> {
+        self.cert.as_deref().zip(self.key.as_deref())
+    }
+
+    /// Returns the password. Asks for it at a terminal, unless a certificate logs in.
+    pub(super) fn password(&self) -> Result<Option<String>, Failure> {
+        let file = self.password_file.as_deref();
+        match self.certificate() {
+            Some(_) => password::given(file),
+            None => password::for_login(file).map(Some),
+        }
+    }
+}
+
 impl Login {
     pub(super) fn new(
         cluster: &Cluster,
-        (host, port): (&str, &str),
-        user: &str,
+        arguments: &LoginArguments,
         password: Option<String>,
-        certificate: Option<(&Path, &Path)>,
     ) -> Result<Self, Failure> {
+        let (host, port) = address(cluster)?;
         let tls = cluster.spec.tls.then(|| tls(cluster.ca_pem.as_deref(), host));
         let mut tls = tls
             .transpose()
             .or_hint("tenure cluster ca NAME prints the certificate")?;
-        if let (Some((config, _)), Some(files)) = (&mut tls, certificate) {
+        if let (Some((config, _)), Some(files)) = (&mut tls, arguments.certificate()) {
             show_certificate(Arc::make_mut(config), files)
                 .or_hint("--cert needs a certificate of X.509 version 3, and --key its key, both in PEM format: see use/users.md in the book")?;
         }
         Ok(Self {
             address: format!("{host}:{port}"),
             tls,
-            user: user.to_owned(),
+            user: arguments.user.clone(),
             password,
         })
     }
@@ -83,10 +118,7 @@ impl Login {
         };
         let mut connection = self.open(address).map_err(unreachable)?;
         let mut require = |request: &[&str], hint: &str, exit| {
-            let reply = connection
-                .send(request)
-                .and_then(|()| connection.receive_within(Some(LOGIN_TIMEOUT)));
-            let Value::Error(message) = reply.map_err(unreachable)? else {
+            let Value::Error(message) = connection.ask(request).map_err(unreachable)? else {
                 return Ok(());
             };
             Err(Failure::new(anyhow!("{}", String::from_utf8_lossy(&message)), hint).with_exit(exit))
@@ -111,11 +143,11 @@ impl Login {
         let (host, port) = address.rsplit_once(':').context("it has no port")?;
         let mut socket = Err(io::Error::from(ErrorKind::AddrNotAvailable));
         for resolved in (host, port.parse::<u16>()?).to_socket_addrs()? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, LOGIN_TIMEOUT));
+            socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, TIMEOUT));
         }
         let socket = socket?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(LOGIN_TIMEOUT))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         let plain = socket.try_clone()?;
         let stream: Box<dyn Stream> = match self.tls.clone() {
             Some((config, name)) => Box::new(StreamOwned::new(ClientConnection::new(config, name)?, plain)),
@@ -138,6 +170,12 @@ impl Connection {
             .write_all(&bytes)
             .and_then(|()| self.stream.flush())
             .map_err(named)?)
+    }
+
+    /// Sends a request that doesn't wait for other clients, and returns its reply.
+    pub(super) fn ask(&mut self, request: &[&str]) -> anyhow::Result<Value> {
+        self.send(request)?;
+        self.receive_within(Some(TIMEOUT))
     }
 
     /// Whether the server has closed a connection that awaits no reply. With TLS, the end begins with a message.
@@ -182,6 +220,14 @@ impl Connection {
         bytes.extend_from_slice(&chunk[..count]);
         Ok(count)
     }
+}
+
+/// Returns host and port of the cluster's URL.
+pub(super) fn address(cluster: &Cluster) -> Result<(&str, &str), Failure> {
+    let address = cluster.url.as_deref().and_then(host_and_port);
+    address
+        .with_context(|| format!("{}/{} has no address for clients", cluster.tenant, cluster.name))
+        .or_hint("check the section [clients] in the configuration of the control plane")
 }
 
 /// Gives a timeout of a socket its name.
