@@ -87,17 +87,20 @@ pub enum AccessKind {
     /// The scan at the start of the sample found the key. `at` is its last use. If the policy doesn't track that time, more used keys
     /// have later times.
     Stored,
+    /// A write was refused for lack of memory. `bytes` is an estimate.
+    Refused,
 }
 
 impl AccessKind {
     /// All kinds, in the order of their numbers.
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Hit,
         Self::Miss,
         Self::Write,
         Self::Remove,
         Self::Flush,
         Self::Stored,
+        Self::Refused,
     ];
 }
 

@@ -7,8 +7,8 @@ use crate::{Policy, Report, Row, Sample};
 /// Default sizes of the memory, in percent of the present one.
 const PERCENTS: [u64; 8] = [10, 25, 50, 75, 100, 150, 200, 400];
 
-/// Number of steps in which less memory is tried.
-const STEPS: u64 = 20;
+/// Step in which less memory is tried, in percent of the present one.
+const STEP_PERCENT: u64 = 5;
 
 /// Part of the misses that another policy must avoid to be advised, in percent, and the same as a number of sampled misses. Smaller
 /// differences are within the error of a simulation.
@@ -50,10 +50,12 @@ pub struct Advice {
     pub weight: u64,
     /// Column of the report with the present memory.
     pub column: usize,
-    /// Row of the report with the advised policy: the one with the fewest misses, unless the present one evicts and is about as good.
+    /// Row of the report with the advised policy: the one with the fewest misses, unless the present one is about as good.
     pub row: usize,
     /// Whether that policy has clearly fewer misses than the present one.
     pub is_gain: bool,
+    /// Whether the keys of a shard need all of its memory, or more.
+    pub is_full: bool,
     /// Least memory of a shard with which that policy does as well as the present settings, in bytes. `None`: no less would do.
     pub enough_memory_bytes: Option<u64>,
     /// Size of the keys that the present settings evict during the sample, in bytes for each shard.
@@ -82,10 +84,11 @@ impl Advice {
         let bytes_min = exact_bytes_min.max(unlimited.pinned_peak_bytes / 10 * 11);
         let is_possible = |bytes: &u64| *bytes > bytes_min;
 
+        let is_full = unlimited.peak_bytes > memory_bytes / 10 * 9;
         let mut sizes = question.other_memory_bytes.to_vec();
         if sizes.is_empty() {
-            let is_useful = |bytes: &u64| *bytes <= whole_bytes || unlimited.peak_bytes > memory_bytes;
-            let all = PERCENTS.map(|percent| whole_bytes.saturating_mul(percent) / 100);
+            let is_useful = |bytes: &u64| *bytes <= whole_bytes || is_full;
+            let all = PERCENTS.map(|percent| round_part(whole_bytes, percent));
             sizes.extend(all.into_iter().filter(is_possible).filter(is_useful));
         }
         sizes.push(memory_bytes);
@@ -105,14 +108,17 @@ impl Advice {
         let best =
             candidates.min_by_key(|row| Vec::from_iter(outcomes[*row][..=column].iter().rev().map(|with| with.misses)));
         let is_gain = best.is_some_and(|row| outcomes[row][column].misses + gain_min <= present.misses);
-        let row = best.filter(|_| is_gain || !question.policy.evicts()).unwrap_or(0);
+        let row = best.filter(|_| is_gain).unwrap_or(0);
 
         // From large to small, because a smaller cache can have fewer misses by chance.
-        let smaller = (1..=STEPS).rev().map(|step| whole_bytes / STEPS * step);
-        let smaller = smaller.filter(|bytes| *bytes + STEPS < memory_bytes);
+        let smaller = (1..=100 / STEP_PERCENT).rev();
+        let mut smaller = Vec::from_iter(smaller.map(|step| round_part(whole_bytes, step * STEP_PERCENT)));
+        smaller.dedup();
+        // Keys of a cluster that evicts nothing may be its only copy.
+        smaller.retain(|bytes| *bytes < memory_bytes && question.policy.evicts());
         let misses_max = present.misses + present.misses * LOSS_PERCENT_MAX / 100;
         let does_as_well = |bytes: &u64| is_possible(bytes) && simulate(&policies[row], *bytes).misses <= misses_max;
-        let enough_memory_bytes = smaller.take_while(does_as_well).last();
+        let enough_memory_bytes = smaller.into_iter().take_while(does_as_well).last();
 
         let rows = policies.iter().zip(&outcomes).map(|(policy, outcomes)| Row {
             policy: policy.name.to_owned(),
@@ -130,6 +136,7 @@ impl Advice {
             column,
             row,
             is_gain,
+            is_full,
             enough_memory_bytes,
             evicted_bytes: present.totals.evicted_bytes,
         }
@@ -139,6 +146,13 @@ impl Advice {
     pub fn misses(&self, row: usize) -> u64 {
         self.report.rows[row].misses[self.column]
     }
+}
+
+/// Returns a part of a size, rounded up to a size that a cluster can be given: whole MiB, or whole GiB from 16 GiB on.
+fn round_part(bytes: u64, percent: u64) -> u64 {
+    let part = (bytes.saturating_mul(percent) / 100).max(1);
+    let unit = if part < 16 << 30 { 1 << 20 } else { 1 << 30 };
+    part.next_multiple_of(unit)
 }
 
 /// Simulates each shard by itself. Returns the sum of their misses, and the largest of their totals.

@@ -1,6 +1,6 @@
 //! Workload of one shard: the requests that its application would send to a cache of any size and policy.
-//! A sample shows only what the application sent to the real cache, where it wrote a key back after each miss. In a workload that write is
-//! part of the read, and happens whenever the read misses in the simulation.
+//! A sample shows only what the application sent to the real cache, where it wrote a key back after each miss. In a workload this refill is
+//! part of the read, even if it took several commands, and happens whenever the read misses in the simulation.
 //!
 //! ```text
 //!   sample:    Miss a, Write a,     Hit b,            Miss c,   Write d,   Remove e
@@ -20,6 +20,9 @@ use crate::{Policy, Sample};
 
 /// Time after a miss within which a write to its key is a refill, in milliseconds. Longer than most queries to a database.
 const REFILL_MILLIS_MAX: u64 = 10_000;
+
+/// Time after a write of a refill within which the next one belongs to it too, in milliseconds.
+const REFILL_PAUSE_MILLIS_MAX: u64 = 1_000;
 
 /// Part of the reads that only warm up the simulation, unless the shard was nearly empty: one in this many. Policies begin without
 /// knowing the past of the stored keys.
@@ -67,18 +70,26 @@ struct Step {
 
 #[derive(Debug, Clone, Copy)]
 enum Action {
-    /// Reads the object. After a miss, `refill` is written. `None`: the application had no value.
-    Read {
-        refill: Option<Value>,
-    },
+    /// Reads the object. After a miss, the value is written and used. `None`: the application had no value.
+    Read(Option<Value>, Uses),
     Write(Value),
     Remove,
+    /// Has become part of a refill.
+    Nothing,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Value {
     bytes: u32,
     time_to_live_millis: Option<u64>,
+}
+
+/// Number of further writes of a refill, such as an EXPIRE after HSET. Policies see them as uses.
+#[derive(Debug, Clone, Copy, Default)]
+struct Uses {
+    after_creation: u8,
+    /// Those that a policy sees which knows only keys with an expiry.
+    after_expiry: u8,
 }
 
 impl Workload {
@@ -122,20 +133,23 @@ impl Workload {
         let mut misses: u64 = 0;
         for (number, Step { at, object, action }) in self.steps.iter().copied().enumerate() {
             cache.pass_time(at);
-            let written = match action {
-                Action::Read { .. } if cache.read(object) => None,
-                Action::Read { refill } => {
+            match action {
+                Action::Read(..) if cache.read(object) => {}
+                Action::Read(refill, uses) => {
                     misses += u64::from(number >= self.warm_up_steps);
-                    refill
+                    let Some(value) = refill else { continue };
+                    cache.write(object, value.bytes, value.expires_at(at));
+                    for _ in 0..if policy.is_volatile {
+                        uses.after_expiry
+                    } else {
+                        uses.after_creation
+                    } {
+                        cache.read(object);
+                    }
                 }
-                Action::Write(value) => Some(value),
-                Action::Remove => {
-                    cache.remove(object);
-                    None
-                }
-            };
-            if let Some(value) = written {
-                cache.write(object, value.bytes, value.expires_at(at));
+                Action::Write(value) => cache.write(object, value.bytes, value.expires_at(at)),
+                Action::Remove => cache.remove(object),
+                Action::Nothing => {}
             }
         }
         // Only the difference to the real cache is estimated, because its misses are known exactly (a control variate). So it doesn't
@@ -190,6 +204,10 @@ impl Value {
 struct Builder {
     workload: Workload,
     keys: HashMap<u64, Key>,
+    /// Refills that may get further writes, by their objects.
+    refills: HashMap<u32, Refill>,
+    /// Uses of the latest refill that has ended. They stand for those of keys that were never seen to miss.
+    usual_uses: Uses,
     /// Objects of each database that were accessed since its last flush. They may repeat.
     unflushed: [Vec<u32>; DatabaseNumber::COUNT as usize],
 }
@@ -199,33 +217,48 @@ struct Key {
     object: u32,
     /// Time to live that the last write has set.
     time_to_live_millis: Option<u64>,
-    /// Step of the first of the misses that await their refills.
-    missed_step: usize,
-    /// Number of these misses. Several clients can miss a key before the first one writes it.
-    open_misses: u32,
+    /// Uses of its latest refill.
+    uses: Option<Uses>,
+}
+
+/// Misses of a key, and the writes that follow them.
+#[derive(Debug, Clone, Copy)]
+struct Refill {
+    /// Step of the first miss.
+    step: usize,
+    /// Step of a deletion after it. Some refills begin with one.
+    removal: Option<usize>,
+    /// Time after which no write belongs to it, in Unix milliseconds.
+    until_millis: u64,
+    /// Number of misses. Several clients can miss a key before the first one writes it, and then all of them do.
+    misses: u8,
+    writes: u8,
+    writes_with_expiry: u8,
 }
 
 impl Builder {
     fn add(&mut self, access: &SampledAccess) {
-        let (steps, at) = (&mut self.workload.steps, access.at);
+        let (at, mut value) = (access.at, Value::of(access));
         let unflushed = &mut self.unflushed[usize::from(access.database().get())];
+        let steps = &mut self.workload.steps;
         if access.kind == AccessKind::Flush {
             let action = Action::Remove;
             return steps.extend(unflushed.drain(..).map(|object| Step { at, object, action }));
         }
-        let (next, mut value) = (u32::try_from(self.keys.len()).unwrap_or(u32::MAX), Value::of(access));
+        let next = u32::try_from(self.keys.len()).unwrap_or(u32::MAX);
         let key = self.keys.entry(access.key).or_insert(Key {
             object: next,
             time_to_live_millis: value.time_to_live_millis,
-            missed_step: 0,
-            open_misses: 0,
+            uses: None,
         });
         let (object, is_new) = (key.object, key.object == next);
         unflushed.push(object);
-        let is_late =
-            |missed: &Step| at.as_unix_millis().saturating_sub(missed.at.as_unix_millis()) > REFILL_MILLIS_MAX;
-        if steps.get(key.missed_step).is_some_and(is_late) {
-            key.open_misses = 0;
+        let mut refill = self.refills.remove(&object);
+        if let Some(ended) = refill.take_if(|refill| refill.ends_at(access))
+            && ended.writes > 0
+        {
+            self.usual_uses = ended.uses();
+            key.uses = Some(ended.uses());
         }
         let step = |action| Step { at, object, action };
         match access.kind {
@@ -235,29 +268,72 @@ impl Builder {
                 // The scan has not found this key yet.
                 steps.extend(is_new.then_some(step(Action::Write(value))));
                 // A refill gets the whole time to live, not the rest.
-                value.time_to_live_millis = value
-                    .time_to_live_millis
-                    .and(value.time_to_live_millis.max(key.time_to_live_millis));
-                steps.push(step(Action::Read { refill: Some(value) }));
+                if let Some(left) = &mut value.time_to_live_millis {
+                    *left = key.time_to_live_millis.unwrap_or(0).max(*left);
+                }
+                steps.push(step(Action::Read(Some(value), key.uses.unwrap_or(self.usual_uses))));
             }
             AccessKind::Miss => {
-                if key.open_misses == 0 {
-                    key.missed_step = steps.len();
-                }
-                key.open_misses += 1;
-                steps.push(step(Action::Read { refill: None }));
+                let refill = refill.get_or_insert(Refill::new(steps.len(), at));
+                refill.misses = refill.misses.saturating_add(1);
+                steps.push(step(Action::Read(None, Uses::default())));
             }
-            AccessKind::Write => {
+            AccessKind::Write | AccessKind::Refused => {
                 key.time_to_live_millis = value.time_to_live_millis;
-                match key.open_misses.checked_sub(1) {
-                    Some(left) => {
-                        key.open_misses = left;
-                        steps[key.missed_step].action = Action::Read { refill: Some(value) };
-                    }
+                match &mut refill {
+                    Some(refill) => refill.add_write(steps, at, value),
                     None => steps.push(step(Action::Write(value))),
                 }
             }
-            AccessKind::Remove => steps.push(step(Action::Remove)),
+            AccessKind::Remove => {
+                if let Some(refill) = &mut refill {
+                    refill.removal = Some(steps.len());
+                }
+                steps.push(step(Action::Remove));
+            }
+        }
+        self.refills.extend(refill.map(|refill| (object, refill)));
+    }
+}
+
+impl Refill {
+    fn new(step: usize, at: WallTime) -> Self {
+        Self {
+            step,
+            removal: None,
+            until_millis: at.as_unix_millis().saturating_add(REFILL_MILLIS_MAX),
+            misses: 0,
+            writes: 0,
+            writes_with_expiry: 0,
+        }
+    }
+
+    /// Whether an access to its key is no part of it any more.
+    fn ends_at(&self, access: &SampledAccess) -> bool {
+        let is_other = match access.kind {
+            AccessKind::Hit => true,
+            AccessKind::Miss | AccessKind::Remove => self.writes > 0,
+            AccessKind::Write | AccessKind::Refused | AccessKind::Stored | AccessKind::Flush => false,
+        };
+        is_other || self.writes == u8::MAX || access.at.as_unix_millis() > self.until_millis
+    }
+
+    fn add_write(&mut self, steps: &mut [Step], at: WallTime, value: Value) {
+        self.writes += 1;
+        self.writes_with_expiry += u8::from(value.time_to_live_millis.is_some());
+        self.until_millis = at.as_unix_millis().saturating_add(REFILL_PAUSE_MILLIS_MAX);
+        steps[self.step].action = Action::Read(Some(value), self.uses());
+        if let Some(removal) = self.removal {
+            steps[removal].action = Action::Nothing;
+        }
+    }
+
+    /// Returns the uses of one client's refill.
+    fn uses(&self) -> Uses {
+        let further = |writes: u8| (writes / self.misses.max(1)).saturating_sub(1);
+        Uses {
+            after_creation: further(self.writes),
+            after_expiry: further(self.writes_with_expiry),
         }
     }
 }

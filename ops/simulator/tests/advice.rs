@@ -57,10 +57,11 @@ impl Shard {
         image.begin_turn(WallTime::from_unix_millis(self.millis), Mode::Primary);
         image.forget_lookups();
         image.forget_stats();
-        if command.spec.flags.has(Flags::DENYOOM) {
-            image.make_room(random, usize::MAX, None).unwrap();
-        }
         let args: OwnedArgs = words.iter().map(|word| word.as_bytes()).collect();
+        if command.spec.flags.has(Flags::DENYOOM) && image.make_room(random, usize::MAX, None).is_err() {
+            image.sample_refused(&command.spec, args.as_args());
+            return false;
+        }
         (command.run)(&mut Call {
             args: args.as_args(),
             image,
@@ -171,20 +172,20 @@ fn a_sample_of_a_full_shard_begins_with_its_keys() {
 
 #[test]
 fn a_policy_that_resists_a_crawler_is_advised_with_less_memory() {
-    let mut shard = Shard::new(EvictionPolicy::AllKeysLru, 1 << 20, 1);
+    let mut shard = Shard::new(EvictionPolicy::AllKeysLru, 10 << 20, 1);
     shard.begin_sample(100_000);
     let mut random = Random::new(1);
     for crawled in 0..10_000 {
-        shard.read(&format!("page:{}", random.below(500)), 1_000, &[]);
-        shard.read(&format!("crawled:{crawled}"), 1_000, &[]);
+        shard.read(&format!("page:{}", random.below(500)), 10_000, &[]);
+        shard.read(&format!("crawled:{crawled}"), 10_000, &[]);
     }
-    let advice = shard.advise(&[1 << 20]);
+    let advice = shard.advise(&[10 << 20]);
     assert!(
         advice.is_gain && advice.misses(advice.row) < advice.misses(0) * 90 / 100,
         "{advice:?}"
     );
     assert!(
-        (400 << 10..750 << 10).contains(&advice.enough_memory_bytes.unwrap()),
+        (5 << 20..=7 << 20).contains(&advice.enough_memory_bytes.unwrap()),
         "{advice:?}"
     );
 }
@@ -214,14 +215,14 @@ fn more_memory_is_not_advised_for_keys_that_expire_or_are_deleted_before_their_n
 
 #[test]
 fn keys_without_an_expiry_stay_under_a_volatile_policy() {
-    let mut shard = Shard::new(EvictionPolicy::VolatileLru, 1 << 20, 1);
-    (0..500).for_each(|key| shard.read(&format!("kept:{key}"), 1_000, &[]));
+    let mut shard = Shard::new(EvictionPolicy::VolatileLru, 8 << 20, 1);
+    (0..500).for_each(|key| shard.read(&format!("kept:{key}"), 8_000, &[]));
     shard.begin_sample(100_000);
-    (0..4_000).for_each(|key| shard.read(&format!("once:{key}"), 1_000, &["ex", "1000"]));
-    (0..500).for_each(|key| shard.read(&format!("kept:{key}"), 1_000, &[]));
+    (0..4_000).for_each(|key| shard.read(&format!("once:{key}"), 8_000, &["ex", "1000"]));
+    (0..500).for_each(|key| shard.read(&format!("kept:{key}"), 8_000, &[]));
     let advice = shard.advise(&[]);
-    assert_eq!(advice.report.cache_bytes[0], 768 << 10, "less would refuse writes");
-    assert!(advice.enough_memory_bytes.unwrap() > 500 * 1_000);
+    assert_eq!(advice.report.cache_bytes[0], 6 << 20, "less would refuse writes");
+    assert!(advice.enough_memory_bytes.unwrap() > 500 * 8_000);
     for row in &advice.report.rows {
         assert!(row.policy.starts_with("volatile-"));
         assert!(
@@ -244,4 +245,60 @@ fn a_hot_key_that_never_exists_counts_the_same_whether_it_is_sampled_or_not() {
         assert!(advice.weight > 1);
         assert_eq!(advice.misses(0), 3_000);
     }
+}
+
+/// Reads 2,000 keys, some far more often than others, and writes each back by these commands. `$` stands for the key.
+fn cache_aside(policy: EvictionPolicy, memory_bytes: usize, refill: &[&[&str]]) -> Advice {
+    let (mut shard, mut random) = (Shard::new(policy, memory_bytes, 1), Random::new(1));
+    shard.begin_sample(200_000);
+    for _ in 0..10_000 {
+        let keys = 1 << (4 + random.below(8));
+        let key = random.below(keys).to_string();
+        if shard.run(&["hget", &key, "a"]) {
+            for words in refill {
+                shard.run(&Vec::from_iter(
+                    words.iter().map(|word| if *word == "$" { &key } else { *word }),
+                ));
+            }
+        }
+    }
+    shard.advise(&[4 << 20])
+}
+
+#[test]
+fn advice_comes_true_if_a_refill_takes_several_commands() {
+    use EvictionPolicy as P;
+    let value = &"v".repeat(4_000);
+    let refill: [&[&str]; 4] = [
+        &["del", "$"],
+        &["hset", "$", "a", value],
+        &["hset", "$", "b", "1"],
+        &["expire", "$", "1000"],
+    ];
+    for (present, other) in [(P::VolatileLru, P::VolatileSieve), (P::AllKeysLru, P::AllKeysS3Fifo)] {
+        let advice = cache_aside(present, 1 << 20, &refill);
+        let row = advice.report.rows.iter().position(|row| row.policy == other.name());
+        let (advised, real) = (
+            advice.misses(row.unwrap()),
+            cache_aside(other, 1 << 20, &refill).measured_misses,
+        );
+        assert!(advised.abs_diff(real) < 100, "{other}: {advised} instead of {real}");
+    }
+}
+
+#[test]
+fn a_full_shard_that_evicts_nothing_is_shown_the_gain_of_more_memory_and_never_advised_less() {
+    let value = &"v".repeat(4_000);
+    let refill: [&[&str]; 1] = [&["hset", "$", "a", value]];
+    let advice = cache_aside(EvictionPolicy::NoEviction, 1 << 20, &refill);
+    let real = cache_aside(EvictionPolicy::NoEviction, 4 << 20, &refill).measured_misses;
+    let advised = advice.report.rows[0].misses[1];
+    assert!(
+        advice.is_full && advised.abs_diff(real) < 100,
+        "{advised} instead of {real}"
+    );
+    assert_eq!(
+        cache_aside(EvictionPolicy::NoEviction, 64 << 20, &refill).enough_memory_bytes,
+        None
+    );
 }

@@ -9,6 +9,7 @@ use tenure_types::WallTime;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Image;
+use crate::collections::memory::class_bytes;
 use crate::command::{BorrowedSpec, Flags, KeySpec};
 use crate::eviction::Tracking;
 use crate::{AccessKind, Args, Cursor, DatabaseNumber, Entry, KeyPosition, SampleBatch, SampleRate, SampledAccess};
@@ -18,6 +19,9 @@ const ACCESSES_MAX: usize = 1 << 15;
 
 /// Number of stored keys that are scanned for one batch. Takes about two milliseconds.
 const SCANNED_AT_ONCE: usize = 1 << 13;
+
+/// Memory that a small key takes besides its name and value, in bytes.
+const NEW_KEY_BYTES: usize = 24;
 
 /// Sample that is being recorded.
 #[derive(Debug, Default)]
@@ -62,6 +66,25 @@ impl Image {
         if self.sample.is_some() {
             self.record_command(spec, args);
         }
+    }
+
+    /// Adds a command that was refused for lack of memory to the sample, if there is one. With more memory it would have written its keys.
+    #[cold]
+    pub fn sample_refused(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
+        let Some(mut recording) = self.sample.take() else {
+            return;
+        };
+        let mut keys = Vec::new();
+        spec.visit_keys(args, |at, key| keys.extend(args.get(at).filter(|_| key.writes())));
+        let new_bytes = class_bytes(args.bytes() / keys.len().max(1)) + NEW_KEY_BYTES;
+        for position in keys.into_iter().map(|key| self.keyspace.position(key)) {
+            if let Some(key) = self.sampled_key(position, &recording) {
+                let mut access = access(AccessKind::Refused, key, self.keyspace.entry_at(position), self.now);
+                access.bytes = access.bytes.max(u32::try_from(new_bytes).unwrap_or(u32::MAX));
+                recording.add(access);
+            }
+        }
+        self.sample = Some(recording);
     }
 
     #[cold]

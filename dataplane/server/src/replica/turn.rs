@@ -379,6 +379,9 @@ impl<'r> Turn<'r> {
                 image.sample_command(&command.spec, args);
             }
         }
+        if matches!(outcome, Err(CommandError::OutOfMemory)) {
+            image.sample_refused(&command.spec, args);
+        }
         self.note();
         outcome?;
         Ok(wait)

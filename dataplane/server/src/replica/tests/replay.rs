@@ -232,7 +232,7 @@ fn assert_sample_has_all_writes(image: &mut Image) {
             AccessKind::Write => drop(written.insert(access.key, access)),
             AccessKind::Remove => drop(written.remove(&access.key)),
             AccessKind::Flush => written.retain(|_, write| write.database() != access.database()),
-            AccessKind::Hit | AccessKind::Miss | AccessKind::Stored => {}
+            AccessKind::Hit | AccessKind::Miss | AccessKind::Stored | AccessKind::Refused => {}
         }
     }
     image.end_sample();

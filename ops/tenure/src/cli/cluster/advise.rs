@@ -5,6 +5,7 @@ mod collect;
 mod conclusion;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use anyhow::{Context, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, value_parser};
 use serde::Serialize;
-use tenure_admin::{Cluster, calls};
+use tenure_admin::{Cluster, ClusterState, calls};
 use tenure_control_model::PluginVersion;
 use tenure_simulator::{Advice, Policy, Question, Sample};
 
@@ -43,6 +44,9 @@ pub(crate) struct Arguments {
     /// Eviction plugin to compare besides those that the tenant has pushed: its folder, .wasm or .wat. Can be repeated.
     #[arg(long = "plugin", value_name = "PATH")]
     plugins: Vec<PathBuf>,
+    /// Leave out the plugins that the tenant has pushed, except the cluster's own.
+    #[arg(long)]
+    no_pushed_plugins: bool,
     /// Maximum number of accesses to keep. More are more exact, and take longer to simulate.
     #[arg(long, value_name = "NUMBER", default_value = "2000000", value_parser = value_parser!(u32).range(10_000..=100_000_000))]
     accesses: u32,
@@ -84,8 +88,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let tenant = arguments.tenant.resolve(&client)?;
     let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
     let login = Login::new(&cluster, &arguments.login, arguments.login.password()?)?;
-    let plugins = plugins(&client, &cluster, &arguments.plugins)?;
+    let plugins = plugins(&client, &cluster, arguments)?;
+    if let Some(path) = &arguments.svg {
+        let file = File::options().create(true).append(true).open(path);
+        let file = file.with_context(|| format!("could not write {}", path.display()));
+        file.or_hint("check the folder and its permissions")?;
+    }
     let (samples, duration) = collect(&login, &cluster, arguments.duration, arguments.accesses)?;
+    let has_changed = has_changed(&client, &cluster)?;
     let reads = samples.iter().map(Sample::reads).sum();
     if reads == 0 {
         let error = anyhow!("nothing was read from {} during the sample", cluster.name);
@@ -111,6 +121,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         cluster: &cluster.name,
         duration,
         reads,
+        has_changed,
         evicts: question.policy.evicts(),
     };
     let mut conclusion = conclusion(&advice, &subject);
@@ -147,13 +158,28 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     svg.map_or(Ok(()), |path| write_plot(path, report, question.policy.name))
 }
 
-/// Compiles the attached eviction plugin, the newest version of each that the tenant has pushed, and those at these paths. Returns them
+/// Whether the settings that are simulated have changed. Fails only if the cluster was deleted: an outage of the control plane must not
+/// cost the sample.
+fn has_changed(client: &ApiClient, before: &Cluster) -> Result<bool, Failure> {
+    let now = match client.send(calls::get_cluster(&before.tenant, &before.name)) {
+        Err(failure) if failure.exit() != Exit::NotFound => return Ok(false),
+        found => found
+            .ok()
+            .filter(|now| now.id == before.id && now.state != ClusterState::Deleting),
+    };
+    let now = now.with_context(|| format!("{} was deleted during the sample", before.name));
+    let now = now.or_hint("tenure cluster list shows the clusters")?;
+    let [now, before] = [&now, before].map(|at| (at.spec.memory_bytes, at.spec.eviction_policy, attached(at)));
+    Ok(now != before)
+}
+
+/// Compiles the attached eviction plugin, the newest version of each that the tenant has pushed, and those of `--plugin`. Returns them
 /// by the names of their rows.
-fn plugins(client: &ApiClient, cluster: &Cluster, paths: &[PathBuf]) -> Result<BTreeMap<String, Plugin>, Failure> {
+fn plugins(client: &ApiClient, cluster: &Cluster, arguments: &Arguments) -> Result<BTreeMap<String, Plugin>, Failure> {
     let mut pushed = client
         .all(usize::MAX, |page| calls::list_plugins(&cluster.tenant, None, page))?
         .items;
-    pushed.retain(|plugin| plugin.evicts);
+    pushed.retain(|plugin| plugin.evicts && !arguments.no_pushed_plugins);
     pushed.sort_by_key(|plugin| plugin.version.parse::<PluginVersion>().ok());
     let newest = BTreeMap::from_iter(
         pushed
@@ -163,7 +189,12 @@ fn plugins(client: &ApiClient, cluster: &Cluster, paths: &[PathBuf]) -> Result<B
     let (host, mut plugins) = (Host::new()?, BTreeMap::new());
     for (name, version) in attached(cluster).into_iter().chain(newest) {
         let module = match client.send(calls::get_plugin_module(&cluster.tenant, name, version)) {
-            Err(failure) if failure.exit() == Exit::Auth && attached(cluster).is_none() => {
+            Err(failure) if failure.exit() == Exit::Auth && attached(cluster).is_some() => {
+                return Err(
+                    failure.with_note("the cluster's policy is a plugin, and its module is needed to simulate it")
+                );
+            }
+            Err(failure) if failure.exit() == Exit::Auth => {
                 say("the tenant's plugins are not compared: their modules need an API key with the role admin");
                 break;
             }
@@ -172,7 +203,7 @@ fn plugins(client: &ApiClient, cluster: &Cluster, paths: &[PathBuf]) -> Result<B
         let module = module.context("the module is not in Base64").or_hint(DEFECT)?;
         plugins.insert(policy_name(name, version), host.compile(&module)?);
     }
-    for path in paths {
+    for path in &arguments.plugins {
         let plugin = host.load(path)?;
         plugins.insert(format!("{LOCAL}{}", plugin.name()), plugin);
     }

@@ -26,6 +26,8 @@ pub(super) struct Subject<'a> {
     pub(super) duration: Duration,
     /// Number of reads, including those of the warm-up.
     pub(super) reads: u64,
+    /// Whether the memory or the policy was changed during the sample.
+    pub(super) has_changed: bool,
     /// Whether the present policy evicts anything.
     pub(super) evicts: bool,
 }
@@ -53,13 +55,21 @@ pub(super) fn conclusion(advice: &Advice, subject: &Subject<'_>) -> Vec<String> 
     let (name, memory_bytes) = (&policy.policy, report.cache_bytes[advice.column]);
     let gain = |misses: u64| (present.saturating_sub(misses) * 100 + present / 2) / present.max(1);
     let saving = advice.enough_memory_bytes.map(|bytes| {
-        let (less, now) = (size::text(bytes), size::text(memory_bytes));
+        let (less, now) = (exact_size(bytes), exact_size(memory_bytes));
         format!("{less} would do as well as {now} today")
     });
     let mut lines = Vec::new();
-    if !subject.evicts {
+    if subject.has_changed {
+        return vec![format!(
+            "The memory or the policy of {cluster} was changed during the sample. Take another one."
+        )];
+    } else if !subject.evicts && !advice.is_full {
+        return vec![format!(
+            "{cluster} evicts nothing, and has room. Keep noeviction unless all of its keys may be lost."
+        )];
+    } else if !subject.evicts {
         lines.push(format!(
-            "{cluster} evicts nothing. Keep noeviction unless all of its keys may be lost."
+            "{cluster} evicts nothing and is full, so writes are refused. Give it more memory, or a policy if all of its keys may be lost."
         ));
     }
     match (advice.is_gain, saving) {
@@ -70,18 +80,14 @@ pub(super) fn conclusion(advice: &Advice, subject: &Subject<'_>) -> Vec<String> 
                 gain(advice.misses(advice.row))
             ));
         }
-        (false, Some(saving)) if advice.row > 0 => lines.push(format!("With {name}, {saving}.")),
         (false, Some(saving)) => lines.push(format!("No policy would miss clearly less than {name}; {saving}.")),
-        (false, None) => lines.push(format!(
-            "No policy would miss clearly less than {}.",
-            report.rows[0].policy
-        )),
+        (false, None) => lines.push(format!("No policy would miss clearly less than {name}.")),
     }
     let twice = report.cache_bytes.iter().position(|bytes| *bytes == 2 * memory_bytes);
     if let Some(twice) = twice.map(|column| policy.misses[column])
         && gain(twice) >= gain(advice.misses(advice.row)) + GAIN_PERCENT_MIN
     {
-        let (more, gain) = (size::text(2 * memory_bytes), gain(twice));
+        let (more, gain) = (exact_size(2 * memory_bytes), gain(twice));
         lines.push(format!(
             "With {name} and {more}, {cluster} would miss {gain} % less than today."
         ));
@@ -92,7 +98,10 @@ pub(super) fn conclusion(advice: &Advice, subject: &Subject<'_>) -> Vec<String> 
         ));
     }
     if advice.enough_memory_bytes.is_some() {
-        lines.push("Sample the busiest hours before you lower the memory.".to_owned());
+        lines.push(
+            "Less memory deletes keys, also those that are read rarely. Sample the busiest hours before you lower it."
+                .to_owned(),
+        );
     }
     lines.extend(doubts(advice, subject, memory_bytes));
     lines
@@ -105,9 +114,12 @@ fn doubts(advice: &Advice, subject: &Subject<'_>, memory_bytes: u64) -> Vec<Stri
         let seconds = subject.duration.as_secs().max(1) * 2 * TURNOVERS_MIN * 100 / percent;
         let unit = if seconds > 3_600 { 3_600 } else { 60 };
         let longer = duration(Duration::from_secs(seconds.next_multiple_of(unit))).replace(' ', "");
+        let times = format!("{}.{:02}", percent / 100, percent % 100);
         lines.push(format!(
-            "The sample is short: {percent} % of the memory was replaced. Other policies and more memory may gain more than shown. \
-             Try --for {longer}."
+            "The sample is short: evictions replaced the memory only {times} times."
+        ));
+        lines.push(format!(
+            "Other policies and more memory may gain more than shown. Try --for {longer}."
         ));
     }
     if advice.weight > 1 && advice.keys < KEYS_MIN {
@@ -128,6 +140,14 @@ fn share(misses: u64, advice: &Advice) -> String {
     let reads = advice.report.requests.max(1);
     let hundredths = (misses * 10_000 + reads / 2) / reads;
     format!("{}.{:02}", hundredths / 100, hundredths % 100)
+}
+
+/// Formats a size as `--memory` takes it, without decimals.
+fn exact_size(bytes: u64) -> String {
+    match bytes.is_multiple_of(1 << 30) {
+        true => size::text(bytes),
+        false => format!("{}MiB", bytes.div_ceil(1 << 20)),
+    }
 }
 
 /// Formats a number with commas between thousands.
@@ -153,6 +173,7 @@ mod tests {
         cluster: "shop",
         duration: Duration::from_secs(600),
         reads: 2_000_000,
+        has_changed: false,
         evicts: true,
     };
 
@@ -176,6 +197,7 @@ mod tests {
             column: 1,
             row: 1,
             is_gain: true,
+            is_full: true,
             enough_memory_bytes: Some(600 << 20),
             evicted_bytes: 5 << 30,
         }
@@ -193,7 +215,7 @@ mod tests {
                 "allkeys-s3fifo would miss 18 % less; with it, 600MiB would do as well as 1GiB today.",
                 "With allkeys-s3fifo and 2GiB, shop would miss 30 % less than today.",
                 "To change the policy: tenure cluster update shop --eviction-policy allkeys-s3fifo",
-                "Sample the busiest hours before you lower the memory.",
+                "Less memory deletes keys, also those that are read rarely. Sample the busiest hours before you lower it.",
             ]
         );
     }
@@ -206,11 +228,11 @@ mod tests {
             measured_misses: 230_000,
             ..advice()
         };
-        let [short, small, unexplained] = &conclusion(&advice, &SUBJECT)[4..] else {
+        let [short, longer, small, unexplained] = &conclusion(&advice, &SUBJECT)[4..] else {
             panic!("a doubt is missing");
         };
         assert!(
-            short.contains("25 % of the memory") && short.ends_with("Try --for 7h."),
+            short.contains("only 0.25 times") && longer.ends_with("Try --for 7h."),
             "{short}"
         );
         assert!(small.contains("few keys"), "{small}");
@@ -221,11 +243,15 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_evicts_nothing_is_warned_first() {
-        let subject = Subject {
-            evicts: false,
-            ..SUBJECT
-        };
-        assert!(conclusion(&advice(), &subject)[0].contains("Keep noeviction unless"));
+    fn a_cluster_that_evicts_nothing_or_was_changed_is_warned_first() {
+        let (evicts, has_changed, is_full) = (false, true, false);
+        let (database, changed) = (Subject { evicts, ..SUBJECT }, Subject { has_changed, ..SUBJECT });
+        assert!(conclusion(&advice(), &database)[0].contains("writes are refused"));
+        assert!(
+            conclusion(&Advice { is_full, ..advice() }, &database)
+                .concat()
+                .ends_with("may be lost.")
+        );
+        assert!(conclusion(&advice(), &changed).concat().ends_with("Take another one."));
     }
 }

@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::num::NonZeroU32;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::anyhow;
 use tenure_engine::eviction::Guest;
@@ -18,6 +19,9 @@ use crate::failure::{DEFECT, Failure, OrHint};
 /// Maximum number of plugin instances. A tenant can use an eighth of them, so up to 256 simulations run at once.
 const INSTANCES_MAX: NonZeroU32 = NonZeroU32::MIN.saturating_add(8 * 256 - 1);
 
+/// Number of faults after which a plugin isn't called any more. One that loops would take its whole time limit for each eviction.
+const FAULTS_MAX: u64 = 100;
+
 /// Compiler of the plugins of a simulation.
 pub(crate) struct Host(PluginHost);
 
@@ -28,9 +32,12 @@ pub(crate) struct Plugin {
     faults: Arc<Faults>,
 }
 
-/// Number of faults in all simulations, and the first fault.
+/// Faults of a plugin in all simulations.
 #[derive(Default)]
-struct Faults(Mutex<(u64, Option<Fault>)>);
+struct Faults {
+    count: AtomicU64,
+    first: OnceLock<Fault>,
+}
 
 impl Host {
     pub(crate) fn new() -> Result<Self, Failure> {
@@ -71,9 +78,14 @@ impl Plugin {
 
     /// Returns an error if the plugin has failed in a simulation.
     pub(crate) fn check_faults(&self) -> Result<(), Failure> {
-        let faults = self.faults.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (count, Some(first)) = &*faults else { return Ok(()) };
-        let error = anyhow!("{} failed {count} times; the first time it {first}", self.name());
+        let Some(first) = self.faults.first.get() else {
+            return Ok(());
+        };
+        let times = match self.faults.count.load(Ordering::Relaxed) {
+            FAULTS_MAX.. => format!("{FAULTS_MAX} times, and was not called again"),
+            count => format!("{count} times"),
+        };
+        let error = anyhow!("{} failed {times}; the first time it {first}", self.name());
         Err(Failure::new(
             error,
             "the least recently used key was evicted each time, as in a cluster: correct the plugin",
@@ -83,9 +95,8 @@ impl Plugin {
 
 impl Faults {
     fn record(&self, fault: Fault) {
-        let mut faults = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        faults.0 += 1;
-        faults.1.get_or_insert(fault);
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.first.get_or_init(|| fault);
     }
 }
 
@@ -93,6 +104,9 @@ impl Faults {
 fn start(module: Arc<dyn Module>, kind: PolicyKind, faults: Arc<Faults>) -> Guest {
     let running: RefCell<Option<Box<dyn Instance>>> = RefCell::new(None);
     Guest::new(kind, move |round| {
+        if faults.count.load(Ordering::Relaxed) >= FAULTS_MAX {
+            return false;
+        }
         let outcome = judge(&*module, &mut running.borrow_mut(), round);
         outcome.map_err(|fault| faults.record(fault)).is_ok()
     })
