@@ -47,7 +47,7 @@ pub(crate) struct Workload {
     pub(crate) reads: u64,
     /// Number of these reads that missed in the real cache.
     pub(crate) misses: u64,
-    /// The same for the sampled keys.
+    /// Number of these misses that were of sampled keys.
     sampled_misses: u64,
 }
 
@@ -74,7 +74,7 @@ enum Action {
     Read(Option<Value>, Uses),
     Write(Value),
     Remove,
-    /// Has become part of a refill.
+    /// Does nothing: the step has become part of a refill.
     Nothing,
 }
 
@@ -87,8 +87,9 @@ struct Value {
 /// Number of further writes of a refill, such as an EXPIRE after HSET. Policies see them as uses.
 #[derive(Debug, Clone, Copy, Default)]
 struct Uses {
+    /// Number of writes after the one that creates the key.
     after_creation: u8,
-    /// Those that a policy sees which knows only keys with an expiry.
+    /// Number of writes after the one that sets its expiry. Volatile policies see only these.
     after_expiry: u8,
 }
 

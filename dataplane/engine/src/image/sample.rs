@@ -112,7 +112,7 @@ impl Image {
         match (spec.flags.has(Flags::WRITE), is_read) {
             (false, _) => {}
             (true, true) => self.record_write(&mut recording, written, found),
-            // It uses the keys that it finds, such as the sources of SUNIONSTORE. A DEL counts even if its key was evicted before,
+            // A write uses the keys that it finds, such as the sources of SUNIONSTORE. A DEL counts even if its key was evicted before,
             // because a larger cache would still have had it.
             (true, false) => self.record_write(&mut recording, written.chain(found), self.lookups.keys.iter()),
         }
