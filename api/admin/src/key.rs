@@ -84,3 +84,21 @@ pub struct WhoAmI {
     /// API key of the request.
     pub key: ApiKey,
 }
+
+/// A link that signs in to the console once.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SignInLink {
+    /// Part of the link after the address of the control plane, such as `/console/#sign-in=…`. Returned only once: absent when a request is
+    /// repeated with the same `Idempotency-Key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// Time until which the link works.
+    pub expires_at: String,
+}
+
+impl fmt::Debug for SignInLink {
+    /// Omits the link.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SignInLink").finish_non_exhaustive()
+    }
+}

@@ -13,10 +13,12 @@
 
 mod client;
 mod cluster;
+mod commands;
 mod discovery;
 mod identity;
 mod key;
 mod log;
+mod metrics;
 mod node;
 mod operation;
 mod page;
@@ -35,13 +37,15 @@ pub use cluster::{
     ChangePassword, Cluster, ClusterChange, ClusterState, Condition, ConditionStatus, ConditionType, CreateCluster,
     DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Shard, UpdateCluster,
 };
+pub use commands::{Replies, RunCommands, Word};
 pub use discovery::ScrapeTarget;
 pub use identity::{
     Authorities, Authority, AuthorityState, CreateJoinToken, JoinToken, NewJoinToken, NodeCertificate, NodeRole,
     Purpose, RotateAuthority,
 };
-pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, WhoAmI};
+pub use key::{ApiKey, CreateApiKey, NewApiKey, Role, SignInLink, WhoAmI};
 pub use log::{Lease, LogGroup, LogGroups};
+pub use metrics::{ClusterMetrics, Latency, MetricsHistory, MetricsPoint};
 pub use node::{DrainNode, Move, MoveKind, Moves, Node, NodePolicy, NodeReplica, Rebalance};
 pub use operation::{Operation, OperationError, OperationState, Step, StepState};
 pub use page::List;

@@ -22,6 +22,9 @@ pub struct LogGroup {
     pub voters: Vec<String>,
     /// Number of committed log entries.
     pub committed: u64,
+    /// Number of shards whose streams are in the group.
+    #[serde(default)]
+    pub shards: u64,
     /// Voters that do not respond to the other log nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,

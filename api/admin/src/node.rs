@@ -37,7 +37,13 @@ pub struct Node {
     /// Number of client connections that the node forwards.
     #[serde(default)]
     pub forwarded_clients: u64,
-    /// Replicas that are on the node or assigned to it.
+    /// Number of replicas that are on the node or assigned to it, including primaries.
+    #[serde(default)]
+    pub replica_count: u64,
+    /// Number of primaries.
+    #[serde(default)]
+    pub primary_count: u64,
+    /// These replicas, or as many as `replicas_max` allows.
     pub replicas: Vec<NodeReplica>,
 }
 
@@ -64,6 +70,9 @@ pub struct NodeReplica {
     pub cluster: String,
     /// Name of the shard.
     pub shard: String,
+    /// Number of the log group that has the shard's stream.
+    #[serde(default)]
+    pub log_group: u32,
     /// Address at which clients reach the replica.
     pub address: String,
     /// Current role.

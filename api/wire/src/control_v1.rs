@@ -97,6 +97,43 @@ pub mod enrolment_answer {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Traffic {
+    /// Calling node. The caller's certificate must name the same node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// Replicas that have had requests since the last call.
+    #[prost(message, repeated, tag = "2")]
+    pub replicas: ::prost::alloc::vec::Vec<ReplicaTraffic>,
+}
+/// Rates of a replica since the last call.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ReplicaTraffic {
+    #[prost(fixed64, tag = "1")]
+    pub stream: u64,
+    #[prost(float, tag = "2")]
+    pub requests_per_second: f32,
+    #[prost(float, tag = "3")]
+    pub errors_per_second: f32,
+    #[prost(float, tag = "4")]
+    pub hits_per_second: f32,
+    #[prost(float, tag = "5")]
+    pub misses_per_second: f32,
+    /// Time until replies could be sent. Absent if there were none of this kind.
+    #[prost(message, optional, tag = "6")]
+    pub reads: ::core::option::Option<Latency>,
+    #[prost(message, optional, tag = "7")]
+    pub writes: ::core::option::Option<Latency>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Latency {
+    #[prost(uint32, tag = "1")]
+    pub p50_micros: u32,
+    #[prost(uint32, tag = "2")]
+    pub p99_micros: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficReceived {}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PluginLogs {
     /// Calling node. The caller's certificate must name the same node.
     #[prost(uint64, tag = "1")]

@@ -34,6 +34,19 @@ impl fmt::Debug for ApiKey {
     }
 }
 
+/// Secret with which a browser acts as an API key, until it expires. Only its hash is stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SignIn {
+    /// SHA-256 of the secret.
+    pub secret_sha256: [u8; 32],
+    /// Key whose permissions it has. Its revocation ends the sign-in.
+    pub key: ApiKeyId,
+    /// Whether the secret is in a link, and can only be exchanged for that of a session.
+    pub is_link: bool,
+    /// Time from which the secret is refused.
+    pub expires_at: WallTime,
+}
+
 /// Permissions of an API key. Each role includes the permissions of those below it, so a role with more permissions compares as less.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {

@@ -106,6 +106,8 @@ impl World {
             | Write::ExpectLeader(_)
             | Write::PutApiKey(..)
             | Write::RevokeApiKey(..)
+            | Write::AddSignIn(_)
+            | Write::DeleteSignIn(_)
             | Write::PutFailover(_)
             | Write::AddEvent(_)
             | Write::AddPluginLog(..)

@@ -105,6 +105,10 @@ pub enum Write {
     PutApiKey(ApiKey, Expect),
     /// Revokes an API key. It stays in the list but is not accepted any more.
     RevokeApiKey(ApiKeyId, WallTime),
+    /// Adds a link or a session of the console. A key keeps its newest 100 of each.
+    AddSignIn(crate::SignIn),
+    /// Deletes the link or the session with this hash. Conflicts if there is none, so a link works once.
+    DeleteSignIn([u8; 32]),
     /// Adds a failover attempt, or sets the outcome of the one with the same id.
     PutFailover(FailoverAttempt),
     AddEvent(Event),
@@ -233,6 +237,8 @@ impl Write {
             | Self::PutJoinToken(..)
             | Self::PutApiKey(..)
             | Self::RevokeApiKey(..)
+            | Self::AddSignIn(_)
+            | Self::DeleteSignIn(_)
             | Self::PutFailover(..)
             | Self::AddEvent(..)
             | Self::AddPluginLog(..)

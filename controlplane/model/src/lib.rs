@@ -33,7 +33,7 @@ mod upgrade;
 mod usage;
 mod world;
 
-pub use access::{ApiKey, Role};
+pub use access::{ApiKey, Role, SignIn};
 pub use change::{Change, Expect, Write};
 pub use cluster::{
     Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replaces, Replica, ReplicaState, Shard, SlotRange,

@@ -16,6 +16,7 @@ mod convert;
 mod desired;
 #[allow(missing_docs, clippy::all, unreachable_pub)]
 mod generated;
+mod history;
 mod identity;
 mod metrics;
 mod moves;
@@ -43,6 +44,7 @@ mod workflow;
 
 pub use built_in::{BuiltInPlugin, BuiltInPlugins};
 pub use clients::Clients;
+pub use history::History;
 pub use identity::{OwnIdentity, ca_pem, first_authorities, renew_expired};
 pub use metrics::Metrics;
 pub use observed::{Observed, Unsaved};

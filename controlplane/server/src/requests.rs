@@ -3,6 +3,7 @@
 
 pub(crate) mod api_keys;
 pub(crate) mod clusters;
+pub(crate) mod commands;
 pub(crate) mod discovery;
 pub(crate) mod identities;
 pub(crate) mod nodes;

@@ -1,10 +1,11 @@
-//! The REST API: translates between HTTP and the service, which makes all decisions.
+//! The REST API and the files of the console. Translates between HTTP and the service, which makes all decisions.
 //!
 //! ```text
 //!   socket ─▶ serve ─▶ trace (id, log line, problems) ─▶ routes ─▶ gate (headers, query, body) ─▶ service
 //! ```
 
 mod connection;
+mod console;
 mod gate;
 mod health;
 mod location;
@@ -52,7 +53,7 @@ fn rest(shared: Shared) -> Rest {
 }
 
 fn router_of(rest: Rest) -> Router {
-    let mut router = Router::new();
+    let mut router = console::routes();
     for route in ROUTES {
         let gate = move |State(rest), params, http| gate::gate(rest, route.request, params, http);
         // All methods of the table are known to axum.

@@ -66,6 +66,8 @@ pub struct Parts {
     pub built_in_plugins: BuiltInPlugins,
     /// Names of commands, for the rules of users.
     pub vocabulary: Vocabulary,
+    /// Whether the command with this name can wait for other clients, or has replies without end.
+    pub waits: fn(&[u8]) -> bool,
     /// State of the backups of the database.
     pub backups: watch::Receiver<BackupState>,
     /// Certificate that the operator has supplied for clients.
@@ -126,6 +128,8 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         plugin_check: parts.plugin_check,
         built_in_plugins: parts.built_in_plugins,
         vocabulary: parts.vocabulary,
+        waits: parts.waits,
+        history: Arc::default(),
         wake: Arc::new(Notify::new()),
         supplied: parts.supplied,
         options: Arc::new(parts.options),
@@ -161,6 +165,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     tasks.spawn(async move { sessions.await.map_err(RunError::Sessions) });
     let observing = observe(shared.clone(), world.clone(), observed_sender, Arc::clone(&buffer));
     tasks.spawn(async move { Err(RunError::Superseded(observing.await)) });
+    tasks.spawn(forever(crate::history::record(shared.clone(), world.clone())));
     tasks.spawn(forever(store_reports(shared.clone(), world, buffer)));
     tasks.spawn(forever(
         Reconcilers::new(shared.clone(), world_sender, engines_sender).run(),

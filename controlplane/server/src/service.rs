@@ -21,6 +21,7 @@ mod paging;
 pub(crate) mod rate;
 mod request;
 pub(crate) mod rules;
+pub(crate) mod sign_in;
 mod token;
 
 use std::future::Future;
@@ -62,6 +63,9 @@ pub(crate) const CHECKS_MAX: usize = 2;
 /// Maximum number of plugin modules in memory. Each takes a few times 4 MiB.
 pub(crate) const MODULES_MAX: usize = 8;
 
+/// Maximum number of connections to clusters. Each takes a few times the size of its replies.
+const CONNECTIONS_MAX: usize = 64;
+
 /// Timeout for a permit to run a request.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -88,6 +92,10 @@ pub(crate) struct Service {
     pub(crate) modules: Semaphore,
     /// Number of these permits per caller.
     pub(crate) pushing_callers: CallerPermits,
+    /// Connections of each tenant to its clusters.
+    pub(crate) connecting_callers: CallerPermits,
+    /// Permits for these connections.
+    pub(crate) connections: Semaphore,
     /// Time since which data nodes and snapshotters can report.
     started_at: BootTime,
 }
@@ -126,6 +134,8 @@ impl Service {
             modules: Semaphore::new(MODULES_MAX),
             pushing_callers: CallerPermits::default(),
             summing: Semaphore::new(1),
+            connecting_callers: CallerPermits::default(),
+            connections: Semaphore::new(CONNECTIONS_MAX),
             started_at: shared.clock.boot(),
             shared,
         })
@@ -236,11 +246,13 @@ impl Admitted {
         // 1. Write the row. 2. Make the change. 3. Write the outcome.
         // After a crash between 1 and 3 the row has no outcome. The resource shows whether the change was made.
         audit.begin(shared).await?;
+        // A tenant can make its cluster slow.
+        let permits = Some((running, changing)).filter(|_| !self.request.waits_for_cluster);
         let call = service.view().await.map(|view| self.call(tenant, input, view));
         let outcome = async { call.as_ref().map_err(ApiError::clone)?.run_once().await }.await;
         audit.complete(shared, &outcome).await;
         // Without the permits: a tenant can make its nodes slow.
-        drop((running, changing));
+        drop(permits);
         if let (Some(confirm), Ok(call), Ok(_)) = (self.request.confirm, call, &outcome) {
             confirm(call).await?;
         }

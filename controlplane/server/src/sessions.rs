@@ -134,6 +134,12 @@ impl Nodes for Sessions {
         self.store(plugin_logs::change(&world, request.into_inner())).await?;
         Ok(Response::new(wire::PluginLogsStored {}))
     }
+
+    async fn report_traffic(&self, request: Request<wire::Traffic>) -> Result<Response<wire::TrafficReceived>, Status> {
+        check_caller(&request, request.get_ref().node)?;
+        self.shared.history.receive(self.shared.now(), request.into_inner());
+        Ok(Response::new(wire::TrafficReceived {}))
+    }
 }
 
 /// Checks that the certificate of the caller names this data node.

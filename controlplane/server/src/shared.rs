@@ -13,6 +13,7 @@ use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
 use crate::built_in::BuiltInPlugins;
+use crate::history::History;
 use crate::metrics::Metrics;
 use crate::observed::Observed;
 use crate::options::Options;
@@ -40,6 +41,10 @@ pub struct Shared {
     pub built_in_plugins: BuiltInPlugins,
     /// Names of commands, for the rules of users.
     pub vocabulary: Vocabulary,
+    /// Whether the command with this name can wait for other clients, or has replies without end.
+    pub waits: fn(&[u8]) -> bool,
+    /// Metrics of clusters in the last hour.
+    pub history: Arc<History>,
     /// Wakes the reconcilers for another pass.
     pub wake: Arc<Notify>,
     /// Certificate that the operator has supplied for clients.

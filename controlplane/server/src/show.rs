@@ -14,7 +14,7 @@ mod snapshot;
 mod tenant;
 mod text;
 
-pub(crate) use cluster::{cluster, deleted_cluster, user};
+pub(crate) use cluster::{cluster, deleted_cluster, trusted_by_clients, user};
 pub(crate) use conditions::conditions;
 pub(crate) use identity::{authorities, join_token, node_certificate, node_role};
 pub(crate) use key::{api_key, role};

@@ -66,6 +66,7 @@ macro_rules! store_contract {
             list::a_list_of_one_tenant_has_no_rows_of_others,
             list::a_finished_operation_is_in_the_list_but_not_in_the_world,
             list::pages_hold_every_row_once_and_in_order,
+            key::sign_ins_are_limited_deleted_once_and_forgotten,
             key::live_keys_of_a_tenant_are_counted,
             key::two_owners_cannot_revoke_each_other_at_the_same_time,
             key::only_a_valid_owner_key_of_the_platform_counts,

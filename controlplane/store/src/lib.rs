@@ -32,6 +32,7 @@ mod replicas;
 mod reports;
 mod saved;
 mod shards;
+mod sign_ins;
 mod snapshotters;
 mod sql;
 mod sqlite;
@@ -45,7 +46,7 @@ use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
     OperationId, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginId, PluginLogLine, PluginVersion,
-    Remembered, TenantKey, UsageSum, World,
+    Remembered, SignIn, TenantKey, UsageSum, World,
 };
 use tenure_types::WallTime;
 
@@ -111,6 +112,9 @@ pub trait Store: Send + Sync {
 
     /// Returns the API key with this id, even if it is revoked.
     async fn api_key(&self, id: ApiKeyId) -> Result<Option<ApiKey>, StoreError>;
+
+    /// Returns the link or the session of the console whose secret has this hash, even if it has expired.
+    async fn sign_in(&self, secret_sha256: [u8; 32]) -> Result<Option<SignIn>, StoreError>;
 
     /// Returns a page of API keys, ordered by id. Optionally only of one tenant.
     async fn api_keys(&self, tenant: Option<TenantKey>, page: &Page) -> Result<Vec<ApiKey>, StoreError>;

@@ -55,12 +55,13 @@ const MIGRATIONS: Migrations = &[
         "plugin logs",
         include_str!("../migrations/postgres/0025_plugin_logs.sql"),
     ),
+    (26, "sign-ins", include_str!("../migrations/postgres/0026_sign_ins.sql")),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports shards replicas plugins plugin_modules attachments snapshotters \
     object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes recovery recalled \
-    authorities identities join_tokens processes usage_streams usage usage_sweep plugin_logs counters";
+    authorities identities join_tokens processes usage_streams usage usage_sweep plugin_logs sign_ins counters";
 
 /// Parameters that a URL may have.
 const PARAMETERS: &str = "sslmode, sslrootcert, sslcert, sslkey, host, hostaddr, port, dbname, user, password, options";

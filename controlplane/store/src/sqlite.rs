@@ -86,6 +86,7 @@ const MIGRATIONS: Migrations = &[
         "plugin logs",
         include_str!("../migrations/sqlite/0025_plugin_logs.sql"),
     ),
+    (26, "sign-ins", include_str!("../migrations/sqlite/0026_sign_ins.sql")),
 ];
 
 impl SqliteStore {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
+    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, SignIn, TenantKey, UsageSum, World, Write,
 };
 use tenure_types::WallTime;
 
@@ -16,7 +16,7 @@ use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, UsageQuery, api_keys, attachments, audit_log, clusters, control_planes, counters,
     events, failovers, gateway, identities, nodes, object_store, operations, plugin_logs, plugins, processes, recovery,
-    remembered, removals, replicas, reports, saved, shards, snapshotters, tenants, usage,
+    remembered, removals, replicas, reports, saved, shards, sign_ins, snapshotters, tenants, usage,
 };
 
 /// Store of the control plane in an SQL database.
@@ -162,6 +162,10 @@ impl<E: Engine> Store for SqlStore<E> {
         reading!(self, sql => events::page(sql, tenant, cluster, page).await)
     }
 
+    async fn sign_in(&self, secret_sha256: [u8; 32]) -> Result<Option<SignIn>, StoreError> {
+        reading!(self, sql => sign_ins::by_secret(sql, secret_sha256).await)
+    }
+
     async fn api_key(&self, id: ApiKeyId) -> Result<Option<ApiKey>, StoreError> {
         reading!(self, sql => api_keys::by_id(sql, id).await)
     }
@@ -208,6 +212,7 @@ impl<E: Engine> Store for SqlStore<E> {
         let mut transaction = self.engine.writing().await?;
         let sql = transaction.as_mut();
         remembered::forget(sql, now).await?;
+        sign_ins::forget(sql, now).await?;
         operations::forget(sql, before).await?;
         events::forget(sql, before).await?;
         failovers::forget(sql, before).await?;
@@ -270,6 +275,8 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::PutProcess(row) => processes::put(sql, row).await,
         Write::PutApiKey(key, expect) => api_keys::put(sql, key, *expect).await,
         Write::RevokeApiKey(id, at) => api_keys::revoke(sql, *id, *at).await,
+        Write::AddSignIn(row) => sign_ins::add(sql, row).await,
+        Write::DeleteSignIn(sha256) => sign_ins::delete(sql, *sha256).await,
         Write::PutFailover(attempt) => failovers::put(sql, attempt).await,
         Write::AddEvent(event) => events::add(sql, event).await,
         Write::AddPluginLog(cluster, lines) => plugin_logs::add(sql, *cluster, lines).await,

@@ -86,9 +86,9 @@ pub struct Lookups {
 /// Counters since the image was created, or since [`Image::forget_stats`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stats {
-    /// Lookups that found their key.
+    /// Lookups of reads that found their key.
     pub hits: u64,
-    /// Lookups that did not find their key.
+    /// Lookups of reads that did not find their key.
     pub misses: u64,
     /// Keys deleted because they had expired.
     pub expired: u64,
@@ -119,6 +119,8 @@ pub struct Image {
     has_hidden: Cell<bool>,
     /// Last key whose use this command has counted: a write to it is not counted as a second use.
     used: Option<KeyPosition>,
+    /// See [`Image::count_hits_of`].
+    counts_hits: bool,
     /// See [`Image::count_uses`].
     counts_uses: bool,
     effects: Vec<u8>,
@@ -185,6 +187,7 @@ impl Image {
             changed: None,
             has_hidden: Cell::new(false),
             used: None,
+            counts_hits: true,
             counts_uses: true,
             effects: Vec::new(),
             effects_database: DatabaseNumber::FIRST,
@@ -310,8 +313,8 @@ impl Image {
             false => self.keyspace.get(position, key),
         });
         match found {
-            Some(_) => self.stats.hits += 1,
-            None => self.stats.misses += 1,
+            Some(_) => self.stats.hits += u64::from(self.counts_hits),
+            None => self.stats.misses += u64::from(self.counts_hits),
         }
         if let Some(sample) = &mut self.sample
             && let Some(position) = self.lookups.keys.last()

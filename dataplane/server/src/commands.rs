@@ -58,6 +58,18 @@ pub(crate) fn table() -> Table {
     Table::new(ALL.iter(), unlisted())
 }
 
+/// Whether the built-in command with this name can wait for other clients, or has replies without end.
+pub fn waits(name: &[u8]) -> bool {
+    const ENDLESS: [&str; 6] = ["subscribe", "psubscribe", "ssubscribe", "monitor", "sync", "psync"];
+    let specs = tenure_engine::commands::all().map(|command| &command.spec);
+    specs
+        .chain(ALL.iter().map(|command| &command.spec))
+        .filter(|spec| spec.flags.has(tenure_engine::command::Flags::BLOCKING))
+        .map(|spec| spec.name)
+        .chain(ENDLESS)
+        .any(|waiting| name.eq_ignore_ascii_case(waiting.as_bytes()))
+}
+
 /// Returns the commands that COMMAND doesn't list.
 fn unlisted() -> impl Iterator<Item = &'static SessionCommand> {
     refused::all().chain([&pubsub::RELAY, &memory::SAMPLE])
@@ -119,3 +131,14 @@ pub(crate) const ALL: &[SessionCommand] = &[
     wait::WAIT,
     wait::WAITAOF,
 ];
+
+#[test]
+fn commands_that_block_or_subscribe_wait() {
+    let waiting = ["BLPOP", "blmove", "XREAD", "WAIT", "SUBSCRIBE", "MONITOR", "SYNC"];
+    assert!(waiting.iter().all(|name| waits(name.as_bytes())));
+    assert!(
+        !["GET", "LPOP", "PUBLISH", "EVAL", "", "unknown"]
+            .iter()
+            .any(|name| waits(name.as_bytes()))
+    );
+}

@@ -21,6 +21,7 @@ mod plugins;
 mod session;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,6 +201,7 @@ impl Control {
     pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
         tokio::select! {
             never = self.apply_all(node) => never,
+            never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,
             never = Box::pin(self.report_plugin_logs(node)) => never,

@@ -169,5 +169,21 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportPluginLogs"));
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces the traffic that the node has reported before. Sent to every control plane, every two seconds. Is not repeated after an error.
+        pub async fn report_traffic(
+            &mut self,
+            request: impl tonic::IntoRequest<::tenure_wire::control_v1::Traffic>,
+        ) -> std::result::Result<tonic::Response<::tenure_wire::control_v1::TrafficReceived>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tenure.control.v1.Nodes/ReportTraffic");
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.control.v1.Nodes", "ReportTraffic"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }

@@ -55,7 +55,7 @@ mod worker;
 
 pub use access::Users;
 pub use cluster_name::ClusterName;
-pub use commands::VOCABULARY;
+pub use commands::{VOCABULARY, waits};
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
 pub use crash::CrashFile;
 pub use layout::{

@@ -174,12 +174,12 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     ),
     counter(
         "redis_keyspace_hits_total",
-        "Lookups that found their key.",
+        "Lookups of reads that found their key.",
         |shard, to| to.add(shard.stats.hits as f64),
     ),
     counter(
         "redis_keyspace_misses_total",
-        "Lookups that found no key.",
+        "Lookups of reads that found no key.",
         |shard, to| to.add(shard.stats.misses as f64),
     ),
     counter(
@@ -530,7 +530,7 @@ impl fmt::Debug for Measurer {
 }
 
 /// Asks a worker for measurements. `None` if it didn't answer in time, or has ended.
-async fn ask(worker: &WorkerHandle) -> Option<Vec<Measured>> {
+pub(crate) async fn ask(worker: &WorkerHandle) -> Option<Vec<Measured>> {
     // The queue of a stuck worker must keep room for removals.
     let worker = worker.orders.upgrade().filter(|_| !worker.watched.is_stuck())?;
     let (answer, answered) = oneshot::channel();

@@ -44,7 +44,7 @@ use crate::leases::{observe_all, renew_all};
 use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, LogLine, PluginReport};
-use crate::replica::ReplicaReport;
+use crate::replica::{Measured, ReplicaReport};
 use crate::snapshots::Snapshots;
 use crate::worker::{
     self, DEMOTE_AFTER, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps, watch_all,
@@ -281,6 +281,13 @@ impl DataNode {
     /// Replaces the loads of its tenants on the other nodes.
     pub(crate) fn set_loads_elsewhere(&self, loads: impl IntoIterator<Item = TenantLoad>) {
         self.shared.pools.quotas.set_elsewhere(loads, self.shared.clock.boot());
+    }
+
+    /// Returns the measurements of its replicas, except of those whose workers don't answer in time.
+    pub(crate) async fn measure(&self) -> impl Iterator<Item = Measured> {
+        let workers = self.workers.borrow().clone();
+        let answers = futures::future::join_all(workers.iter().map(metrics::ask)).await;
+        answers.into_iter().flatten().flatten()
     }
 
     /// Returns the meters of its replicas.

@@ -10,6 +10,7 @@ pub(crate) mod certificate;
 pub(crate) mod cluster;
 pub(crate) mod completion;
 mod confirm;
+pub(crate) mod console;
 pub(crate) mod event;
 pub(crate) mod join_token;
 pub(crate) mod lease;

@@ -3,8 +3,8 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
-    api_key, audit_log, ca, certificate, cluster, completion, event, join_token, lease, log, machine, node, operation,
-    plugin, snapshot, status, tenant, top, upgrade, usage, user, whoami,
+    api_key, audit_log, ca, certificate, cluster, completion, console, event, join_token, lease, log, machine, node,
+    operation, plugin, snapshot, status, tenant, top, upgrade, usage, user, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
@@ -17,6 +17,7 @@ To begin:
   tenure dev                           # a whole platform on this machine
   tenure init                          # or install one, as root with the package
   tenure status                        # healthy or not, and why
+  tenure console                       # the same and more, in a browser
   tenure cluster create shop --wait    # prints the URL for your application
   tenure cluster connect shop          # a prompt for Redis commands
   tenure help cluster create           # the flags of a command
@@ -53,6 +54,8 @@ pub(crate) enum Command {
     Machine(machine::Machine),
     /// Show whether the platform is healthy, and why not. The exit code is 7 if it is not.
     Status(status::Arguments),
+    /// Print a link that opens the console in a browser, and signs in once with your API key.
+    Console(console::Arguments),
     /// Manage clusters.
     #[command(subcommand)]
     Cluster(Box<cluster::Cluster>),
@@ -135,6 +138,7 @@ impl Command {
             Self::Event(command) => command.run(),
             Self::Status(arguments) => status::run(&arguments),
             Self::AuditLog(arguments) => audit_log::run(&arguments),
+            Self::Console(arguments) => console::run(&arguments),
             Self::Whoami(arguments) => whoami::run(&arguments),
             Self::Node(command) => command.run(),
             Self::Log(command) => command.run(),

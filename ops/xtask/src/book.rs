@@ -40,16 +40,16 @@ pub(crate) fn build(repo: &Repo) -> Result<PathBuf> {
 /// Copies the pages and their pictures to a folder.
 pub(crate) fn copy(repo: &Repo, folder: &Path) -> Result<()> {
     let mut files = pages(repo)?;
-    let is_picture = |file: &String| file.starts_with(FOLDER) && file.ends_with(".svg");
+    let is_picture = |file: &String| file.starts_with(FOLDER) && (file.ends_with(".svg") || file.ends_with(".png"));
     files.extend(repo.files()?.into_iter().filter(is_picture));
     let places = BTreeMap::from_iter(files.iter().map(|file| (file.as_str(), place(file))));
     for (file, place) in &places {
-        let (mut text, path) = (repo.read(file)?, folder.join(place));
-        if file.ends_with(".md") {
-            text = relinked(file, &text, &places)?;
-        }
+        let path = folder.join(place);
         fs::create_dir_all(path.with_file_name(""))?;
-        fs::write(path, text)?;
+        match file.ends_with(".md") {
+            true => fs::write(path, relinked(file, &repo.read(file)?, &places)?)?,
+            false => fs::write(path, fs::read(repo.root().join(file))?)?,
+        }
     }
     Ok(())
 }

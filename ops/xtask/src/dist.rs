@@ -146,7 +146,7 @@ fn build(repo: &Repo) -> Result<PathBuf> {
     Ok(repo.target_folder()?.join("release/tenure"))
 }
 
-/// Returns the licences of all external crates in the program. A text that several have is there once.
+/// Returns the licences of all external crates in the program, and of the libraries of the console. A text that several have is there once.
 fn licences(repo: &Repo) -> Result<String> {
     let linked = command::output(cargo(
         repo,
@@ -177,6 +177,9 @@ fn licences(repo: &Repo) -> Result<String> {
                 None => texts.push((text, name.clone())),
             }
         }
+    }
+    for text in licence_texts(&repo.root().join("controlplane/console/web/vendor"), 0)? {
+        texts.push((text, "a library of the console: lit-html, Pico or uPlot".to_owned()));
     }
     Ok(texts.iter().fold(list, |all, (text, names)| {
         format!("{all}\n\n======== {names}\n\n{text}")

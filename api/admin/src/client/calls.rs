@@ -54,6 +54,12 @@ pub fn whoami() -> Call<WhoAmI> {
     get(Target::path(&["whoami"]))
 }
 
+/// `POST /v1/sign-in-links`
+#[must_use]
+pub fn create_sign_in_link() -> Call<crate::SignInLink> {
+    post(Target::path(&["sign-in-links"]))
+}
+
 /// `GET /v1/status`. Describes the platform, or the clusters of one tenant.
 #[must_use]
 pub fn status(tenant: Option<&str>) -> Call<Status> {

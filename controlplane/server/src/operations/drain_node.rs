@@ -155,7 +155,7 @@ fn undrain(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let after = view.after(&change);
     Ok(Decision::new(
         change,
-        Answer::ok(&show::node(&after, call.node(&after)?))?,
+        Answer::ok(&show::node(&after, call.node(&after)?, None))?,
     ))
 }
 

@@ -158,6 +158,8 @@ impl Platform {
             plugin_check: Arc::new(FakePluginCheck),
             built_in_plugins: crate::testing::built_in_plugins,
             vocabulary: crate::testing::VOCABULARY,
+            waits: |name| name == b"BLPOP",
+            history: Arc::default(),
             wake: Arc::new(Notify::new()),
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),

@@ -6,6 +6,7 @@ use tenure_control_model::{ApiKey, ApiKeyId, Expect, Role, TenantKey, Write};
 use tenure_types::WallTime;
 
 use crate::service::body::{Field, is_whole};
+use crate::service::sign_in::new_link;
 use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, Token, rules,
 };
@@ -164,6 +165,29 @@ pub(crate) const WHOAMI: Request = Request {
 async fn whoami(call: &Call) -> Result<Answer, ApiError> {
     let key = show::api_key(&call.view, &call.key);
     Answer::ok(&WhoAmI { key })
+}
+
+pub(crate) const CREATE_SIGN_IN_LINK: Request = Request {
+    name: "create_sign_in_link",
+    doc: "Creates a link that signs in to the console once, with the permissions of the caller's key.\n\n\
+          The link works for 30 minutes, and its session for 12 hours.",
+    replies: &[Reply::of::<api::SignInLink>(201, "Created.")],
+    // Otherwise a session could renew itself for ever.
+    needs_token: true,
+    run: |call| Box::pin(call.decide(|view| plan_sign_in_link(call, view))),
+    ..Request::change(Role::Viewer, Scope::Caller)
+};
+
+fn plan_sign_in_link(call: &Call, view: &View) -> Result<Decision, ApiError> {
+    let (secret, row) = new_link(call.key.id, view.now);
+    let expires_at = show::time(row.expires_at);
+    let body = |path| api::SignInLink {
+        path,
+        expires_at: expires_at.clone(),
+    };
+    // Browsers don't send the fragment, so it is in no log, and no preview of a chat uses it up.
+    let answer = Answer::json(201, &body(Some(format!("/console/#sign-in={secret}"))))?;
+    Ok(Decision::new(Write::AddSignIn(row), answer.remembered_as(&body(None))?))
 }
 
 /// Returns the tenant whose keys the request is about. `None` for keys of the platform.

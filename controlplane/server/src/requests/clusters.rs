@@ -1,8 +1,9 @@
-//! Reads of clusters, their shards and their snapshots, and of deleted clusters.
+//! Reads of clusters, their shards, snapshots and metrics, and of deleted clusters.
 
 use tenure_admin as api;
 use tenure_control_model::{Cluster, ClusterId, Name, Role};
 
+use crate::history::Range;
 use crate::service::{
     Answer, ApiError, Argument, Call, Form, PAGE_SIZE, PAGE_TOKEN, PAGED, Paging, Reply, Request, Scope,
 };
@@ -21,20 +22,23 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
     Ok(Answer::ok(&show::cluster(&call.view, cluster))?.with_etag(cluster.revision))
 }
 
+const FILTERS: &[Argument] = &[
+    PAGE_SIZE,
+    PAGE_TOKEN,
+    Argument("tag", Form::Text, "Only clusters with this tag: `KEY`, or `KEY=VALUE`."),
+    Argument("search", Form::Text, "Only clusters whose name contains this text."),
+];
+
 pub(crate) const LIST: Request = Request {
     name: "list_clusters",
     doc: "Lists the clusters of a tenant, ordered by name.",
-    options: &[
-        PAGE_SIZE,
-        PAGE_TOKEN,
-        Argument("tag", Form::Text, "Only clusters with this tag: `KEY`, or `KEY=VALUE`."),
-    ],
+    options: FILTERS,
     replies: &[Reply::page::<api::Cluster>()],
-    run: |call| Box::pin(list(call)),
+    run: |call| Box::pin(list(call, |cluster| show::cluster(&call.view, cluster))),
     ..Request::read(Role::Viewer, Scope::Tenant)
 };
 
-async fn list(call: &Call) -> Result<Answer, ApiError> {
+async fn list<T: serde::Serialize>(call: &Call, show: impl Fn(&Cluster) -> T) -> Result<Answer, ApiError> {
     let (view, paging) = (&call.view, Paging::read(call, |key| key.parse::<Name>().is_ok())?);
     let has_tag = |cluster: &&Cluster| match call.get("tag").map(|tag| tag.split_once('=').ok_or(tag)) {
         Some(Ok((key, value))) => cluster.tags.get(key).is_some_and(|own| own == value),
@@ -43,8 +47,45 @@ async fn list(call: &Call) -> Result<Answer, ApiError> {
     };
     let clusters = view
         .clusters_from(call.tenant(view)?.id, paging.after())
+        .filter(|cluster| cluster.name.as_str().contains(call.get("search").unwrap_or_default()))
         .filter(has_tag);
-    paging.answer(clusters, |row| row.name.to_string(), |row| show::cluster(view, row))
+    paging.answer(clusters, |row| row.name.to_string(), show)
+}
+
+pub(crate) const LIST_METRICS: Request = Request {
+    name: "list_cluster_metrics",
+    doc: "Lists the current metrics of a tenant's clusters, ordered by name.",
+    replies: &[Reply::page::<api::ClusterMetrics>()],
+    run: |call| {
+        Box::pin(list(call, |cluster| api::ClusterMetrics {
+            cluster: cluster.name.to_string(),
+            point: call.service.shared.history.newest(cluster.id, call.view.now),
+        }))
+    },
+    ..LIST
+};
+
+pub(crate) const GET_METRICS: Request = Request {
+    name: "get_cluster_metrics",
+    doc: "Gets the recent metrics of a cluster.",
+    options: &[Argument(
+        "range",
+        Form::Pattern("^(5m|1h)$"),
+        "`5m` in steps of 2 seconds, which is the default, or `1h` in steps of 20.",
+    )],
+    replies: &[Reply::current::<api::MetricsHistory>()],
+    run: |call| Box::pin(get_metrics(call)),
+    ..Request::read(Role::Viewer, Scope::Tenant)
+};
+
+async fn get_metrics(call: &Call) -> Result<Answer, ApiError> {
+    let range = match call.get("range") {
+        None | Some("5m") => Range::FiveMinutes,
+        Some("1h") => Range::Hour,
+        Some(_) => return Err(ApiError::invalid_field("range", "5m or 1h")),
+    };
+    let cluster = call.cluster(&call.view)?.id;
+    Answer::ok(&call.service.shared.history.of(cluster, range, call.view.now))
 }
 
 pub(crate) const LIST_DELETED: Request = Request {

@@ -1,7 +1,7 @@
 //! Translates between HTTP and the service: the one handler of all paths under `/v1`.
 //! Decides nothing. The body is read only after the service has authorized the request, and within limits of size and time.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use axum::body::{self, Body};
@@ -15,7 +15,7 @@ use tenure_plugin_abi::MODULE_BYTES_MAX;
 
 use super::connection::Connection;
 use super::trace::Admitted;
-use super::{Rest, location, query};
+use super::{Rest, console, location, query};
 use crate::service::rate::Caller;
 use crate::service::{self, Answer, ApiError, Argument, Code, Form, IdempotencyKey, Input, Origin, Token};
 
@@ -25,7 +25,7 @@ pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
 pub(super) const JSON: &str = "application/json";
 
 /// Timeout for receiving a body.
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum length of an `Idempotency-Key`.
 const KEY_BYTES_MAX: usize = 255;
@@ -41,9 +41,12 @@ pub(super) async fn gate(
     http: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = http.into_parts();
-    let from = parts.extensions.get::<ConnectInfo<SocketAddr>>();
-    let from = from.map(|ConnectInfo(address)| address.ip());
-    let key = rest.service.authenticate(token_of(&parts.headers), from).await?;
+    let from = source_of(&parts);
+    let session = console::session_of(&parts.headers).filter(|_| !request.needs_token);
+    let key = match &session {
+        Some(session) => rest.service.authenticate_session(session, from).await?,
+        None => rest.service.authenticate(token_of(&parts.headers), from).await?,
+    };
     if let Some(connection) = parts.extensions.get::<Connection>() {
         connection.count_for(Caller::of(&key));
     }
@@ -71,8 +74,16 @@ pub(super) async fn gate(
     };
     let answer = admitted.run(origin, input(request, names, parts, body)).await;
     let mut response = answer.map(|answer| response(answer, &path)).into_response();
-    response.extensions_mut().insert(Admitted);
+    response.extensions_mut().insert(Admitted {
+        is_console: session.is_some(),
+    });
     Ok(response)
+}
+
+/// Returns the address of the caller.
+pub(super) fn source_of(parts: &Parts) -> Option<IpAddr> {
+    let from = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+    from.map(|ConnectInfo(address)| address.ip())
 }
 
 async fn input(

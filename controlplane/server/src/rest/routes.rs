@@ -7,8 +7,8 @@ use crate::operations::{
     rotate_authority, update_cluster, upgrade, verify_log,
 };
 use crate::requests::{
-    api_keys, clusters, discovery, identities, nodes, operations, plugins, processes, records, status, tenants, usage,
-    users,
+    api_keys, clusters, commands, discovery, identities, nodes, operations, plugins, processes, records, status,
+    tenants, usage, users,
 };
 use crate::service::Request;
 
@@ -49,6 +49,7 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/tenants/{tenant}/clusters/{cluster}/shards"                  => clusters::LIST_SHARDS,
         POST   "/v1/tenants/{tenant}/clusters/{cluster}/shards/{shard}/failover" => failover::REQUEST,
         GET    "/v1/tenants/{tenant}/deleted-clusters"                           => clusters::LIST_DELETED,
+        POST   "/v1/tenants/{tenant}/clusters/{cluster}/commands"                => commands::RUN,
     }
     "users" {
         POST   "/v1/tenants/{tenant}/clusters/{cluster}/users"                   => users::CREATE,
@@ -77,6 +78,7 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/api-keys"                                                    => api_keys::LIST_OF_PLATFORM,
         DELETE "/v1/api-keys/{id}"                                               => api_keys::REVOKE_OF_PLATFORM,
         GET    "/v1/whoami"                                                      => api_keys::WHOAMI,
+        POST   "/v1/sign-in-links"                                               => api_keys::CREATE_SIGN_IN_LINK,
     }
     "operations" {
         GET    "/v1/operations"                                                  => operations::LIST,
@@ -116,5 +118,7 @@ pub(super) const ROUTES: &[Route] = routes! {
     }
     "metrics" {
         GET    "/v1/sd/prometheus"                                               => discovery::DISCOVER,
+        GET    "/v1/tenants/{tenant}/cluster-metrics"                            => clusters::LIST_METRICS,
+        GET    "/v1/tenants/{tenant}/clusters/{cluster}/metrics"                 => clusters::GET_METRICS,
     }
 };

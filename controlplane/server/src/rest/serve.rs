@@ -1,21 +1,31 @@
-//! Serves the REST API on a socket with TLS.
+//! Serves the REST API on a socket with TLS. A browser on the same machine may leave TLS out, so that it needs no certificate.
 //! A stop waits for the requests in flight, at most 5 s. A connection is closed if the next request takes too long to
 //! arrive, or if its head is too large. `connection` limits the number of connections.
 
 use std::future::Future;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::extract::Request;
+use axum::http::header;
+use axum::http::uri::Authority;
+use axum::middleware::AddExtension;
+use axum::{Extension, Router};
 use axum_server::Handle;
-use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
+use axum_server::accept::Accept;
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioTimer;
 use rustls::ServerConfig;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tower::Layer;
 
-use super::connection::{Bounds, ConnectionLimiter};
+use super::connection::{Bounds, Connection, ConnectionLimiter};
+use crate::service::{ApiError, Code};
 
 /// Timeout for the head of a request, also for the next one on the same connection.
 pub(super) const HEAD_TIME_MAX: Duration = Duration::from_secs(15);
@@ -66,9 +76,10 @@ pub(super) async fn serve(
     listener.set_nonblocking(true).map_err(socket)?;
     let mut tls = ServerConfig::clone(&tls);
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(Arc::new(tls)))
-        .handshake_timeout(HANDSHAKE_TIME_MAX)
-        .acceptor(ConnectionLimiter::new(bounds));
+    let acceptor = Acceptor {
+        limiter: ConnectionLimiter::new(bounds),
+        tls: Arc::new(tls).into(),
+    };
     let handle = Handle::new();
     let mut server = axum_server::from_tcp(listener)
         .map_err(socket)?
@@ -88,5 +99,62 @@ pub(super) async fn serve(
             handle.graceful_shutdown(Some(end_time_max));
             served.await.map_err(socket)
         }
+    }
+}
+
+/// Whether the connection of a request has no TLS.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct IsPlain(pub(super) bool);
+
+/// Returns an error for a request without TLS that names another host than this machine. A proxy may have brought it from anywhere.
+pub(super) fn refuse_plain(request: &Request) -> Option<ApiError> {
+    request.extensions().get::<IsPlain>().filter(|is_plain| is_plain.0)?;
+    let host = request.headers().get(header::HOST);
+    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let is_local = |host: &str| host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(is_loopback);
+    let detail = "use https: only localhost is served without TLS";
+    (!host.is_some_and(|host| is_local(host.host()))).then(|| ApiError::new(Code::Forbidden, detail))
+}
+
+/// Whether a connection that begins with these bytes is served without TLS.
+pub(super) fn is_plain(peer: IpAddr, bytes: &[u8]) -> bool {
+    is_loopback(peer) && bytes.first().is_some_and(u8::is_ascii_uppercase)
+}
+
+fn is_loopback(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback()
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Acceptor that tells TLS from HTTP by the first byte.
+#[derive(Clone)]
+struct Acceptor {
+    limiter: ConnectionLimiter,
+    tls: TlsAcceptor,
+}
+
+impl<S: Send + 'static> Accept<TcpStream, S> for Acceptor {
+    type Stream = Box<dyn Stream>;
+    type Service = AddExtension<AddExtension<S, Connection>, IsPlain>;
+    type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
+
+    fn accept(&self, socket: TcpStream, service: S) -> Self::Future {
+        let peer = socket.peer_addr();
+        // Otherwise the last segment of a response may wait 40 ms for an acknowledgement.
+        let _ = socket.set_nodelay(true);
+        let (limited, tls) = (self.limiter.accept(socket, service), self.tls.clone());
+        let handshake = async move {
+            let (stream, service) = limited.await?;
+            let mut stream = BufReader::with_capacity(1, stream);
+            let is_plain = is_plain(peer?.ip(), stream.fill_buf().await?);
+            let stream: Self::Stream = match is_plain {
+                true => Box::new(stream),
+                false => Box::new(tls.accept(stream).await?),
+            };
+            Ok((stream, Extension(IsPlain(is_plain)).layer(service)))
+        };
+        Box::pin(async { tokio::time::timeout(HANDSHAKE_TIME_MAX, handshake).await? })
     }
 }

@@ -4,6 +4,7 @@ mod access;
 mod audit;
 mod clusters;
 mod concurrency;
+mod console;
 mod crashes;
 mod deletion;
 mod failover;

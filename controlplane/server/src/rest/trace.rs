@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use tracing::{debug, error, info};
 
 use super::Rest;
+use super::serve::refuse_plain;
 use crate::service::{ApiError, Code, truncated};
 use crate::view::new_id;
 
@@ -25,8 +26,9 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Time after which a response is sent without a turn. Bounds the queue, because a connection that has lost its seat may still be in it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Routes that probes and controllers read all the time. Their successes are logged at the level debug.
-const POLLED: [&str; 4] = [
+/// Routes that probes, controllers and browsers read all the time. Their successes are logged at the level debug.
+const POLLED: [&str; 5] = [
+    "/console/{*path}",
     "/healthz",
     "/readyz",
     "/v1/whoami",
@@ -35,7 +37,10 @@ const POLLED: [&str; 4] = [
 
 /// Mark on the response to a request that had a valid key, and was within its rate limits.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Admitted;
+pub(super) struct Admitted {
+    /// Whether the console has sent it. Its pages read all the time.
+    pub(super) is_console: bool,
+}
 
 /// Middleware around all endpoints.
 pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next) -> Response {
@@ -45,12 +50,16 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
     let route = request.extensions().get::<MatchedPath>().cloned();
     let started = shared.clock.boot();
     // A panic cannot leave a lock in a wrong state: handlers share data only through the store.
-    let answered = AssertUnwindSafe(next.run(request)).catch_unwind().await;
+    let answered = match refuse_plain(&request) {
+        Some(refusal) => Ok(refusal.into_response()),
+        None => AssertUnwindSafe(next.run(request)).catch_unwind().await,
+    };
     let response = answered.unwrap_or_else(|_| {
         error!(request = %id, "a handler panicked");
         ApiError::internal().into_response()
     });
-    if response.extensions().get::<Admitted>().is_none() {
+    let admitted = response.extensions().get::<Admitted>().copied();
+    if admitted.is_none() {
         let _turn = timeout(TURN_TIMEOUT, rest.strangers.acquire()).await;
         tokio::task::yield_now().await;
     }
@@ -62,7 +71,8 @@ pub(super) async fn trace(State(rest): State<Rest>, request: Request, next: Next
         .record_request(route, &method, response.status(), duration);
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let (status, code) = (response.status().as_u16(), code.map_or("", Code::text));
-    if method == Method::GET && response.status().is_success() && route.is_some_and(|route| POLLED.contains(&route)) {
+    let is_polled = route.is_some_and(|route| POLLED.contains(&route)) || admitted.is_some_and(|by| by.is_console);
+    if method == Method::GET && status < 400 && is_polled {
         debug!(request = %id, %method, path, status, millis, "request answered");
     } else {
         info!(request = %id, %method, path, status, code, millis, "request answered");
@@ -115,7 +125,10 @@ fn set_headers(headers: &mut HeaderMap, id: &str) {
         headers.insert(REQUEST_ID, id);
     }
     // Responses may contain confidential data.
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers
+        .entry(header::CACHE_CONTROL)
+        .or_insert(HeaderValue::from_static("no-store"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
 /// Converts an error that was made by a library before a handler was called.

@@ -8,7 +8,7 @@ use subtle::ConstantTimeEq;
 use tenure_control_model::{ApiKey, Tenant, World};
 use tenure_types::WallTime;
 
-use super::{ApiError, Code, Service, Token};
+use super::{ApiError, Service, Token};
 
 impl Service {
     /// Returns the API key of a token, if it is valid. The error is the same for all reasons, so that it reveals nothing about keys.
@@ -20,10 +20,9 @@ impl Service {
                 return Ok(key);
             }
         }
-        self.limits.failed_login(from)?;
         let detail =
             "send `Authorization: Bearer <token>` with the token of an API key that is neither revoked nor expired";
-        Err(ApiError::new(Code::Unauthenticated, detail))
+        Err(self.refuse(from, detail))
     }
 }
 
@@ -35,7 +34,7 @@ pub(super) fn visible_tenant<'w>(world: &'w World, key: &ApiKey, name: &str) -> 
 }
 
 /// Whether a key is neither revoked nor expired.
-fn is_live(key: &ApiKey, now: WallTime) -> bool {
+pub(super) fn is_live(key: &ApiKey, now: WallTime) -> bool {
     key.revoked_at.is_none() && key.expires_at.is_none_or(|end| end > now)
 }
 

@@ -82,6 +82,8 @@ codes! {
     TooLarge = "too-large", 413, "the body is too large";
     UnsupportedMediaType = "unsupported-media-type", 415, "the type of the body is not supported";
     Unfit = "unfit", 422, "the module cannot be a plugin";
+    LoginRefused = "login-refused", 422, "the cluster has refused the login";
+    NoReply = "no-reply", 422, "the commands have no reply within the limits";
     IdempotencyKeyReused = "idempotency-key-reused", 422, "the Idempotency-Key is already in use";
     TooManyRequests = "too-many-requests", 429, "too many requests";
     Internal = "internal", 500, "internal error";
@@ -90,6 +92,7 @@ codes! {
     LogUnavailable = "log-unavailable", 503, "the log does not answer";
     CheckUnavailable = "check-unavailable", 503, "modules cannot be checked";
     NotApplied = "not-applied", 503, "a data node has not applied the change yet";
+    ClusterUnreachable = "cluster-unreachable", 503, "the cluster does not answer the control plane";
     Busy = "busy", 503, "too many changes at once";
     NoCapacity = "no-capacity", 507, "not enough capacity";
     NoRoomToMove = "no-room-to-move", 507, "no other node has room for a replica";

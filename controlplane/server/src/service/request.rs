@@ -22,6 +22,10 @@ pub(crate) struct Request {
     pub(crate) scope: Scope,
     /// Whether the request may write.
     pub(crate) is_change: bool,
+    /// Whether only the token of a key is accepted, and no session of the console.
+    pub(crate) needs_token: bool,
+    /// Whether the handler waits for a cluster. It has limits of its own, and holds no permit that other requests need.
+    pub(crate) waits_for_cluster: bool,
     /// Optional arguments.
     pub(crate) options: &'static [Argument],
     pub(crate) body: Body,
@@ -109,6 +113,8 @@ impl Request {
             least,
             scope,
             is_change: false,
+            needs_token: false,
+            waits_for_cluster: false,
             options: &[],
             body: Body::Empty,
             replies: &[],

@@ -14,10 +14,6 @@ use crate::view::View;
 
 /// Returns the current state of a cluster.
 pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
-    let ca_pem = cluster.spec.tls.then(|| match &view.supplied {
-        Some(supplied) => supplied.authorities_pem.clone(),
-        None => Some(ca_pem(view, None)),
-    });
     let tenant = view.tenant_name(cluster.tenant);
     let sni_url = view.options.clients.sni_url(&tenant, cluster);
     api::Cluster {
@@ -43,7 +39,7 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         client_certificates: cluster.client_certificates.clone(),
         plugins: plugins_of(view, cluster),
         restorable: restorable(view, cluster),
-        ca_pem: ca_pem.flatten(),
+        ca_pem: cluster.spec.tls.then(|| trusted_by_clients(view)).flatten(),
         slots_crossed_at: cluster.slots_crossed_at.map(time),
         operation: view
             .operations_of(cluster.id)
@@ -51,6 +47,14 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
             .map(|operation| operation.id.to_string()),
         created_at: time(cluster.created_at),
         etag: etag(cluster.revision),
+    }
+}
+
+/// Returns the authorities that applications have to trust, in PEM format. `None` for the public ones.
+pub(crate) fn trusted_by_clients(view: &View) -> Option<String> {
+    match &view.supplied {
+        Some(supplied) => supplied.authorities_pem.clone(),
+        None => Some(ca_pem(view, None)),
     }
 }
 

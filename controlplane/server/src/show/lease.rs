@@ -31,12 +31,17 @@ pub(crate) fn lease(view: &View, shard: &Shard) -> Option<api::Lease> {
 }
 
 /// Returns the state of the log groups.
-pub(crate) fn log_groups(status: &LogStatus) -> api::LogGroups {
+pub(crate) fn log_groups(view: &View, status: &LogStatus) -> api::LogGroups {
     let groups = status.groups.iter().map(|group| api::LogGroup {
         id: group.group.get(),
         leader: group.leader.map(log_node),
         voters: group.voters.iter().copied().map(log_node).collect(),
         committed: group.committed,
+        shards: view
+            .shards
+            .iter()
+            .filter(|shard| shard.stream.group() == group.group)
+            .count() as u64,
         silent: group.silent.iter().copied().map(log_node).collect(),
     });
     api::LogGroups {

@@ -8,8 +8,14 @@ use super::shard::{address, role};
 use super::{data_node, time};
 use crate::view::View;
 
-/// Returns the current state of a data node.
-pub(crate) fn node(view: &View, node: &Node) -> api::Node {
+/// Returns the current state of a data node. If its replicas are limited, those that don't serve come first.
+pub(crate) fn node(view: &View, node: &Node, replicas_max: Option<usize>) -> api::Node {
+    let replicas = view.replicas_on(node.id);
+    let mut replicas =
+        Vec::from_iter(replicas.filter_map(|replica| Some((replica, role(view, view.shard(replica.shard)?, replica)))));
+    if replicas_max.is_some_and(|max| max < replicas.len()) {
+        replicas.sort_by_key(|(_, role)| matches!(role, api::ReplicaRole::Primary | api::ReplicaRole::Replica));
+    }
     let ports = node.ports.iter().map(|range| format!("{}-{}", range.first, range.last));
     api::Node {
         name: data_node(node.id),
@@ -33,9 +39,15 @@ pub(crate) fn node(view: &View, node: &Node) -> api::Node {
         promised_bytes: promised_bytes(view, node),
         generation: view.last_report(node.id).map_or(0, |report| report.generation),
         forwarded_clients: view.report_of(node.id).map_or(0, |report| report.forwarded_clients),
-        replicas: view
-            .replicas_on(node.id)
-            .filter_map(|replica| show_replica(view, replica))
+        replica_count: replicas.len() as u64,
+        primary_count: replicas
+            .iter()
+            .filter(|(_, role)| *role == api::ReplicaRole::Primary)
+            .count() as u64,
+        replicas: replicas
+            .iter()
+            .take(replicas_max.unwrap_or(usize::MAX))
+            .filter_map(|(replica, _)| show_replica(view, replica))
             .collect(),
     }
 }
@@ -56,6 +68,7 @@ fn show_replica(view: &View, replica: &Replica) -> Option<api::NodeReplica> {
         tenant: view.tenant_name(cluster.tenant),
         cluster: cluster.name.to_string(),
         shard: shard.name.clone(),
+        log_group: shard.stream.group().get(),
         address: address(view, replica),
         role: role(view, shard, replica),
         why: replica.why.clone(),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, TenantKey, UsageSum, World, Write,
+    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, SignIn, TenantKey, UsageSum, World, Write,
 };
 use tenure_control_store::{Counter, Page, Store, StoreError, UsageQuery};
 use tenure_types::WallTime;
@@ -134,6 +134,10 @@ impl Store for FaultyStore {
         page: &Page,
     ) -> Result<Vec<Event>, StoreError> {
         self.inner.events(tenant, cluster, page).await
+    }
+
+    async fn sign_in(&self, secret_sha256: [u8; 32]) -> Result<Option<SignIn>, StoreError> {
+        self.inner.sign_in(secret_sha256).await
     }
 
     async fn api_key(&self, id: ApiKeyId) -> Result<Option<ApiKey>, StoreError> {

@@ -1,7 +1,7 @@
 //! Rules for API keys.
 
 use futures::future;
-use tenure_control_model::{ApiKey, Expect, Role, TenantKey, Write};
+use tenure_control_model::{ApiKey, Expect, Role, SignIn, TenantKey, Write};
 
 use super::UnderTest;
 use super::sample::*;
@@ -121,4 +121,31 @@ pub async fn only_a_valid_owner_key_of_the_platform_counts(under_test: &mut impl
     );
     apply(&store, single(Write::PutApiKey(platform_owner(5), Expect::Absent))).await;
     assert!(store.platform_owner_lives(at(20)).await.unwrap());
+}
+
+/// Links don't displace sessions.
+pub async fn sign_ins_are_limited_deleted_once_and_forgotten(under_test: &mut impl UnderTest) {
+    let (store, key) = (under_test.store(), platform_owner(1));
+    let row = |number: u8| SignIn {
+        secret_sha256: [number; 32],
+        key: key.id,
+        is_link: number > 0,
+        expires_at: at(10 + u64::from(number)),
+    };
+    let rows = (0..).take(crate::sign_ins::OF_KEY_MAX as usize + 2).map(row);
+    let with_key = single(Write::PutApiKey(key.clone(), Expect::Absent));
+    apply(
+        &store,
+        rows.fold(with_key, |change, row| change.with(Write::AddSignIn(row))),
+    )
+    .await;
+    for (number, is_kept) in [(0, true), (1, false), (2, true)] {
+        assert_eq!(store.sign_in([number; 32]).await.unwrap(), is_kept.then(|| row(number)));
+    }
+    apply(&store, single(Write::DeleteSignIn([2; 32]))).await;
+    assert!(store.apply(single(Write::DeleteSignIn([2; 32]))).await.is_err());
+    store.forget(at(13), at(0)).await.unwrap();
+    for (number, is_kept) in [(0, false), (3, false), (4, true)] {
+        assert_eq!(store.sign_in([number; 32]).await.unwrap().is_some(), is_kept);
+    }
 }

@@ -60,6 +60,12 @@ impl Image {
         self.sample = None;
     }
 
+    /// Sets whether lookups count as hits and misses, for the command that runs next. As in Redis, those of GETEX do, and those of INCR don't.
+    #[inline]
+    pub fn count_hits_of(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
+        self.counts_hits = !spec.flags.has(Flags::WRITE) || !spec.flags.has(Flags::DENYOOM) && is_read(spec, args);
+    }
+
     /// Adds the command that has just run to the sample, if there is one.
     #[inline]
     pub fn sample_command(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {

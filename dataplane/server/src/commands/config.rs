@@ -222,6 +222,35 @@ mod tests {
     }
 
     #[test]
+    fn only_reads_count_as_hits_and_misses() {
+        let mut server = Server::new();
+        for write in [
+            "HSET h f v",
+            "HSET h g v",
+            "INCR n",
+            "INCR n",
+            "LPOP none",
+            "EXPIRE n 100",
+            "DEL none",
+        ] {
+            server.run(write);
+        }
+        assert!(
+            server
+                .run("INFO stats")
+                .contains("keyspace_hits:0\r\nkeyspace_misses:0\r\n")
+        );
+        for read in ["HGET h f", "GETEX n EX 100", "MGET n none"] {
+            server.run(read);
+        }
+        assert!(
+            server
+                .run("INFO stats")
+                .contains("keyspace_hits:3\r\nkeyspace_misses:1\r\n")
+        );
+    }
+
+    #[test]
     fn resetstat_counts_from_zero() {
         let mut server = Server::new();
         server.replica.counters.commands_processed.set(5);

@@ -363,6 +363,7 @@ impl<'r> Turn<'r> {
         let log_space_bytes = amplifies.then(|| self.log_space_bytes()).flatten().unwrap_or(0);
         let State { image, random, .. } = &mut *self.state;
         if outcome.is_ok() {
+            image.count_hits_of(&command.spec, args);
             let mut call = Call {
                 args,
                 image,

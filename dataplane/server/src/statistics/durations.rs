@@ -46,6 +46,18 @@ impl Durations {
         self.sum
     }
 
+    /// Returns the durations that were added since an earlier copy.
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
+        let mut added = Self::default();
+        for (now, then) in self.histogram.bucket_data().zip(earlier.histogram.bucket_data()) {
+            added
+                .histogram
+                .record_n(now.left(), now.count().saturating_sub(then.count()));
+        }
+        added.sum = self.sum.saturating_sub(earlier.sum);
+        added
+    }
+
     /// Estimates a quantile, such as 0.99, to within a half. Zero without any duration.
     pub(crate) fn quantile(&self, quantile: f64) -> Duration {
         Duration::from_micros(self.histogram.percentile(quantile))
@@ -107,6 +119,15 @@ mod tests {
             assert!(estimate.abs_diff(micros) <= micros / 4, "{quantile}: {estimate}");
         }
         assert_eq!(durations.by_power(), [(128, 98), (4_096, 99), (1 << 32, 100)]);
+    }
+
+    #[test]
+    fn a_difference_has_only_the_newer_durations() {
+        let mut durations = Durations::default();
+        durations.add(Duration::from_secs(1), 1000);
+        let earlier = durations.clone();
+        durations.add(Duration::from_micros(100), 3);
+        assert_eq!(durations.since(&earlier).by_power(), [(128, 3)]);
     }
 
     #[test]

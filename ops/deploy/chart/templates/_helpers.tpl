@@ -85,7 +85,12 @@ control: { addresses: {{ include "tenure.control" . }} }
 {{- define "tenure.config.data" -}}
 node: $(POD_INDEX)
 control:
-  addresses: {{ include "tenure.control" . }}
+  addresses:
+    - {{ include "tenure.control" . }}
+    {{- /* Each control plane needs the traffic of all data pods, for its charts. */}}
+    {{- if gt (int .Values.control.replicas) 1 }}{{ range untilStep 1 (add1 .Values.control.replicas | int) 1 }}
+    - "{{ $.Release.Name }}-control-{{ . }}.{{ $.Release.Name }}-pods.{{ include "tenure.domain" $ }}:7401"
+    {{- end }}{{ end }}
   host: $(POD_NAME).{{ .Release.Name }}-pods.{{ include "tenure.domain" . }}
   {{ include "tenure.zone" . }}
 {{- end }}

@@ -47,7 +47,11 @@ pub(super) fn text(folder: &Folder, saved: &SavedSettings, platform: &Platform) 
         quoted(&ca.display().to_string()),
         quoted(&platform.control.token_file().display().to_string())
     );
-    text + &format!("\nfor scripts: {}\n", contract::path(folder).display())
+    text += &format!("\nfor scripts: {}\n", contract::path(folder).display());
+    text + &format!(
+        "\nconsole, for your browser (signs in once; tenure console prints another link):\n\n  {}\n\n",
+        platform.console
+    )
 }
 
 fn shard_line(shard: &ShardLayout, primary: NodeId) -> String {

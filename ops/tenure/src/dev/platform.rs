@@ -20,6 +20,7 @@ use super::primaries::Primaries;
 use super::saved_settings::{SavedSettings, Shape};
 use super::say;
 use crate::cli::api_client::ApiClient;
+use crate::cli::console;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::server::LEASE_FAST;
 
@@ -45,6 +46,8 @@ pub(super) struct Platform {
     pub(super) snapshots: PathBuf,
     /// URL of the cluster, without user and password.
     pub(super) url: String,
+    /// Link that signs in to the console once.
+    pub(super) console: String,
     /// Clusters and the nodes of their shards, as last reported by the control plane.
     pub(super) layout: Layout,
     /// Primaries that the log has reported.
@@ -94,9 +97,9 @@ impl Platform {
         let (api, made) = (client(&control)?, saved.clone());
         let demo = move || {
             demo::create(&api, &made)?;
-            Ok::<_, Failure>((demo::url(&api)?, demo::layout(&api, &made)?))
+            Ok::<_, Failure>((demo::url(&api)?, demo::layout(&api, &made)?, console::link(&api)?))
         };
-        let (url, layout) = spawn_blocking(demo).await.or_hint(DEFECT)??;
+        let (url, layout, console) = spawn_blocking(demo).await.or_hint(DEFECT)??;
         let served = tokio::try_join!(data.wait_all_ready(), snapshot.wait_all_ready());
         served.or_hint(&output)?;
         Ok(Self {
@@ -106,6 +109,7 @@ impl Platform {
             log,
             snapshots,
             url,
+            console,
             layout: Layout::of(vec![layout]),
             primaries: Primaries::default(),
         })

@@ -137,6 +137,7 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
         plugin_check: Arc::new(CheckInChild::default()),
         built_in_plugins,
         vocabulary: tenure_server::VOCABULARY,
+        waits: tenure_server::waits,
         options,
         api,
         sessions,

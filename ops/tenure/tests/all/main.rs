@@ -18,6 +18,7 @@ mod certificates;
 mod command_line;
 mod compatibility_page;
 mod conformance;
+mod console;
 mod containers;
 mod contract;
 mod control;

@@ -843,4 +843,20 @@ pub(crate) const ALL: &[Mutation] = &[
         target: "--package tenure-control-server --lib",
         test: "rest::tests::users::a_change_is_answered_when_each_node_has_it_or_is_cut_off",
     },
+    Mutation {
+        name: "link-works-once",
+        file: "controlplane/server/src/service/sign_in.rs",
+        text: "Change::from(Write::DeleteSignIn(link))",
+        without: "Change::default()",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::console::a_link_signs_in_once_and_only_for_half_an_hour",
+    },
+    Mutation {
+        name: "session-ends-with-key",
+        file: "controlplane/server/src/service/sign_in.rs",
+        text: "is_live(key, now)",
+        without: "is_live(key, now) || true",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::console::a_session_ends_by_signing_out_with_its_key_and_after_twelve_hours",
+    },
 ];

@@ -102,6 +102,8 @@ impl TestPlatform {
             plugin_check: Arc::new(FakePluginCheck),
             built_in_plugins: crate::testing::built_in_plugins,
             vocabulary: crate::testing::VOCABULARY,
+            waits: |name| name == b"BLPOP",
+            history: Arc::default(),
             wake: Arc::new(Notify::new()),
             supplied: supplied.subscribe(),
             options: Arc::new(options),

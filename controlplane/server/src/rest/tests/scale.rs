@@ -66,6 +66,27 @@ impl Settled {
 }
 
 #[tokio::test]
+async fn responses_for_the_console_do_not_grow_with_the_number_of_clusters() {
+    let platforms = [Settled::with_clusters(25).await, Settled::with_clusters(250).await];
+    for path in [
+        "/v1/status",
+        "/v1/admin/nodes?replicas_max=16",
+        "/v1/admin/log-groups",
+        "/v1/tenants",
+        "/v1/tenants/demo/clusters?page_size=20",
+        "/v1/tenants/demo/clusters?search=shop",
+        "/v1/tenants/demo/cluster-metrics?page_size=20",
+    ] {
+        let (few, many) = (platforms[0].0.get(path).await, platforms[1].0.get(path).await);
+        assert!(
+            many.status == 200 && many.text.len() < few.text.len() * 3 / 2,
+            "{path}: {}",
+            many.text
+        );
+    }
+}
+
+#[tokio::test]
 #[ignore = "a measurement: cargo test --release -p tenure-control-server scale -- --ignored --nocapture"]
 async fn cost_with_one_and_with_ten_thousand_clusters() {
     let mut platforms = [Settled::with_clusters(1).await, Settled::with_clusters(10_000).await];

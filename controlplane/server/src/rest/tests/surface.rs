@@ -11,7 +11,14 @@ use crate::rest::trace::trace;
 #[tokio::test]
 async fn an_unknown_path_or_method_gets_a_problem() {
     let platform = TestPlatform::new().await;
-    for path in ["/", "/v1", "/v1/", "/v2/tenants", "/v1/tenants/", "/v1/nothing"] {
+    for path in [
+        "/console/none.js",
+        "/v1",
+        "/v1/",
+        "/v2/tenants",
+        "/v1/tenants/",
+        "/v1/nothing",
+    ] {
         let reply = platform.get(path).await;
         assert_eq!(reply.is(), (404, "not-found"), "{path}");
         assert_eq!(reply.header("content-type"), "application/problem+json");

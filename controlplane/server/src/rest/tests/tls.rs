@@ -189,13 +189,6 @@ async fn an_invalid_request_ends_only_its_own_connection() {
     let served = Served::start(&platform);
     let answer = exchange(&mut served.connect().await, "*1\r\n$4\r\nPING\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
-    let mut plain = TcpStream::connect(served.address).await.unwrap();
-    plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-    let mut answer = Vec::new();
-    let _ = tokio::time::timeout(BOUND, plain.read_to_end(&mut answer))
-        .await
-        .unwrap();
-    assert!(!answer.starts_with(b"HTTP"), "it does not speak without TLS");
     let get = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     let answer = exchange(&mut served.connect().await, get).await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
@@ -251,4 +244,30 @@ async fn an_endless_head_is_refused() {
         let is_refused = ["HTTP/1.1 431", "HTTP/1.1 414"].map(|status| answer.starts_with(status));
         assert!(answer.is_empty() || is_refused.contains(&true), "{answer}");
     }
+}
+
+#[tokio::test]
+async fn only_this_machine_is_served_without_tls() {
+    let platform = TestPlatform::new().await;
+    let served = Served::start(&platform);
+    for (host, status) in [
+        ("localhost:7400", 200),
+        ("127.0.0.1:7400", 200),
+        ("[::1]:7400", 200),
+        ("localhost.example.com", 403),
+        ("10.0.0.1:7400", 403),
+        ("", 403),
+    ] {
+        let mut plain = TcpStream::connect(served.address).await.unwrap();
+        let get = format!("GET /healthz HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+        plain.write_all(get.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        plain.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {answer}");
+    }
+    let is_plain = |peer: &str| crate::rest::serve::is_plain(peer.parse().unwrap(), b"G");
+    assert_eq!(
+        ["127.0.0.1", "::ffff:127.0.0.1", "10.0.0.1"].map(is_plain),
+        [true, true, false]
+    );
 }

@@ -394,8 +394,7 @@ async fn nodes_log_groups_and_leases_are_listed() {
     );
     let list = platform.get("/v1/admin/nodes").await.body;
     assert!(list["items"].as_array().unwrap().contains(&node));
-    let groups =
-        json!({"groups": [{"id": 0, "leader": "log-2", "voters": ["log-1", "log-2", "log-3"], "committed": 42}]});
+    let groups = json!({"groups": [{"id": 0, "leader": "log-2", "voters": ["log-1", "log-2", "log-3"], "committed": 42, "shards": 1}]});
     assert_eq!(platform.get("/v1/admin/log-groups").await.body, groups);
     let lease = &platform.get("/v1/admin/leases").await.body["items"][0];
     let incarnation = format!("{:016x}", nodes[0].get() + 0xa0);

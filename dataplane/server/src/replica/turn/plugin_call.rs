@@ -37,6 +37,7 @@ impl Turn<'_> {
         check_keys(&command.spec(), args)?;
         self.check_space(command.spec().flags, args)?;
         self.begin_change(command.spec().flags);
+        self.state.image.count_hits_of(&command.spec(), args);
         let outcome = match self.prepare(command, args) {
             Ok(keys) => self.call(command, args, &keys, user, reply),
             Err(refusal) => Ok(Err(refusal)),

@@ -54,6 +54,7 @@ mod tests {
                 leader: Some("log-2".to_owned()),
                 voters,
                 committed: 0,
+                shards: 0,
                 silent: Vec::new(),
             }],
         };
@@ -63,7 +64,7 @@ mod tests {
         );
         assert_eq!(
             output::json(&groups).unwrap(),
-            r#"{"groups":[{"id":0,"leader":"log-2","voters":["log-1","log-2","log-3"],"committed":0}]}"#
+            r#"{"groups":[{"id":0,"leader":"log-2","voters":["log-1","log-2","log-3"],"committed":0,"shards":0}]}"#
         );
     }
 
@@ -74,6 +75,7 @@ mod tests {
             leader: leader.map(str::to_owned),
             voters: Vec::new(),
             committed: 0,
+            shards: 0,
             silent: silent.iter().map(|node| (*node).to_owned()).collect(),
         };
         assert_eq!(problems(&group(Some("log-1"), &[])), None);

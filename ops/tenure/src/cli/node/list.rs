@@ -73,6 +73,8 @@ mod tests {
             generation: 7,
             replicas: Vec::new(),
             forwarded_clients: 0,
+            replica_count: 0,
+            primary_count: 0,
         };
         assert_eq!(
             table(&[node]),

@@ -88,9 +88,12 @@ mod tests {
                 shard: "0001".to_owned(),
                 address: "127.0.0.1:7501".to_owned(),
                 role: ReplicaRole::Primary,
+                log_group: 0,
                 why: "least promised in zone a".to_owned(),
             }],
             forwarded_clients: 0,
+            replica_count: 1,
+            primary_count: 1,
         };
         assert_eq!(
             text(&node),

@@ -1,0 +1,43 @@
+// Frame of the pages of one cluster: name, problems and tabs.
+
+import { watch } from "../api.js";
+import { plural, sentence, size } from "../format.js";
+import { empty, html, loaded, notice, nothing, tabs } from "../ui.js";
+import { apiOf, isOutage, pageOf, problemsOf, stateBadge } from "./clusters.js";
+import { connectTab } from "./connect.js";
+import { dataTab } from "./data.js";
+import { insightsTab } from "./insights.js";
+import { overviewTab } from "./overview.js";
+import { pluginsTab } from "./plugins.js";
+import { restoreTab } from "./restore.js";
+import { settingsTab } from "./settings.js";
+import { usersTab } from "./users.js";
+
+const TABS = new Map([
+  ["", ["Overview", overviewTab]],
+  ["connect", ["Connect", connectTab]],
+  ["data", ["Data", dataTab]],
+  ["insights", ["Slow and hot", insightsTab]],
+  ["restore", ["Back in time", restoreTab]],
+  ["users", ["Users", usersTab]],
+  ["plugins", ["Plugins", pluginsTab]],
+  ["settings", ["Settings", settingsTab]],
+]);
+
+export function clusterPage({ tenant, name, tab = "" }) {
+  const resource = watch(apiOf({ tenant, name }));
+  const cluster = resource.data;
+  const links = [...TABS].map(([tab, [label]]) => [[pageOf({ tenant, name }), tab].filter(Boolean).join("/"), label]);
+  const show = TABS.get(tab)?.[1] ?? (() => empty("There is no such page", "Choose one of the tabs."));
+  const problem = (condition) => notice(isOutage(condition) ? "bad" : "warn", sentence(condition.message));
+  return html`<header class="heading">
+      <h1>${name}</h1>
+      ${cluster ? html`${stateBadge(cluster)}<small>${summary(cluster.spec)}</small>` : nothing}
+    </header>
+    ${tabs("Cluster", Object.fromEntries(links))}
+    ${loaded(resource, () => html`${cluster.operation ? nothing : problemsOf(cluster).map(problem)}${show(cluster)}`)}`;
+}
+
+function summary({ shards, replicas, memory_bytes, eviction_policy }) {
+  return [`${plural(shards, "shard")} of ${size(memory_bytes)}`, plural(replicas, "replica"), eviction_policy].join(" · ");
+}

@@ -1,0 +1,131 @@
+// Clusters of a tenant, and the creation of one.
+
+import { NAME, act, newPassword } from "../action.js";
+import { path, send, watch, withQuery } from "../api.js";
+import { count, moment, parseSize, plural, rate, sentence, size, words } from "../format.js";
+import { logins } from "../redis.js";
+import { local, navigate, update } from "../state.js";
+import { badge, button, card, copyable, empty, heading, html, meter, nothing, paged, table, when } from "../ui.js";
+
+export const POLICIES = [
+  "noeviction",
+  ...["allkeys", "volatile"].flatMap((keys) => ["lru", "lfu", "s3fifo", "sieve", "gdsf", "random"].map((order) => `${keys}-${order}`)),
+  "volatile-ttl",
+];
+
+export const apiOf = ({ tenant, name }) => path`/v1/tenants/${tenant}/clusters/${name}`;
+export const pageOf = ({ tenant, name }) => path`/console/tenants/${tenant}/clusters/${name}`;
+
+// Returns the conditions of a cluster that need attention. A single copy is a choice, and no problem.
+export function problemsOf({ state, conditions, spec }) {
+  const isChosen = ({ type }) => type === "ZoneRedundant" && spec.replicas === 0;
+  return state === "ACTIVE" ? conditions.filter((condition) => condition.status === "False" && !isChosen(condition)) : [];
+}
+
+export const isOutage = ({ type }) => ["Available", "Durable"].includes(type);
+
+export function stateBadge(cluster) {
+  const problems = problemsOf(cluster);
+  if (cluster.state !== "ACTIVE") return cluster.operation ? badge("busy", words(cluster.state)) : badge("bad", "Failed");
+  if (cluster.operation) return badge("busy", "Changing");
+  if (problems.some(isOutage)) return badge("bad", "Down");
+  return problems.length ? badge("warn", "Degraded") : badge("good", "Healthy");
+}
+
+export function urlOf(cluster, login) {
+  return login ? cluster.url.replace("://", () => `://${encodeURIComponent(login.user)}:${encodeURIComponent(login.password)}@`) : cluster.url;
+}
+
+export function clustersPage({ tenant }) {
+  const filter = local("filter", { search: "" });
+  const create = button("Create cluster", "admin", () => createCluster(tenant), "primary");
+  const search = ({ target }) => {
+    clearTimeout(filter.timer);
+    filter.timer = setTimeout(() => update(filter, { search: target.value.trim().toLowerCase() }), 200);
+  };
+  const none = filter.search
+    ? empty("No cluster has such a name", "Check the spelling, and the tenant.")
+    : empty("No clusters yet", "A cluster is a Redis database with its own URL. It is ready in seconds.", create);
+  const show = (clusters, query) => (clusters.length ? list(tenant, clusters, query) : none);
+  return html`${heading("Clusters", html`<input type="search" aria-label="Search clusters" placeholder="Search" @input=${search}>`, create)}
+    <div class="card">${paged(path`/v1/tenants/${tenant}/clusters`, { search: filter.search }, show)}</div>
+    ${deletedClusters(tenant)}`;
+}
+
+function list(tenant, clusters, query) {
+  const metrics = watch(withQuery(path`/v1/tenants/${tenant}/cluster-metrics`, query)).data?.items;
+  const metric = (show) => (cluster) => {
+    const point = metrics?.find((row) => row.cluster === cluster.name)?.point;
+    return point ? show(point, cluster.spec.memory_bytes * cluster.spec.shards) : "–";
+  };
+  const problem = (cluster) => problemsOf(cluster).slice(0, 1).map(({ message }) => html`<small>${sentence(message)}</small>`);
+  return table("Clusters", {
+    Name: (cluster) => html`<a class="name" href=${pageOf(cluster)}>${cluster.name}</a>
+      <small>${plural(cluster.spec.shards, "shard")} · ${plural(cluster.spec.replicas, "replica")}</small>`,
+    State: (cluster) => html`${stateBadge(cluster)}${problem(cluster)}`,
+    Memory: metric((point, max) => meter("Memory", point.memory_bytes, max, `${size(point.memory_bytes)} of ${size(max)}`)),
+    "#Requests/s": metric((point) => rate(point.requests_per_second)),
+    "#Keys": metric((point) => count(point.keys)),
+    "#Clients": metric((point) => count(point.clients)),
+  }, clusters);
+}
+
+function deletedClusters(tenant) {
+  const target = path`/v1/tenants/${tenant}/deleted-clusters`;
+  if (!watch(`${target}?page_size=1`, 10_000).data?.items.length) return nothing;
+  return card("Deleted clusters", paged(target, {}, (clusters) => table("Deleted clusters", {
+    Name: (cluster) => cluster.name,
+    Deleted: (cluster) => when(cluster.restorable.to),
+    "Gone for good": (cluster) => when(cluster.expires_at),
+    "#Size": (cluster) => size(cluster.stored_bytes),
+    Actions: (cluster) => button("Restore", "admin", () => restoreCluster(cluster, cluster.id)),
+  }, clusters), 10_000));
+}
+
+function createCluster(tenant) {
+  startCluster(tenant, {
+    title: "Create a cluster",
+    label: "Create",
+    fields: {
+      name: NAME,
+      memory: { label: "Memory", value: "256MiB", required: true, hint: "For the keys of each shard." },
+      replicas: { label: "Replicas", value: 1, options: [0, 1, 2, 3, 4, 5], hint: "For fast failovers." },
+      eviction: { label: "Eviction", value: "noeviction", options: POLICIES, hint: "For a cache, choose allkeys-lru." },
+      shards: { label: "Shards", value: 1, required: true, pattern: "[0-9]+", hint: "Several need a client for Redis Cluster." },
+    },
+    command: ({ name, memory, replicas, eviction, shards }) => [
+      "cluster", "create", name || "NAME", "--memory", memory.replace(" ", ""), "--replicas", replicas,
+      ...(eviction === "noeviction" ? [] : ["--eviction", eviction]), ...(shards === "1" ? [] : ["--shards", shards]), "--tenant", tenant,
+    ],
+    body: ({ memory, replicas, eviction, shards }) => ({
+      memory_bytes: parseSize(memory), replicas: Number(replicas), eviction_policy: eviction, shards: Number(shards),
+    }),
+  });
+}
+
+// Creates a cluster with the data that `source` had at a moment, or else with its newest.
+export function restoreCluster({ tenant, name }, source, at) {
+  const time = at && new Date(at).toISOString();
+  startCluster(tenant, {
+    title: `Restore ${name}`,
+    text: `A new cluster gets the data that ${name} had ${at ? `at ${moment(at)}` : "last"}, and its own URL and password.`,
+    label: "Restore",
+    fields: { name: { ...NAME, label: "Name of the new cluster", value: `${name.slice(0, 54)}-restored` } },
+    command: (values) => ["cluster", "restore", values.name || "NAME", "--from", source, time && "--at", time, "--tenant", tenant],
+    body: () => ({ restore: { cluster: source, at: time } }),
+  });
+}
+
+function startCluster(tenant, action) {
+  const login = { user: "default", password: newPassword() };
+  act({
+    ...action,
+    submit: (values) => send("POST", path`/v1/tenants/${tenant}/clusters`, { name: values.name, password: login.password, ...action.body(values) }),
+    done({ cluster }) {
+      logins.set(cluster.id, login);
+      navigate(`${pageOf(cluster)}/connect`);
+      const secret = cluster.url ? copyable("URL with password", urlOf(cluster, login)) : copyable("password", login.password);
+      return html`<p>Copy this now: it has the password, of which Tenure keeps only a hash. The cluster is ready in a moment.</p>${secret}`;
+    },
+  });
+}
