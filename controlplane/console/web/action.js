@@ -52,12 +52,18 @@ export function dialog() {
   </dialog>`;
 }
 
+// A second Escape closes any dialog. It opens again while its request runs, because the response may have a secret.
 function close() {
-  open = undefined;
+  if (!open?.isBusy) open = undefined;
   redraw();
 }
 
-const dismiss = () => document.querySelector("dialog").close();
+addEventListener("popstate", () => open && !open.result && dismiss());
+
+function dismiss() {
+  document.querySelector("dialog")?.close();
+  close();
+}
 
 function result(action) {
   queueMicrotask(() => document.activeElement.closest("dialog") || document.querySelector("dialog button")?.focus());
@@ -100,7 +106,7 @@ async function submit(action) {
   const operation = response?.steps ? response : response?.operation;
   if (operation?.id) followed.set(operation.id, operation);
   action.result = action.done?.(response, action.values);
-  if (!action.result) dismiss();
+  if (!action.result) setTimeout(dismiss);
   refresh();
 }
 
@@ -108,6 +114,12 @@ async function submit(action) {
 export function progressText({ steps, error }) {
   const step = steps.find((step) => step.state === "RUNNING");
   return sentence(error?.detail ?? (step ? [step.name, step.detail].filter(Boolean).join(": ") : ""));
+}
+
+// Returns a tone and a word for the state of an operation.
+export function outcomeOf({ state, error }) {
+  if (error?.code === "cancelled") return ["plain", "cancelled"];
+  return { SUCCEEDED: ["good", "done"], FAILED: ["bad", "failed"] }[state] ?? ["busy", "running"];
 }
 
 export const toasts = () => html`<div class="toasts" role="status">${[...followed.values()].map(toast)}</div>`;
@@ -120,7 +132,7 @@ function toast(known) {
     refresh();
     if (operation.state === "SUCCEEDED") setTimeout(forget, SUCCESS_MILLIS);
   }
-  const [tone, outcome] = { SUCCEEDED: ["good", "done"], FAILED: ["bad", "failed"] }[operation.state] ?? ["busy", "running"];
+  const [tone, outcome] = outcomeOf(operation);
   return html`<div class="toast ${tone}">
     <strong>${words(operation.kind)} ${operation.target}: ${outcome}</strong>
     <button type="button" class="quiet" aria-label="Dismiss" @click=${forget}>×</button>

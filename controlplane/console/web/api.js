@@ -4,7 +4,8 @@
 import { redraw, state, update } from "./state.js";
 
 const SESSION = "tenure-session";
-const TIMEOUT_MILLIS = 20_000;
+const READ_TIMEOUT_MILLIS = 8000;
+const CHANGE_TIMEOUT_MILLIS = 30_000;
 
 // Resources by their paths.
 const watched = new Map();
@@ -26,15 +27,17 @@ export async function send(method, target, body, token) {
   if (body) headers["content-type"] = "application/json";
   let response, text;
   try {
-    response = await fetch(target, { method, headers, body: body && JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MILLIS) });
+    const signal = AbortSignal.timeout(method === "GET" ? READ_TIMEOUT_MILLIS : CHANGE_TIMEOUT_MILLIS);
+    response = await fetch(target, { method, headers, body: body && JSON.stringify(body), signal });
     text = await response.text();
   } catch {
     const outcome = method === "GET" ? "" : " The request may have been carried out.";
-    throw new Error(`The control plane does not answer. Clusters serve their clients without it. Check that it runs, and your network.${outcome}`);
+    const message = `The control plane does not answer. Clusters serve their clients without it. Check that it runs, and your network.${outcome}`;
+    throw Object.assign(new Error(message), { isSilence: method === "GET" });
   }
   const answer = response.headers.get("content-type")?.includes("json") ? JSON.parse(text, exactIntegers) : undefined;
   if (response.ok) return answer;
-  if (response.status === 401 && state.key) forgetSession();
+  if (response.status === 401 && !token && !body?.link) forgetSession("ended");
   throw Object.assign(new Error(answer?.detail ?? `The server has answered with status ${response.status}.`), answer);
 }
 
@@ -52,15 +55,22 @@ export function tracking(draw) {
   readDue();
 }
 
+// Returns the error if the control plane doesn't answer, and the time of the oldest data that is still shown.
+export function silence() {
+  const silent = [...watched.values()].filter(({ error }) => error?.isSilence);
+  return { error: silent[0]?.error, readAt: silent.map(({ readAt }) => readAt).filter(Boolean).sort()[0] };
+}
+
 // Reads all resources again, after a change.
 export function refresh() {
   watched.forEach((resource) => (resource.dueAt = 0));
   redraw();
 }
 
-// Exchanges the secret of a link for a session.
+// Exchanges the secret of a link for a session, which replaces the current one.
 export async function signIn(link) {
   const { header } = await send("POST", "/console/session", { link });
+  if (state.key) await send("DELETE", "/console/session");
   localStorage.setItem(SESSION, header);
 }
 
@@ -69,10 +79,10 @@ export async function signOut() {
   forgetSession();
 }
 
-// Loads the page again, which also drops all passwords from memory.
-export function forgetSession() {
+// Loads the page again, which also drops all passwords from memory. The query tells the user why.
+function forgetSession(query = "") {
   localStorage.removeItem(SESSION);
-  if (state.key) location.reload();
+  if (state.key) location.replace(location.pathname + (query && `?${query}`));
 }
 
 function readDue() {
@@ -85,9 +95,9 @@ function readDue() {
 async function read(target, resource) {
   Object.assign(resource, { isReading: true, dueAt: Date.now() + resource.intervalMillis });
   try {
-    update(resource, { data: await send("GET", target), error: undefined });
+    update(resource, { data: await send("GET", target), error: undefined, readAt: Date.now() });
   } catch (error) {
-    resource.dueAt = Date.now() + 1000 * (error.retry_after ?? 5);
+    resource.dueAt = Date.now() + 1000 * (error.retry_after ?? 3);
     update(resource, { error, data: error.status === 404 ? undefined : resource.data });
   }
   resource.isReading = false;

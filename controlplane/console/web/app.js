@@ -1,8 +1,9 @@
 // Entry point: signs in, finds the page of the address, and draws it within the frame.
 
 import { render } from "./vendor/lit-html.js";
-import { dialog, toasts } from "./action.js";
-import { forgetSession, hasSession, path, send, signIn, signOut, tracking, watch } from "./api.js";
+import { act, dialog, toasts } from "./action.js";
+import { hasSession, path, send, signIn, signOut, silence, tracking, watch } from "./api.js";
+import { clock } from "./format.js";
 import { activityPage } from "./pages/activity.js";
 import { clusterPage } from "./pages/cluster.js";
 import { clustersPage } from "./pages/clusters.js";
@@ -10,13 +11,13 @@ import { platformPage } from "./pages/platform.js";
 import { signInPage } from "./pages/sign-in.js";
 import { tenantPage, tenantsPage } from "./pages/tenants.js";
 import { arrive, drawWith, local, navigate, redraw, state } from "./state.js";
-import { attempt, empty, failure, heading, html, loaded, nothing } from "./ui.js";
+import { attempt, empty, failure, heading, html, loaded, notice, nothing } from "./ui.js";
 
 // Pages by their paths below `/console`. A page gets the named groups.
 const PAGES = [
   [/^\/?$/, homePage],
-  [/^\/platform$/, platformPage],
-  [/^\/tenants$/, tenantsPage],
+  [/^\/platform$/, forOperators(platformPage)],
+  [/^\/tenants$/, forOperators(tenantsPage)],
   [/^\/tenants\/(?<tenant>[a-z0-9-]+)$/, tenantPage],
   [/^\/tenants\/(?<tenant>[a-z0-9-]+)\/clusters$/, clustersPage],
   [/^\/tenants\/(?<tenant>[a-z0-9-]+)\/clusters\/(?<name>[a-z0-9-]+)(\/(?<tab>[a-z]+))?$/, clusterPage],
@@ -29,19 +30,25 @@ let drawnVisit = 0;
 
 const start = () => attempt(starting, async () => {
   const link = new URLSearchParams(location.hash.slice(1)).get("sign-in");
-  if (link) {
-    history.replaceState(null, "", location.pathname);
-    // A link that is opened again must not end the session that it has begun.
-    await signIn(link).catch((error) => hasSession() || Promise.reject(error));
-  }
-  if (!hasSession()) return;
-  try {
-    state.key = (await send("GET", "/v1/whoami")).key;
-  } catch (error) {
-    if (error.status === 401) forgetSession();
-    throw error;
-  }
+  const whoAmI = async () => (await send("GET", "/v1/whoami")).key;
+  if (link) history.replaceState(null, "", location.pathname);
+  if (hasSession()) state.key = await whoAmI().catch((error) => (link && error.status === 401 ? undefined : Promise.reject(error)));
+  if (!link) return;
+  if (state.key) return confirmLink(link);
+  await signIn(link);
+  state.key = await whoAmI();
 });
+
+// Any site can open a link, and so would have the user work in a stranger's tenant.
+function confirmLink(link) {
+  act({
+    title: "Sign in with this link?",
+    text: `You are signed in with the key ${state.key.name} of ${state.key.tenant ?? "the platform"}. Replace it only if you know where the link comes from.`,
+    label: "Sign in",
+    command: () => ["console"],
+    submit: () => signIn(link).then(() => location.assign("/console/")),
+  });
+}
 
 function draw() {
   document.documentElement.dataset.theme = isDark() ? "dark" : "light";
@@ -54,9 +61,13 @@ function draw() {
   render(frame(names.tenant), document.body);
   const main = document.querySelector("main");
   if (isNew) render(nothing, main);
-  render(page(names), main);
-  document.title = [main.querySelector("h1")?.textContent.trim(), "Tenure"].filter(Boolean).join(" · ");
-  if (isNew && !document.querySelector("dialog")) main.focus();
+  const content = page(names);
+  const { error, readAt } = silence();
+  main.classList.toggle("stale", Boolean(readAt));
+  render(html`${error ? notice("bad", error.message + (readAt ? ` You see the state of ${clock(readAt)}.` : "")) : nothing}${content}`, main);
+  document.title = [...[".tabs [aria-current]", "h1"].map((part) => main.querySelector(part)?.textContent), "Tenure"].filter(Boolean).join(" · ");
+  const hasLostFocus = document.activeElement === document.body;
+  if ((isNew || hasLostFocus) && !document.querySelector("dialog")) main.focus({ preventScroll: !isNew });
 }
 
 // Returns the tenants that the key may see.
@@ -67,6 +78,10 @@ function watchTenants() {
 // Returns the tenant of the last page that had one, or else the first.
 function lastTenant(tenants) {
   return (tenants.find(({ name }) => name === localStorage.getItem("tenure-tenant")) ?? tenants[0])?.name;
+}
+
+function forOperators(page) {
+  return () => (state.key.tenant ? html`${heading("Not for tenants")}${empty("This needs a key of the platform", "Choose a page in the menu.")}` : page());
 }
 
 function homePage() {

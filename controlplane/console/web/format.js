@@ -24,10 +24,11 @@ export function exactSize(bytes) {
   return `${bytes / 1024 ** power}${SIZES[power]}`;
 }
 
+// As on the command line and in Redis, `2gb` is `2GiB`.
 export function parseSize(text) {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([KMGTP]i)?B$/i.exec(text.trim()) ?? [];
-  if (!amount) throw new Error(`"${text}" is not a size: write it like 512MiB or 2GiB`);
-  return Math.round(amount * 1024 ** SIZES.findIndex((known) => known.toLowerCase() === `${unit ?? ""}b`.toLowerCase()));
+  const [, amount, letter] = /^(\d+) ?(?:([KMGTP])i?)?B?$/i.exec(text.trim()) ?? [];
+  if (!amount) throw new Error(`"${text}" is not a size: write a whole number and a unit, such as 512MiB or 2GiB`);
+  return amount * 1024 ** (letter ? "KMGTP".indexOf(letter.toUpperCase()) + 1 : 0);
 }
 
 export function latency(micros) {
@@ -75,14 +76,18 @@ export const words = (name) => name[0].toUpperCase() + name.slice(1).toLowerCase
 
 export const zoneName = (zone) => (/^zone/i.test(zone) ? zone : `zone ${zone}`);
 
-// Begins a message of the API with a capital, unless it begins with a name or a command.
-export const sentence = (text) => text.replace(/^(?!tenure )[a-z]+(?=[ ,])/, words);
+export const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => moment(time));
 
-// Shows control characters, and those that reorder text, as escapes. Keeps line breaks if asked to.
+// Fits a message of the API to a page: without the pointer to its field, and with a capital unless it begins with a name or a command.
+export const sentence = (text) => withLocalTimes(text).replace(/^\/[\w/]+: /, "Expected: ").replace(/^(?!tenure )[a-z]+(?=[ ,])/, words);
+
+// Shows control characters, and those that reorder text, as the escapes of redis-cli. Keeps line breaks if asked to.
 export function printable(text, keepsLines = false) {
-  const escape = (letter) => (keepsLines && "\n\t".includes(letter) ? letter : `\\u{${letter.codePointAt(0).toString(16)}}`);
+  const escape = (letter) => (keepsLines && "\n\t".includes(letter) ? letter : Array.from(new TextEncoder().encode(letter), escapedByte).join(""));
   return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, escape);
 }
+
+export const escapedByte = (byte) => ({ 9: "\\t", 10: "\\n", 13: "\\r" })[byte] ?? `\\x${byte.toString(16).padStart(2, "0")}`;
 
 // Returns a line for a shell. Leaves out words that are `false` or `undefined`.
 export function shell(...all) {

@@ -2,9 +2,9 @@
 // A string of Redis is text, or `{ base64 }` if it is not UTF-8.
 
 import { path, send } from "./api.js";
-import { printable } from "./format.js";
+import { escapedByte, printable } from "./format.js";
 import { local, may, redraw } from "./state.js";
-import { attempt, card, failure, forbidden, html, submitting } from "./ui.js";
+import { attempt, card, empty, failure, forbidden, html, submitting } from "./ui.js";
 
 const ESCAPES = { n: "\n", r: "\r", t: "\t" };
 
@@ -31,6 +31,9 @@ export function checked(reply) {
 // Shows a page that needs a login, or else asks for one.
 export function withLogin(cluster, show) {
   if (!may("operator")) return card("Log in to the cluster", forbidden("operator"));
+  if (cluster.client_certificates?.required) {
+    return card("Log in to the cluster", empty("This cluster requires client certificates", "The console has none. Use tenure cluster connect with --cert and --key."));
+  }
   if (logins.has(cluster.id)) return show();
   const form = local("login");
   const logIn = (login) => attempt(form, async () => {
@@ -54,7 +57,17 @@ export function logOutButton(cluster) {
 // Returns a string for people. Bytes that are not text are escaped, as by redis-cli.
 export function text(string, keepsLines) {
   if (typeof string === "string") return printable(string, keepsLines);
-  return atob(string.base64).replace(/[^ -[\]-~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`);
+  return atob(string.base64).replace(/[^ -[\]-~]/g, (byte) => escapedByte(byte.charCodeAt(0)));
+}
+
+// Returns the beginning of a value as text if only its last character is incomplete.
+export function withoutCutCharacter(string) {
+  try {
+    const bytes = Uint8Array.from(atob(string.base64), (byte) => byte.charCodeAt(0));
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: true });
+  } catch {
+    return string;
+  }
 }
 
 // Formats a reply like redis-cli. A text with lines, such as that of INFO, keeps them.

@@ -51,8 +51,7 @@ export function tabs(label, links) {
   return html`<nav class="tabs" aria-label=${label}>${Object.entries(links).map(one)}</nav>`;
 }
 
-export function meter(label, used, max, text) {
-  const tone = used > 0.9 * max ? "warn" : "";
+export function meter(label, used, max, text, tone = used > 0.9 * max ? "warn" : "") {
   return html`<div class="meter ${tone}"><span>${text}</span><progress aria-label=${label} value=${used} max=${max}></progress></div>`;
 }
 
@@ -91,8 +90,10 @@ export function copyable(label, text, shown = text) {
 
 // Shows a resource, or that it is loading, or why it can't be read.
 export function loaded({ data, error }, show) {
-  const waiting = error ? nothing : html`<p class="loading" role="status" aria-busy="true">Loading…</p>`;
-  return html`${failure(error)}${data ? show(data) : waiting}`;
+  // The frame reports a silent control plane, once for all resources.
+  const failed = error?.isSilence ? empty("Not loaded", "The page keeps trying.") : nothing;
+  const waiting = error ? failed : html`<p class="loading" role="status" aria-busy="true">Loading…</p>`;
+  return html`${failure(!error?.isSilence && error)}${data ? show(data) : waiting}`;
 }
 
 // Shows one page of a list, and buttons to the others. `show` gets the rows, and the query that has selected them.

@@ -169,6 +169,10 @@ fn point_of(world: &World, cluster: ClusterId, traffic: &Traffic, now: WallTime)
         let (mut memory_bytes, mut keys) = (0, 0);
         for node in world.replicas_of(shard.id).map(|replica| replica.node) {
             let report = world.last_report(node).filter(|report| is_fresh(report.at));
+            // The node lives, so the world is old: the database does not answer.
+            if report.is_none() && traffic.get(&node).is_some_and(|(at, _)| is_fresh(*at)) {
+                return None;
+            }
             let Some(seen) = report.and_then(|report| report.replica(shard.stream)) else {
                 continue;
             };
@@ -263,6 +267,16 @@ mod tests {
             [Some(100.0), Some(100.0), Some(0.0), None, Some(0.0), None, None]
         );
         assert!(matches!(rates(Range::Hour)[..], [Some(mean)] if (mean - 50.0).abs() < 0.01));
+    }
+
+    #[test]
+    fn without_the_database_a_cluster_is_unknown_and_not_empty() {
+        let (history, mut world) = (History::default(), world());
+        sample(&history, &mut world, 0, Some(1.0));
+        sample(&history, &mut world.clone(), 20, Some(1.0));
+        history.sample(&world, at(22));
+        let points = history.of(world.clusters[SHOP].id, Range::FiveMinutes, at(22)).points;
+        assert!(matches!(points[..], [.., Some(_), None]));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod serve;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod unsent;
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ struct Rest {
     service: Arc<Service>,
     /// Turn to send a response that no rate limit has admitted.
     strangers: Arc<Semaphore>,
+    unsent: unsent::Unsent,
 }
 
 /// Returns the REST API as a router. [`serve_rest`] puts it on a socket; otherwise the addresses of callers are unknown.
@@ -49,6 +51,7 @@ fn rest(shared: Shared) -> Rest {
     Rest {
         service: Service::new(shared),
         strangers: Arc::new(Semaphore::new(1)),
+        unsent: unsent::Unsent::default(),
     }
 }
 

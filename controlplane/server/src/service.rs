@@ -145,7 +145,7 @@ impl Service {
     pub(crate) fn admit(self: &Arc<Self>, request: &'static Request, key: ApiKey) -> Result<Admitted, ApiError> {
         self.limits.request(&key)?;
         if request.is_change {
-            self.limits.change(&key)?;
+            self.limits.change(&key, request.waits_for_cluster)?;
         }
         let service = Arc::clone(self);
         Ok(Admitted { service, request, key })

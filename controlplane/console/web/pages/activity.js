@@ -1,12 +1,10 @@
 // Operations, events and the audit log, of one tenant or of all.
 
-import { act, progressText } from "../action.js";
+import { act, outcomeOf, progressText } from "../action.js";
 import { path, send } from "../api.js";
 import { duration, printable, sentence, words } from "../format.js";
 import { may } from "../state.js";
 import { badge, button, empty, forbidden, heading, html, meter, nothing, paged, table, tabs, when } from "../ui.js";
-
-const STATE_TONES = { SUCCEEDED: "good", FAILED: "bad" };
 
 export function activityPage({ tenant, tab = "operations" }) {
   const base = tenant ? path`/console/tenants/${tenant}/activity` : "/console/activity";
@@ -22,8 +20,10 @@ export function activityPage({ tenant, tab = "operations" }) {
 
 export function operationTable(operations) {
   if (!operations.length) return empty("No operations yet", "Creations, changes and failovers appear here with their progress.");
-  const state = ({ state, finished_at, progress_percent: done }) =>
-    (finished_at ? badge(STATE_TONES[state], words(state)) : meter("Progress", done, 112, `${words(state)}, ${done}%`));
+  const state = (operation) => {
+    const [[tone, word], done] = [outcomeOf(operation), operation.progress_percent];
+    return operation.finished_at ? badge(tone, words(word)) : meter("Progress", done, 100, `Running, ${done}%`, tone);
+  };
   return table("Operations", {
     Operation: ({ kind, target }) => html`<strong>${words(kind)}</strong> ${printable(target)}`,
     State: (operation) => html`${state(operation)}<small>${progressText(operation)}</small>`,

@@ -78,7 +78,7 @@ function deletedClusters(tenant) {
     Deleted: (cluster) => when(cluster.restorable.to),
     "Gone for good": (cluster) => when(cluster.expires_at),
     "#Size": (cluster) => size(cluster.stored_bytes),
-    Actions: (cluster) => button("Restore", "admin", () => restoreCluster(cluster, cluster.id)),
+    Actions: (cluster) => button("Restore", "admin", () => undelete(cluster)),
   }, clusters), 10_000));
 }
 
@@ -103,16 +103,24 @@ function createCluster(tenant) {
   });
 }
 
-// Creates a cluster with the data that `source` had at a moment, or else with its newest.
-export function restoreCluster({ tenant, name }, source, at) {
-  const time = at && new Date(at).toISOString();
+// Creates a cluster with the data that another one had at a moment, or else has now.
+export function restoreCluster({ tenant, name }, at) {
+  const text = `A new cluster gets the data that ${name} ${at ? `had at ${moment(at)}` : "has now"}, and its own URL and password.`;
+  restore(tenant, { title: `Restore ${name}`, text }, `${name.slice(0, 54)}-restored`, { cluster: name, at: at && new Date(at).toISOString() });
+}
+
+function undelete({ tenant, name, id }) {
+  const text = "A new cluster gets its last data, and a new password. With the same name, it has the same address if that is still free.";
+  restore(tenant, { title: `Restore ${name}`, text }, name, { cluster: id });
+}
+
+function restore(tenant, texts, name, source) {
   startCluster(tenant, {
-    title: `Restore ${name}`,
-    text: `A new cluster gets the data that ${name} had ${at ? `at ${moment(at)}` : "last"}, and its own URL and password.`,
+    ...texts,
     label: "Restore",
-    fields: { name: { ...NAME, label: "Name of the new cluster", value: `${name.slice(0, 54)}-restored` } },
-    command: (values) => ["cluster", "restore", values.name || "NAME", "--from", source, time && "--at", time, "--tenant", tenant],
-    body: () => ({ restore: { cluster: source, at: time } }),
+    fields: { name: { ...NAME, label: "Name of the new cluster", value: name } },
+    command: (values) => ["cluster", "restore", values.name || "NAME", "--from", source.cluster, source.at && "--at", source.at, "--tenant", tenant],
+    body: () => ({ restore: source }),
   });
 }
 

@@ -2,7 +2,7 @@
 
 import { act } from "../action.js";
 import { path, send, watch } from "../api.js";
-import { count, plural, sentence, size, words, zoneName } from "../format.js";
+import { count, plural, sentence, size, withLocalTimes, words, zoneName } from "../format.js";
 import { local, update } from "../state.js";
 import { badge, button, card, empty, heading, html, loaded, meter, notice, nothing, paged, table, when } from "../ui.js";
 import { operationTable } from "./activity.js";
@@ -26,9 +26,9 @@ export function platformPage() {
 
 function health({ components }) {
   const finding = ({ health, subjects, count, message, hint }) => notice(health === "HEALTHY" ? "plain" : HEALTH_TONES[health], html`
-    <strong>${subjects[0]}${count > 1 ? ` and ${count - 1} more` : ""}:</strong> ${message}<small>${sentence(hint)}</small>`);
+    <strong>${subjects[0]}${count > 1 ? ` and ${count - 1} more` : ""}:</strong> ${withLocalTimes(message)}<small>${sentence(hint)}</small>`);
   const component = ({ name, health, summary }) => html`<li>
-    ${badge(HEALTH_TONES[health], html`${words(name)}<span class="hidden">: ${words(health)}</span>`)}<small>${sentence(summary)}</small>
+    ${badge(HEALTH_TONES[health], words(name) + (health === "HEALTHY" ? "" : `: ${health.toLowerCase()}`))}<small>${sentence(summary)}</small>
   </li>`;
   const shown = components.filter(({ name }) => name !== "operations");
   return html`<ul class="card health">${shown.map(component)}</ul>${components.flatMap(({ findings }) => findings).map(finding)}`;

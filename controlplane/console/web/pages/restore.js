@@ -27,12 +27,12 @@ function timeLine(cluster) {
     const left = Math.min(Math.max((100 * (time - from)) / Math.max(now - from, 1), 0), 100);
     return html`<i title="Snapshot of ${moment(1000 * time)}" .style=${`left: ${left}%`}></i>`;
   };
-  const slide = ({ target }) => update(chosen, { at: target.value < now ? Number(target.value) : undefined });
-  const type = ({ target }) => target.value && update(chosen, { at: new Date(target.value) / 1000 });
+  const slide = ({ target }) => update(chosen, { at: target.value < now ? Number(target.value) : undefined, isEmpty: false });
+  const type = ({ target }) => update(chosen, target.value ? { at: new Date(target.value) / 1000, isEmpty: false } : { isEmpty: true });
   const field = (time) => moment(1000 * time).replace(" ", "T");
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
-  const isWithin = at >= from && at <= now;
-  const restore = () => restoreCluster(cluster, cluster.name, chosen.at && 1000 * chosen.at);
+  const isWithin = !chosen.isEmpty && at >= from && at <= now;
+  const restore = () => restoreCluster(cluster, chosen.at && 1000 * chosen.at);
   return html`<p>Any second of the last ${duration(now - from)} can become a new cluster. This one does not change. Dots are snapshots.</p>
     <div class="time-line">
       <div class="marks">${times.map(mark)}</div>
@@ -41,8 +41,8 @@ function timeLine(cluster) {
     </div>
     <div class="inline">
       <input type="datetime-local" step="1" aria-label="Date and time" .value=${field(at)} @input=${type} @focus=${() => update(chosen, { at })}>
-      <small role="status">${zone}${chosen.at ? `, ${isWithin ? relative(1000 * at) : "outside of the window"}` : ""}</small>
-      ${button("Restore to this moment", "admin", restore, "primary")}
+      <small role="status">${zone}${chosen.at ? `, ${isWithin ? relative(1000 * at) : "outside of the window: choose another moment"}` : ""}</small>
+      ${isWithin ? button("Restore to this moment", "admin", restore, "primary") : nothing}
     </div>`;
 }
 

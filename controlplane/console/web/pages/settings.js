@@ -18,7 +18,7 @@ const SETTINGS = {
   "request-max": { label: "Largest request", field: "request_bytes_max", show: exactSize, parse: parseSize, hint: "Also the largest value." },
   mode: { label: "Mode", field: "mode", options: ["standalone", "cluster"], hint: "The kind of Redis server that clients see. Several shards need cluster." },
   "restore-window": {
-    label: "Restore window", field: "restore_window_seconds", show: exactDuration, parse: parseDuration,
+    label: "Restore window", field: "restore_window_seconds", show: exactDuration, parse: parseWindow,
     hint: "Up to 35d. A shorter window removes the older moments for good.",
   },
   "deletion-protection": {
@@ -39,7 +39,14 @@ export function settingsTab(cluster) {
   const deletion = html`<p>Its URL stops working at once. The data can be restored for 7 days, or for the restore window if that is longer.</p>`;
   return html`${card("Settings", html`<ul class="settings">${Object.entries(SETTINGS).map(row)}</ul>`)}
     ${card("About", fixed)}
-    ${card("Delete this cluster", deletion, button("Delete", "admin", () => remove(cluster), "danger"))}`;
+    ${cluster.deletion_protection
+      ? card("Delete this cluster", html`<p>It is protected. Turn off the deletion protection first.</p>`)
+      : card("Delete this cluster", deletion, button("Delete", "admin", () => remove(cluster), "danger"))}`;
+}
+
+function parseWindow(text) {
+  if (parseDuration(text) > parseDuration("35d")) throw new Error("The longest window is 35d.");
+  return parseDuration(text);
 }
 
 function change(cluster, flag, { label, field, hint, options, parse = String }, value) {

@@ -13,7 +13,7 @@ const QUOTAS = {
   memory_bytes_max: ["Reserved memory", "--memory-max"],
   connections_max: ["Connections", "--connections-max"],
   requests_per_second_max: ["Requests per second", "--requests-per-second-max"],
-  log_bytes_per_second_max: ["Writes per second", "--log-per-second-max"],
+  log_bytes_per_second_max: ["Data written per second", "--log-per-second-max"],
   stored_bytes_max: ["Snapshots and archive", "--stored-max"],
   plugins_max: ["Versions of plugins", "--plugins-max"],
 };
@@ -23,7 +23,7 @@ const unlimited = (quota) => (isBytes(quota) ? 2 ** 50 : 1e9);
 
 function quotaMeter(quota) {
   const show = isBytes(quota) ? size : count;
-  if (quota.max >= unlimited(quota)) return html`${show(quota.used)} <small class="inline">no limit</small>`;
+  if (quota.max >= unlimited(quota)) return html`${show(quota.used)} <small class="inline">of unlimited</small>`;
   return meter(QUOTAS[quota.name][0], quota.used, quota.max, `${show(quota.used)} of ${show(quota.max)}`);
 }
 
@@ -44,16 +44,18 @@ export function tenantsPage() {
 
 export function tenantPage({ tenant }) {
   const isOperator = !state.key.tenant;
+  const remove = button("Delete", "admin", () => deleteTenant(tenant), "danger");
   const one = (quota) => html`<div>
     <dt>${QUOTAS[quota.name][0]}</dt>
     <dd><div>${quotaMeter(quota)}</div>
       ${isOperator ? button(html`Change<span class="hidden"> ${QUOTAS[quota.name][0]}</span>`, "admin", () => changeQuota(tenant, quota), "quiet") : nothing}</dd>
   </div>`;
-  return html`${heading(`Tenant ${tenant}`, isOperator ? button("Delete tenant", "admin", () => deleteTenant(tenant), "danger") : nothing)}
+  return html`${heading(`Tenant ${tenant}`)}
     ${loaded(watch(path`/v1/tenants/${tenant}`, 5000), ({ quotas }) => html`
       ${card("Quotas", html`<dl class="facts quotas">${quotas.map(one)}</dl>`)}
       ${usage(tenant)}
-      ${keys("API keys", path`/v1/tenants/${tenant}/api-keys`, ["--tenant", tenant])}`)}`;
+      ${keys("API keys", path`/v1/tenants/${tenant}/api-keys`, ["--tenant", tenant])}
+      ${isOperator ? card("Delete this tenant", html`<p>Its clusters have to be deleted first.</p>`, remove) : nothing}`)}`;
 }
 
 function usage(tenant) {
@@ -128,7 +130,7 @@ function changeQuota(tenant, quota) {
   act({
     title: `Change a quota of ${tenant}`,
     label: "Save",
-    fields: { value: { label, value, required: true, isWide: true, pattern: "unlimited|[0-9].*", hint: `${isBytes(quota) ? "A size such as 8GiB" : "A number"}, or unlimited.` } },
+    fields: { value: { label, value, required: true, isWide: true, pattern: `unlimited|[0-9]+${isBytes(quota) ? ".*" : ""}`, hint: `${isBytes(quota) ? "A size such as 8GiB" : "A number"}, or unlimited.` } },
     command: ({ value }) => ["tenant", "update", tenant, flag, value.replace(" ", "")],
     submit: ({ value }) => send("PATCH", path`/v1/tenants/${tenant}`, { [quota.name]: parse(value) }),
   });
@@ -137,7 +139,7 @@ function changeQuota(tenant, quota) {
 function deleteTenant(tenant) {
   act({
     title: `Delete ${tenant}`,
-    text: "Its API keys and plugins are deleted with it. Its clusters have to be deleted first.",
+    text: "Its API keys and plugins are deleted with it.",
     label: "Delete",
     confirm: tenant,
     command: () => ["tenant", "delete", tenant],

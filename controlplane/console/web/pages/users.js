@@ -38,13 +38,17 @@ function create(cluster) {
   });
 }
 
+// Sends only what was changed, so that it undoes no change that somebody else has made meanwhile.
 function edit(cluster, user) {
+  const before = { rules: user.rules, state: user.enabled ? "enabled" : "disabled" };
+  const changes = ({ rules, state }) => ({ rules: rules === before.rules ? undefined : rules, enabled: state === before.state ? undefined : !user.enabled });
+  const flags = ({ rules, enabled }) => [rules && `--rules=${rules}`, enabled !== undefined && (enabled ? "--enable" : "--disable")];
   act({
     title: `Edit ${printable(user.name)}`,
     label: "Save",
-    fields: { rules: { ...RULES, value: user.rules }, state: { label: "State", value: user.enabled ? "enabled" : "disabled", options: ["enabled", "disabled"] } },
-    command: ({ rules, state }) => ["user", "update", cluster.name, user.name, `--rules=${rules}`, `--${state.slice(0, -1)}`, "--tenant", cluster.tenant],
-    submit: ({ rules, state }) => send("PATCH", targetOf(cluster, user), { rules, enabled: state === "enabled" }),
+    fields: { rules: { ...RULES, value: before.rules }, state: { label: "State", value: before.state, options: ["enabled", "disabled"] } },
+    command: (values) => ["user", "update", cluster.name, user.name, ...flags(changes(values)), "--tenant", cluster.tenant],
+    submit: (values) => send("PATCH", targetOf(cluster, user), changes(values)),
   });
 }
 

@@ -172,7 +172,7 @@ pub(crate) const CREATE_SIGN_IN_LINK: Request = Request {
     doc: "Creates a link that signs in to the console once, with the permissions of the caller's key.\n\n\
           The link works for 30 minutes, and its session for 12 hours.",
     replies: &[Reply::of::<api::SignInLink>(201, "Created.")],
-    // Otherwise a session could renew itself for ever.
+    // Otherwise the session of a viewer could renew itself for ever.
     needs_token: true,
     run: |call| Box::pin(call.decide(|view| plan_sign_in_link(call, view))),
     ..Request::change(Role::Viewer, Scope::Caller)

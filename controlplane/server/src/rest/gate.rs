@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use axum::body::{self, Body};
+use axum::body::{self, Body, Bytes};
 use axum::extract::{ConnectInfo, RawPathParams, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
@@ -47,9 +47,11 @@ pub(super) async fn gate(
         Some(session) => rest.service.authenticate_session(session, from).await?,
         None => rest.service.authenticate(token_of(&parts.headers), from).await?,
     };
+    let caller = Caller::of(&key);
     if let Some(connection) = parts.extensions.get::<Connection>() {
-        connection.count_for(Caller::of(&key));
+        connection.count_for(caller);
     }
+    rest.unsent.admit(caller)?;
     let admitted = rest.service.admit(request, key)?;
     let names = Vec::from_iter(params.iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
     let path = parts.uri.path().to_owned();
@@ -73,7 +75,9 @@ pub(super) async fn gate(
         },
     };
     let answer = admitted.run(origin, input(request, names, parts, body)).await;
-    let mut response = answer.map(|answer| response(answer, &path)).into_response();
+    let mut response = answer
+        .map(|answer| response(answer, &path, |body| rest.unsent.count(caller, body)))
+        .into_response();
     response.extensions_mut().insert(Admitted {
         is_console: session.is_some(),
     });
@@ -110,7 +114,7 @@ async fn input(
 }
 
 /// Converts the answer to a request for this path.
-fn response(answer: Answer, path: &str) -> Response {
+fn response(answer: Answer, path: &str, counted: impl FnOnce(String) -> Bytes) -> Response {
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let is_new = [StatusCode::CREATED, StatusCode::ACCEPTED].contains(&status);
     let headers = [
@@ -125,7 +129,7 @@ fn response(answer: Answer, path: &str) -> Response {
     let given = headers
         .into_iter()
         .filter_map(|(name, text)| Some((name, HeaderValue::try_from(text?).ok()?)));
-    (status, HeaderMap::from_iter(given), Body::from(answer.body)).into_response()
+    (status, HeaderMap::from_iter(given), Body::from(counted(answer.body))).into_response()
 }
 
 fn token_of(headers: &HeaderMap) -> Option<Token> {

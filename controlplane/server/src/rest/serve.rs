@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::header;
-use axum::http::uri::Authority;
+use axum::http::{HeaderValue, Uri, header};
 use axum::middleware::AddExtension;
 use axum::{Extension, Router};
 use axum_server::Handle;
@@ -90,6 +89,8 @@ pub(super) async fn serve(
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIME_MAX)
+        // Otherwise a body is copied, and no longer counts as unsent.
+        .writev(true)
         .max_buf_size(HEAD_BYTES_MAX);
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     let mut served = pin!(server.http1_only().serve(service));
@@ -106,14 +107,21 @@ pub(super) async fn serve(
 #[derive(Debug, Clone, Copy)]
 pub(super) struct IsPlain(pub(super) bool);
 
-/// Returns an error for a request without TLS that names another host than this machine. A proxy may have brought it from anywhere.
+/// Returns an error for a request without TLS that shows signs of a proxy, which may have brought it from anywhere.
 pub(super) fn refuse_plain(request: &Request) -> Option<ApiError> {
     request.extensions().get::<IsPlain>().filter(|is_plain| is_plain.0)?;
-    let host = request.headers().get(header::HOST);
-    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let is_local = |host: &str| host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(is_loopback);
-    let detail = "use https: only localhost is served without TLS";
-    (!host.is_some_and(|host| is_local(host.host()))).then(|| ApiError::new(Code::Forbidden, detail))
+    let headers = request.headers();
+    let is_local = |address: &HeaderValue| {
+        let uri = Uri::try_from(address.as_bytes()).unwrap_or_default();
+        let host = uri.host().unwrap_or_default();
+        host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(is_loopback)
+    };
+    let is_direct = headers.get(header::HOST).is_some_and(is_local)
+        && headers.get(header::ORIGIN).is_none_or(is_local)
+        && !["forwarded", "x-forwarded-for", "x-real-ip"]
+            .iter()
+            .any(|name| headers.contains_key(*name));
+    (!is_direct).then(|| ApiError::new(Code::Forbidden, "use https: only localhost is served without TLS"))
 }
 
 /// Whether a connection that begins with these bytes is served without TLS.

@@ -35,6 +35,22 @@ impl Audit {
         })
     }
 
+    /// Returns the write that records who has opened a link to the console. It need not be the one who has created it.
+    pub(super) fn of_sign_in(key: &ApiKey, from: Option<std::net::IpAddr>, now: WallTime) -> Write {
+        let origin = Origin {
+            source: from.map_or_else(|| "unknown".to_owned(), |from| from.to_string()),
+            tenant: None,
+            operation: None,
+            method: "POST".to_owned(),
+            path: "/console/session".to_owned(),
+        };
+        Write::PutAudit(AuditRow {
+            completed_at: Some(now),
+            status: Some(200),
+            ..Self::of(key, key.tenant, origin, now).0
+        })
+    }
+
     /// Writes the row before the request changes anything. If that fails, nothing may be changed.
     pub(super) async fn begin(&self, shared: &Shared) -> Result<(), StoreError> {
         shared

@@ -34,7 +34,8 @@ const ENTRIES_MAX: usize = 10_000;
 /// Limits on requests and on failed logins.
 pub(crate) struct Limits {
     callers: KeyedLimiter<Caller>,
-    changes: KeyedLimiter<TenantKey>,
+    /// By tenant, and by whether they are commands for a cluster: browsing keys must not keep a tenant from a failover.
+    changes: KeyedLimiter<(TenantKey, bool)>,
     /// `None`: all networks together that have no entry of their own.
     logins: KeyedLimiter<Option<Network>>,
 }
@@ -65,8 +66,10 @@ impl Limits {
     }
 
     /// Counts a request of a tenant's key that gets an audit row, even if it is refused. Keys of the platform have no such limit.
-    pub(crate) fn change(&self, key: &ApiKey) -> Result<(), ApiError> {
-        let counted = key.tenant.map_or(Ok(()), |tenant| self.changes.count(&tenant));
+    pub(crate) fn change(&self, key: &ApiKey, is_for_cluster: bool) -> Result<(), ApiError> {
+        let counted = key
+            .tenant
+            .map_or(Ok(()), |tenant| self.changes.count(&(tenant, is_for_cluster)));
         counted.map_err(|wait| too_many(wait, "the API keys of this tenant make too many changes together"))
     }
 

@@ -13,6 +13,7 @@ use tenure_control_model::{ApiKey, ApiKeyId, Change, SignIn, Write};
 use tenure_control_store::StoreError;
 use tenure_types::WallTime;
 
+use super::audit::Audit;
 use super::auth::is_live;
 use super::{ApiError, Code, Service};
 
@@ -59,10 +60,9 @@ impl Service {
                 is_link: false,
                 expires_at: after(self.shared.now(), SESSION_LIFETIME),
             };
-            if self
-                .wins(Change::from(Write::DeleteSignIn(link)).with(Write::AddSignIn(row)))
-                .await?
-            {
+            let audit = Audit::of_sign_in(&key, from, self.shared.now());
+            let change = Change::from(Write::DeleteSignIn(link)).with(Write::AddSignIn(row));
+            if self.wins(change.with(audit)).await? {
                 return Ok(session);
             }
         }

@@ -32,10 +32,11 @@ impl Control {
         loop {
             ticks.tick().await;
             let (at, mut replicas) = (Instant::now(), Vec::new());
-            let before = std::mem::take(&mut known);
+            // The totals of a busy worker that misses a round stay, so that the next one has its traffic.
+            known.retain(|_, totals| at.duration_since(totals.at) < 10 * INTERVAL);
             for measured in node.measure().await {
                 let (stream, totals) = (measured.report.stream, Totals::of(measured, at));
-                replicas.extend(before.get(&stream).and_then(|before| totals.since(before, stream)));
+                replicas.extend(known.get(&stream).and_then(|before| totals.since(before, stream)));
                 known.insert(stream, totals);
             }
             let node = self.introduction.node.get();

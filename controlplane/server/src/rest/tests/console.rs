@@ -240,3 +240,46 @@ async fn a_silent_cluster_holds_four_requests_and_nothing_that_others_need() {
         "{replies:?}"
     );
 }
+
+#[tokio::test]
+async fn a_caller_that_reads_no_responses_gets_no_more() {
+    let (platform, primary) = with_primary().await;
+    let demo = platform.world().await.tenants[0].id;
+    let token = platform.key(Some(demo), Role::Admin).await;
+    let _primary = tokio::spawn(async move {
+        while let Ok((mut socket, _)) = primary.accept().await {
+            let replies = format!("+OK\r\n$1000000\r\n{}\r\n", "\0".repeat(1_000_000));
+            socket.write_all(replies.as_bytes()).await.unwrap();
+            let _ = socket.read_to_end(&mut Vec::new()).await;
+        }
+    });
+    let send = || {
+        let request = Request::post(COMMANDS).header("authorization", format!("Bearer {token}"));
+        let body = Body::from(commands(&json!([["GET", "large"]])).to_string());
+        let request = request.header("content-type", "application/json").body(body);
+        tower::ServiceExt::oneshot(platform.router.clone(), request.unwrap())
+    };
+    let unread = [send().await.unwrap(), send().await.unwrap()];
+    assert!(unread.iter().all(|response| response.status() == 200));
+    assert_eq!(send().await.unwrap().status(), 429);
+    assert_eq!(platform.get("/v1/whoami").await.status, 200);
+    drop(unread);
+    assert_eq!(send().await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn commands_do_not_use_up_the_changes_of_a_tenant() {
+    let platform = TestPlatform::new().await;
+    let tenant = platform.tenant("demo").await;
+    let token = platform.key(Some(tenant), Role::Admin).await;
+    let key = platform
+        .shared
+        .store
+        .api_key(token.parse::<Token>().unwrap().id())
+        .await
+        .unwrap()
+        .unwrap();
+    let limits = crate::service::rate::Limits::new(&platform.shared.clock, 50);
+    while limits.change(&key, true).is_ok() {}
+    assert_eq!(limits.change(&key, false), Ok(()));
+}

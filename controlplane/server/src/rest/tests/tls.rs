@@ -257,6 +257,9 @@ async fn only_this_machine_is_served_without_tls() {
         ("localhost.example.com", 403),
         ("10.0.0.1:7400", 403),
         ("", 403),
+        ("localhost\r\norigin: http://localhost:7400", 200),
+        ("localhost\r\norigin: https://example.com", 403),
+        ("localhost\r\nx-forwarded-for: 10.0.0.1", 403),
     ] {
         let mut plain = TcpStream::connect(served.address).await.unwrap();
         let get = format!("GET /healthz HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");

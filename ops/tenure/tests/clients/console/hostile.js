@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const http = require("node:http");
-const { api, button, connect, createCluster, follow, logIn, main, newPage, origin, prompt, rest, settled, signedIn } = require("./browser.js");
+const { api, button, connect, createCluster, follow, logIn, main, newPage, origin, prompt, rest, settled, signedIn, tenure } = require("./browser.js");
 
 const IMAGE = "<img src=x onerror=alert(1)>";
 const SHOP = "/tenants/demo/clusters/shop";
@@ -42,7 +42,7 @@ async function hostileText(redis) {
   await shows("WRONGPASS");
   await logIn(page);
   await button(page, `${IMAGE} hash`).click();
-  await shows("</code><script>alert(2)</script>\\u{202e}");
+  await shows("</code><script>alert(2)</script>\\xe2\\x80\\xae");
   await button(page, "\\xff< string").click();
   await page.getByRole("group", { name: "Value" }).getByText(IMAGE).waitFor();
   assert.equal(await prompt(page, `ECHO "${IMAGE}"`), `"${IMAGE}"`);
@@ -92,9 +92,7 @@ async function otherTenant() {
     await page.goto(`${origin}/console${path}`);
     await page.getByText('There is no tenant "demo"').waitFor();
   }
-  await page.goto(`${origin}/console/platform`);
-  await settled(page);
-  assert.doesNotMatch(await page.innerText("body"), /shop|data-1/);
+  assert.equal(await statusOf(page, "GET", "/admin/nodes"), 403);
   assert.equal(await statusOf(page, "GET", `${SHOP}/metrics`), 404);
   await page.context().close();
 }
@@ -102,6 +100,9 @@ async function otherTenant() {
 // A page on another port of the same host is the worst case: it gets the cookie, and the browser adds that to its requests.
 async function otherSite() {
   const page = await signedIn();
+  await page.goto(tenure(["console"], await tokenOf("other", "admin")));
+  await button(page.getByRole("dialog", { name: "Sign in with this link?" }), "Cancel").click();
+  await page.getByText("operator · owner").waitFor();
   let stolen;
   const site = http.createServer((request, response) => {
     stolen = request.headers.cookie;

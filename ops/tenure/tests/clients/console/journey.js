@@ -1,7 +1,7 @@
 // The first ten minutes of a user, with nothing but the browser and a Redis client.
 
 const assert = require("node:assert/strict");
-const { button, connect, follow, main, prompt, rest, signedIn, tenure, until } = require("./browser.js");
+const { button, connect, createCluster, follow, logIn, main, prompt, rest, signedIn, tenure, until } = require("./browser.js");
 
 main(async () => {
   const page = await signedIn();
@@ -49,6 +49,13 @@ main(async () => {
   assert.equal(await prompt(page, "INCRBY large 9007199254740993"), "(integer) 9007199254740993");
   assert.equal(await prompt(page, 'ECHO "a b\\xff"'), '"a b\\xff"');
 
+  // The database stays when the page is left.
+  await page.getByLabel("Database").selectOption("3");
+  assert.equal(await prompt(page, "SET greeting third"), "OK");
+  await follow(page, "Users");
+  await page.goBack();
+  assert.equal(await prompt(page, "GET greeting"), '"third"');
+
   // Change the memory. The command line that the dialog shows is a real one.
   await follow(page, "Settings");
   await button(page, "Change Memory").click();
@@ -95,9 +102,18 @@ main(async () => {
   await button(dialog, "Delete").click();
   await done("Delete cluster");
 
+  // Keys are found and used on any shard.
+  await createCluster("demo", "sharded", { shards: 3, replicas: 0 });
+  await follow(page, "sharded");
+  await follow(page, "Data");
+  await logIn(page);
+  for (const key of ["a", "b", "c"]) assert.equal(await prompt(page, `SET ${key} 1`), "OK");
+  await button(page, "Search").click();
+  await page.getByText("3 keys", { exact: true }).waitFor();
+
   // All of that is in the audit log, and no password is stored.
   const audited = (await rest("GET", "/audit-log")).items.map(({ method, path }) => `${method} ${path.split("/").at(-1)}`);
-  for (const request of ["POST sign-in-links", "POST clusters", "POST commands", "PATCH journey", "POST failover"]) assert.ok(audited.includes(request), request);
+  for (const request of ["POST sign-in-links", "POST session", "POST clusters", "POST commands", "PATCH journey", "POST failover"]) assert.ok(audited.includes(request), request);
   const stored = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage]));
   assert.ok(!stored.includes(new URL(url).password));
   assert.equal(await page.evaluate(() => document.cookie), "");
