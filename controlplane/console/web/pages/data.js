@@ -89,12 +89,12 @@ const loadKeys = (browser, scan) => attempt(scan, async () => {
   for (let round = 0, step = 100; round < SCANS_PER_PAGE_MAX && scan.left.length && scan.found.length < KEYS_PER_PAGE; round++) {
     const [where] = scan.left;
     const [cursor, names] = checked((await run(browser.cluster, [["SCAN", scan.cursor, "MATCH", scan.pattern, "COUNT", String(step)]], where))[0]);
-    scan.found.push(...names.sort().map((name) => ({ name, where })));
+    scan.found.push(...names.map((name) => ({ name, where })));
     Object.assign(scan, { cursor, steps: scan.steps + 1, left: scan.left.slice(cursor === "0" ? 1 : 0) });
     // The fewer keys match, the more are looked at in one request.
     step = cursor === "0" ? 100 : Math.min(10 * step, SCAN_COUNT_MAX);
   }
-  const keys = scan.found.splice(0, KEYS_PER_PAGE);
+  const keys = scan.found.splice(0, KEYS_PER_PAGE).sort((one, other) => text(one.name).localeCompare(text(other.name), "en", { numeric: true }));
   // A request has at most 64 KiB.
   for (const [where, short] of Map.groupBy(keys.filter(({ name }) => JSON.stringify(name).length < 1000), (key) => key.where)) {
     const types = await run(browser.cluster, short.map(({ name }) => ["TYPE", name]), where);
