@@ -43,7 +43,7 @@ pub struct Node {
     /// Number of primaries.
     #[serde(default)]
     pub primary_count: u64,
-    /// These replicas, or as many as `replicas_max` allows.
+    /// Replicas of the node, as many as `replicas_max` allows.
     pub replicas: Vec<NodeReplica>,
 }
 

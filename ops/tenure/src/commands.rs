@@ -197,6 +197,8 @@ mod tests {
         }
         // The command line chooses these values itself.
         fields.retain(|field| !["page_size", "page_token", "/action"].contains(&field.as_str()));
+        // Only the console sends these.
+        fields.retain(|field| !["search", "range", "/database", "/commands"].contains(&field.as_str()));
         assert!(fields.len() > 40, "{fields:?}");
         let known = flags(&Cli::command());
         for field in fields {

@@ -267,7 +267,7 @@ fn a_missing_leader_is_serialized_as_null() {
         .unwrap();
     assert_eq!(
         serde_json::to_string(&groups).unwrap(),
-        r#"{"groups":[{"id":0,"leader":null,"voters":["log-1"],"committed":3}]}"#
+        r#"{"groups":[{"id":0,"leader":null,"voters":["log-1"],"committed":3,"shards":0}]}"#
     );
 }
 

@@ -1,5 +1,5 @@
 //! Redis commands for the console: the only client traffic that passes through the control plane.
-//! It connects as an ordinary client, with the caller's password, so the cluster decides what is allowed. A connection serves one request.
+//! The control plane is an ordinary client, with the caller's password, so the cluster decides what is allowed. A connection serves one request.
 //! Time, size and number are limited for each tenant. The audit log has the request, but neither the password nor the commands.
 
 mod resp;

@@ -58,7 +58,7 @@ fn keys(requests: &[Request]) -> Vec<&str> {
 
 #[test]
 fn the_json_of_log_groups_is_stable() {
-    let groups = r#"{"groups": [{"id": 0, "leader": "log-2", "voters": ["log-1", "log-2", "log-3"], "committed": 0}]}"#;
+    let groups = r#"{"groups": [{"id": 0, "leader": "log-2", "voters": ["log-1", "log-2", "log-3"], "committed": 0, "shards": 2}]}"#;
     let server = Scripted::start(move |_, _| ok(groups));
     let ran = server.run(&["log", "show", "--output", "json"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
