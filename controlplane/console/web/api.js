@@ -9,6 +9,9 @@ const CHANGE_TIMEOUT_MILLIS = 30_000;
 
 // Resources by their paths.
 const watched = new Map();
+const inFlight = new Set();
+// Promise for which new requests wait, once the session is ending.
+let ending;
 
 // Tag for paths: encodes each value as one segment.
 export const path = (parts, ...values) => String.raw(parts, ...values.map(encodeURIComponent));
@@ -22,7 +25,14 @@ export function withQuery(target, options) {
 export const hasSession = () => localStorage.getItem(SESSION) !== null;
 
 // Sends a request, and returns its body. Throws an error with the fields of the problem.
-export async function send(method, target, body, token) {
+export async function send(...request) {
+  if (ending) await ending;
+  const sent = exchange(...request).finally(() => inFlight.delete(sent));
+  inFlight.add(sent);
+  return sent;
+}
+
+async function exchange(method, target, body, token) {
   const headers = token ? { authorization: `Bearer ${token}` } : { "x-tenure-session": localStorage.getItem(SESSION) ?? "" };
   if (body) headers["content-type"] = "application/json";
   let response, text;
@@ -70,13 +80,24 @@ export function refresh() {
 // Exchanges the secret of a link for a session, which replaces the current one.
 export async function signIn(link) {
   const { header } = await send("POST", "/console/session", { link });
-  if (state.key) await send("DELETE", "/console/session");
+  if (state.key) await endSession();
   localStorage.setItem(SESSION, header);
 }
 
 export async function signOut() {
-  await send("DELETE", "/console/session");
+  await endSession();
   forgetSession();
+}
+
+// Ends the session after its last request: a later one would be refused, as if the session had expired. The caller loads a new page.
+async function endSession() {
+  let resume;
+  ending = new Promise((resolve) => (resume = resolve));
+  await Promise.allSettled(inFlight);
+  await exchange("DELETE", "/console/session").catch((error) => {
+    resume();
+    throw error;
+  });
 }
 
 // Loads the page again, which also drops all passwords from memory. The query tells the user why.

@@ -117,6 +117,12 @@ main(async () => {
   const stored = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage]));
   assert.ok(!stored.includes(new URL(url).password));
   assert.equal(await page.evaluate(() => document.cookie), "");
+
+  // No request follows the end of the session, even if the answer takes longer than the interval of the page's reads.
+  await page.route("**/console/session", async (route) => {
+    const response = await route.fetch();
+    setTimeout(() => route.fulfill({ response }), 3000);
+  });
   await button(page, "Sign out").click();
   await page.getByLabel("API key").waitFor();
 });
