@@ -172,9 +172,9 @@ impl Kind {
     /// Maximum number of panels side by side, and their height.
     fn size(self) -> (usize, usize) {
         match self {
-            Self::Stat(_) => (8, 3),
+            Self::Stat(_) => (6, 3),
             Self::Lines(_) | Self::Stack(_) => (3, 8),
-            Self::Table(_) => (4, 7),
+            Self::Table(_) => (4, 6),
         }
     }
 }

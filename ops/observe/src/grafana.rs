@@ -80,6 +80,9 @@ impl Dashboard {
             "datasource": data_source(), "targets": queries.map(target).collect::<Value>(), "options": options,
             "fieldConfig": { "defaults": { "unit": name(unit), "min": 0, "custom": style, "thresholds": steps }, "overrides": [] },
         });
+        if panel.may_be_empty {
+            json["fieldConfig"]["defaults"]["noValue"] = "None".into();
+        }
         if let Kind::Table(units) = panel.kind {
             make_table(&mut json, panel, units);
         }

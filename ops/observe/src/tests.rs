@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::{ALERTS, dashboards};
+use crate::{ALERTS, Dashboard, dashboards};
 
 fn in_tree(path: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -104,5 +104,13 @@ fn panels_fill_the_grid_and_do_not_overlap() {
         }
         let height = taken.iter().map(|(_, y)| y + 1).max().unwrap_or_default();
         assert_eq!(taken.len(), 24 * height, "{} has holes", dashboard.uid);
+    }
+}
+
+#[test]
+fn titles_have_capitals_only_at_their_start_and_in_abbreviations() {
+    for placed in dashboards().iter().flat_map(Dashboard::layout) {
+        let is_capitalized = |word: &str| word.starts_with(char::is_uppercase) && word.contains(char::is_lowercase);
+        assert!(!placed.title.split(' ').skip(1).any(is_capitalized), "{}", placed.title);
     }
 }

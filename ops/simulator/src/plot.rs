@@ -20,10 +20,10 @@ const COLORS: [RGBColor; 8] = [
 const SIZE: (u32, u32) = (960, 560);
 
 impl Report {
-    /// Draws the report as an SVG, with a thicker line for the highlighted policy.
-    pub fn svg(&self, highlighted: &str) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
+    /// Draws the report as an SVG, with a thicker line for the policy that the user has asked about. `subject` names the requests.
+    pub fn svg(&self, subject: &str, highlighted: &str) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
         let mut svg = String::new();
-        self.draw(highlighted, SVGBackend::with_string(&mut svg, SIZE))
+        self.draw(subject, highlighted, SVGBackend::with_string(&mut svg, SIZE))
             .map_err(|error| error.to_string())?;
         Ok(svg)
     }
@@ -31,6 +31,7 @@ impl Report {
     #[allow(clippy::cast_precision_loss, reason = "pixels are coarser")]
     fn draw<'a>(
         &self,
+        subject: &str,
         highlighted: &str,
         to: SVGBackend<'a>,
     ) -> Result<(), DrawingAreaErrorKind<<SVGBackend<'a> as DrawingBackend>::ErrorType>> {
@@ -48,11 +49,14 @@ impl Report {
         let area = to.into_drawing_area();
         area.fill(&WHITE)?;
         let mut chart = ChartBuilder::on(&area)
-            .margin(16)
+            .caption(format!("Misses by eviction policy: {subject}"), ("sans-serif", 22))
+            .margin(24)
             .x_label_area_size(40)
             .y_label_area_size(56)
             .build_cartesian_2d(
-                (first..last.max(first * 1.01)).log_scale(),
+                (first..last.max(first * 1.01))
+                    .log_scale()
+                    .with_key_points(sizes.clone()),
                 (lowest * 0.95)..(highest * 1.02),
             )?;
         chart
@@ -60,7 +64,7 @@ impl Report {
             .x_desc("size of the cache in MiB")
             .y_desc("missed requests in percent")
             .x_label_formatter(&|mib| {
-                format!("{mib:.3}")
+                format!("{mib:.*}", if *mib < 1.0 { 3 } else { 1 })
                     .trim_end_matches('0')
                     .trim_end_matches('.')
                     .to_owned()
@@ -75,7 +79,7 @@ impl Report {
             let points: Vec<_> = sizes.iter().copied().zip(self.miss_percents(row)).collect();
             chart
                 .draw_series(LineSeries::new(points, style))?
-                .label(label(row))
+                .label(label(row, highlighted))
                 .legend(move |(x, y)| PathElement::new([(x, y), (x + 18, y)], style));
         }
         chart
@@ -88,9 +92,10 @@ impl Report {
     }
 }
 
-fn label(row: &Row) -> String {
+fn label(row: &Row, highlighted: &str) -> String {
     match row.policy.as_str() {
         "optimum" => "optimum (Belady)".to_owned(),
+        policy if policy == highlighted => format!("{policy} (your choice)"),
         policy => policy.to_owned(),
     }
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask`: development tasks of this repository. Runs on any machine with a Rust toolchain.
 //! `verify`, `mutate`, `fuzz`, `book` and `dist` write only to the target folder, and `soak` also writes a report to `ops/docs/design/evidence`.
-//! `fix` makes only automatic corrections. `gen` writes only generated files.
+//! `fix` makes only automatic corrections. `gen` and `pictures` write only generated files.
 //! The map, the allowed edges and the rules of pure packages are read from `ARCHITECTURE.md`.
 
 mod architecture;
@@ -16,6 +16,7 @@ mod generate;
 mod markdown;
 mod mutate;
 mod packages;
+mod pictures;
 mod repo;
 mod soak;
 mod verify;
@@ -54,6 +55,8 @@ enum Task {
     Gen,
     /// Build the book as HTML, in target/book. Needs mdBook.
     Book,
+    /// Make the pictures of the console and of the dashboards again, from a release build under load. Takes 7 minutes after the build.
+    Pictures,
     /// Make the Debian package, the tarball, the image and the chart, with checksums, in target/dist.
     Dist(dist::Options),
     /// Install on machines, with compose and in Kubernetes, and break them under load. Needs root, and takes 40 minutes after the builds.
@@ -74,6 +77,7 @@ fn main() -> anyhow::Result<ExitCode> {
             println!("{}", book::build(&repo)?.display());
             Ok(ExitCode::SUCCESS)
         }
+        Task::Pictures => pictures::run(&repo).map(|()| ExitCode::SUCCESS),
         Task::Gen => generate::run(&repo).map(|()| ExitCode::SUCCESS),
     }
 }

@@ -39,6 +39,7 @@ impl Page {
         };
         let variables: Vec<_> = variables
             .iter()
+            .filter(|(name, _)| !name.starts_with("__"))
             .map(|(name, value)| format!("{name} {value}"))
             .collect();
         page.text(16, 30, "head", dashboard.title);
@@ -62,7 +63,8 @@ impl Page {
         let series: Vec<&Series> = results.iter().flatten().collect();
         match panel.kind {
             Kind::Stat(_) | Kind::Lines(_) | Kind::Stack(_) | Kind::Table(_) if series.is_empty() => {
-                self.text(width / 2, height / 2 + 8, "mid dim", "No data");
+                let text = if panel.may_be_empty { "None" } else { "No data" };
+                self.text(width / 2, height / 2 + 8, "mid dim", text);
             }
             Kind::Stat(unit) => {
                 let value = newest(series[0]);
@@ -125,10 +127,11 @@ impl Page {
             self.svg += &format!("<path class='grid' d='M{left} {y}h{plot_width}'/>");
             self.text(left - 6, y + 4, "end dim", &units::print(unit, step * number as f64));
         }
-        for part in 0..5_u8 {
-            let minute = self.start / 60 + u64::from(part) * self.minutes / 5;
+        let every = self.minutes.div_ceil(5);
+        for minute in (self.start / 60 + 1..=self.start / 60 + self.minutes).filter(|minute| minute % every == 0) {
             let time = format!("{:02}:{:02}", minute / 60 % 24, minute % 60);
-            let x = left + usize::from(part) * plot_width / 5;
+            let thousandths = (minute * 60 - self.start) * 1000 / (self.minutes * 60);
+            let x = left + usize::try_from(thousandths).unwrap_or(0) * plot_width / 1000;
             self.text(x, top + plot_height + 16, "mid dim", &time);
         }
         let (mut x, mut y) = (12, height - 38);
@@ -184,23 +187,36 @@ impl Page {
             }
         }
 
-        // 2. Draw the labels from the left, then the values.
-        let names: Vec<&String> = rows[0].0.keys().collect();
-        let columns = names.len() + units.len();
-        let x = |column: usize| 10 + column * (width - 20) / columns;
-        for (column, name) in names.iter().enumerate() {
-            self.text(x(column), 44, "dim", name);
-        }
-        for (column, (name, _)) in panel.queries.iter().enumerate() {
-            self.text(x(names.len() + column + 1), 44, "end dim", name);
-        }
-        for ((labels, values), y) in rows.iter().zip((68..height - 6).step_by(22)) {
-            self.svg += &format!("<path class='grid' d='M10 {}H{}'/>", y - 16, width - 10);
-            for (column, value) in labels.values().enumerate() {
-                self.text(x(column), y, "", value);
-            }
-            for (column, value) in values.iter().enumerate() {
-                self.text(x(names.len() + column + 1), y, "end", value);
+        // 2. Add the headings, and share the width among the columns by the lengths of their texts.
+        let labels = rows[0].0.len();
+        let names = rows[0].0.keys().map(String::as_str);
+        let head = Vec::from_iter(names.chain(panel.queries.iter().map(|(name, _)| *name)));
+        let cells = rows
+            .iter()
+            .map(|(labels, values)| labels.values().chain(values).map(String::as_str).collect());
+        let lines: Vec<Vec<&str>> = [head].into_iter().chain(cells).collect();
+        let longest = |column: usize| {
+            lines
+                .iter()
+                .filter_map(|line| line.get(column))
+                .map(|text| text.len() + 3)
+                .max()
+        };
+        let lengths = Vec::from_iter((0..).map_while(longest));
+        let x =
+            |column: usize| 10 + lengths[..column].iter().sum::<usize>() * (width - 20) / lengths.iter().sum::<usize>();
+
+        // 3. Draw the labels from the left, and the values from the right.
+        for (number, (line, y)) in lines.iter().zip((48..height - 6).step_by(32)).enumerate() {
+            self.svg += &format!("<path class='grid' d='M10 {}H{}'/>", y + 11, width - 10);
+            let tone = if number == 0 { "dim" } else { "" };
+            for (column, text) in line.iter().enumerate() {
+                let (x, side) = if column < labels {
+                    (x(column), "")
+                } else {
+                    (x(column + 1), "end")
+                };
+                self.text(x, y, &format!("{side} {tone}"), text);
             }
         }
     }

@@ -27,11 +27,11 @@ pub(crate) struct Series {
 }
 
 impl Prometheus {
-    /// Creates a client for queries on the last `minutes`, up to the current full minute.
+    /// Creates a client for queries on the last `minutes`.
     pub(crate) fn new(url: &str, minutes: u64) -> Result<Self> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         let step = (minutes * 60).div_ceil(STEPS);
-        let (url, start) = (format!("{url}/api/v1"), now / 60 * 60 - step * STEPS);
+        let (url, start) = (format!("{url}/api/v1"), now - step * STEPS);
         Ok(Self { url, start, step })
     }
 

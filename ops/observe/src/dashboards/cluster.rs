@@ -1,4 +1,4 @@
-//! Dashboard of a cluster. Panels that also exist in the dashboards of redis_exporter have the same names and order.
+//! Dashboard of a cluster. Panels that also exist in the dashboards of redis_exporter have the same order.
 
 use crate::dashboard::{DAY, Dashboard, HOUR, Kind::*, Unit::*, panel};
 
@@ -10,23 +10,23 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         panel(Stat(Seconds), "Uptime", &[("", "max(time() - redis_start_time_seconds{..shard})")])
             .note("Time since the oldest replica was started on its node."),
         panel(Stat(Count), "Clients", &[("", "sum(redis_connected_clients{..shard})")]),
-        panel(Stat(Share), "Memory Usage", &[("", "max(redis_memory_used_bytes{..shard} / redis_memory_max_bytes{..shard})")])
+        panel(Stat(Share), "Memory usage", &[("", "max(redis_memory_used_bytes{..shard} / redis_memory_max_bytes{..shard})")])
             .note("Usage of the fullest shard. Normal for a cache; a cluster that evicts no keys refuses writes at 100 %."),
         panel(Stat(Share), "Lease remaining", &[("", "min(tenure_lease_remaining_seconds{..shard} / tenure_lease_length_seconds{..shard})")]).limits(0.5, 0.25)
             .note("Often below 50 %: leases are renewed late. At 0 %, the cluster does not reply."),
-        panel(Stat(Count), "Replica lag", &[
+        panel(Stat(Count), "Replica lag in log records", &[
             ("", "max(max by (tenant, cluster, shard) (tenure_replica_lsn{..shard}) - min by (tenant, cluster, shard) (tenure_replica_lsn{..shard}))"),
         ]).note("Number of records that the slowest replica has not applied, plus records written between two scrapes. Growing: its node is slow or cannot reach the log."),
-        panel(Stat(Seconds), "Oldest unsaved write", &[("", "max(time() - tenure_cluster_snapshot_timestamp_seconds{..cluster})")]).limits(7.0 * HOUR, DAY)
-            .note("Age of the oldest write that is not in a snapshot. Up to six hours is normal."),
-        panel(Lines(PerSecond), "Commands Executed / sec", &[
+        panel(Stat(Seconds), "Oldest write not in a snapshot", &[("", "max(time() - tenure_cluster_snapshot_timestamp_seconds{..cluster})")]).limits(7.0 * HOUR, DAY)
+            .note("The write is safe in the log; only a recovery takes longer. Up to six hours is normal."),
+        panel(Lines(PerSecond), "Commands", &[
             ("{{cluster}}", "topk(10, sum by (tenant, cluster) (rate(redis_commands_processed_total{..shard}[..])))"),
         ]),
-        panel(Lines(PerSecond), "Hits / Misses per Sec", &[
+        panel(Lines(PerSecond), "Hits and misses", &[
             ("hits", "sum(rate(redis_keyspace_hits_total{..shard}[..]))"),
             ("misses", "sum(rate(redis_keyspace_misses_total{..shard}[..]))"),
         ]),
-        panel(Stack(Count), "Replicas by standing", &[("{{standing}}", "sum by (standing) (tenure_standing{..shard}) > 0")])
+        panel(Stack(Count), "Replicas by role", &[("{{standing}}", "sum by (standing) (tenure_standing{..shard}) > 0")])
             .note("One primary for each shard. Lapsed: the log does not respond. Outdated: upgrade the node. Broken: see the node's log."),
     ]), ("Latency and errors", &[
         panel(Lines(Seconds), "Reply latency", &[
@@ -45,7 +45,7 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("broken links", "sum(tenure_pubsub_broken_links{..shard})"),
         ]).note("Slow subscribers miss messages. So do those on a node with a broken link to another one."),
     ]), ("Memory, network and keys", &[
-        panel(Lines(Bytes), "Total Memory Usage", &[
+        panel(Lines(Bytes), "Total memory usage", &[
             ("used", "sum(max by (tenant, cluster, shard) (redis_memory_used_bytes{..shard}))"),
             ("max", "sum(max by (tenant, cluster, shard) (redis_memory_max_bytes{..shard}))"),
         ]),
@@ -53,21 +53,21 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("input", "sum(rate(redis_net_input_bytes_total{..shard}[..]))"),
             ("output", "sum(rate(redis_net_output_bytes_total{..shard}[..]))"),
         ]),
-        panel(Stack(Count), "Total Items per DB", &[("{{db}}", "sum by (db) (max by (tenant, cluster, shard, db) (redis_db_keys{..shard}))")]),
-        panel(Stack(Count), "Expiring vs Not-Expiring Keys", &[
+        panel(Stack(Count), "Keys by database", &[("{{db}}", "sum by (db) (max by (tenant, cluster, shard, db) (redis_db_keys{..shard}))")]),
+        panel(Stack(Count), "Keys with and without expiry", &[
             ("not expiring", "sum(max by (tenant, cluster, shard, db) (redis_db_keys{..shard} - redis_db_keys_expiring{..shard}))"),
             ("expiring", "sum(max by (tenant, cluster, shard, db) (redis_db_keys_expiring{..shard}))"),
         ]),
-        panel(Lines(PerSecond), "Expired / Evicted", &[
+        panel(Lines(PerSecond), "Expired and evicted keys", &[
             ("expired", "sum(rate(redis_expired_keys_total{..shard}[..]))"),
             ("evicted", "sum(rate(redis_evicted_keys_total{..shard}[..]))"),
         ]).note("If the cluster is not a cache, evictions mean that it needs more memory."),
     ]), ("Commands", &[
-        panel(Stack(PerSecond), "Command Calls / sec", &[("{{cmd}}", "topk(10, sum by (cmd) (rate(redis_commands_total{..shard}[..])))")]),
-        panel(Lines(Seconds), "Average Time Spent by Command / sec", &[
+        panel(Stack(PerSecond), "Calls by command", &[("{{cmd}}", "topk(10, sum by (cmd) (rate(redis_commands_total{..shard}[..])))")]),
+        panel(Lines(Seconds), "Average time by command", &[
             ("{{cmd}}", "topk(10, sum by (cmd) (rate(redis_commands_duration_seconds_total{..shard}[..])) / (sum by (cmd) (rate(redis_commands_total{..shard}[..])) > 0))"),
         ]).note("Time that a call runs on its thread, excluding waits for the log."),
-        panel(Stack(Share), "Total Time Spent by Command / sec", &[
+        panel(Stack(Share), "Total time by command", &[
             ("{{cmd}}", "topk(10, sum by (cmd) (rate(redis_commands_duration_seconds_total{..shard}[..])))"),
         ]).note("100 % is one processor. SLOWLOG GET shows the keys of slow calls."),
     ]), ("Shards", &[

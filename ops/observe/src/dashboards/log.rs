@@ -18,9 +18,9 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             .note("Above 0 for a minute: a log node is down. With three log nodes, no other may fail."),
         panel(Stat(Count), "Leader changes in an hour", &[("", "round(max(increase(tenure_raft_leader_changes_total{..group}[1h])))")]).limits(3.0, 10.0)
             .note("More than a few: set profile = \"conservative\", or use faster disks."),
-        panel(Stat(Share), "Fullest disk", &[
+        panel(Stat(Share), "Fullest disk: used + retained", &[
             ("", "max((tenure_log_disk_used_bytes + on (instance) sum by (instance) (tenure_log_retained_bytes)) / on (instance) tenure_log_disk_limit_bytes)"),
-        ]).limits(0.6, 0.8).note("At 7/8 of the limit, the log refuses writes."),
+        ]).limits(0.6, 0.8).note("Used plus retained bytes, as a share of the limit. At 7/8, the log refuses writes."),
         panel(Stat(YesNo), "Journal waits for disk space", &[("", "max(tenure_log_stalled)")]).limits(1.0, 1.0)
             .note("Yes: a disk is full. Free space at once."),
         panel(Stat(Count), "Damaged records", &[("", "sum(tenure_log_damaged_places) + sum(tenure_log_damaged_reads_total)")]).limits(1.0, 1.0)
@@ -31,10 +31,11 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("term", "max by (group, instance) (tenure_raft_term{..group})"),
             ("applied", "max by (group, instance) (tenure_raft_applied_index{..group})"),
         ]).note("A voter that has applied far less than the others is slow, or was disconnected."),
-        panel(Table(&[Bytes, Bytes, Bytes]), "Disks", &[
+        panel(Table(&[Bytes, Bytes, Bytes, Share]), "Disks", &[
             ("used", "sort_desc(sum by (instance) (tenure_log_disk_used_bytes))"),
             ("retained", "sum by (instance) (tenure_log_retained_bytes)"),
             ("limit", "sum by (instance) (tenure_log_disk_limit_bytes)"),
+            ("used + retained", "(sum by (instance) (tenure_log_disk_used_bytes) + sum by (instance) (tenure_log_retained_bytes)) / sum by (instance) (tenure_log_disk_limit_bytes)"),
         ]).note("Retained records are not in a snapshot yet. If they reach 2/5 of the limit, writes are refused."),
     ]), ("Latency", &[
         panel(Lines(Seconds), "Sync of the journal", &[

@@ -13,13 +13,13 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         panel(Stat(Count), "Clusters down", &[("", "count(max by (tenant, cluster) (tenure_cluster_condition{condition='Available'}) == 0) or vector(0)")])
             .limits(1.0, 1.0).note("Clusters in which a shard has no working primary. Normal for seconds during a failover."),
         panel(Stat(Count), "Clusters", &[("", "max(tenure_control_clusters{state='active'})")]),
-        panel(Stat(Bytes), "Largest new shard", &[("", "max(tenure_control_largest_new_shard_bytes)")])
+        panel(Stat(Bytes), "Room for a new shard", &[("", "max(tenure_control_largest_new_shard_bytes)")])
             .note("Largest memory limit per shard that is possible for a new cluster with one replica per shard."),
-        panel(Stat(Seconds), "Oldest unsaved write", &[("", "max(time() - tenure_cluster_snapshot_timestamp_seconds)")]).limits(7.0 * HOUR, DAY)
-            .note("Age of the oldest write that is not in a snapshot. Up to six hours is normal."),
+        panel(Stat(Seconds), "Oldest write not in a snapshot", &[("", "max(time() - tenure_cluster_snapshot_timestamp_seconds)")]).limits(7.0 * HOUR, DAY)
+            .note("The write is safe in the log; only a recovery takes longer. Up to six hours is normal."),
         panel(Stat(Share), "Fullest log disk", &[
             ("", "max((tenure_log_disk_used_bytes + on (instance) sum by (instance) (tenure_log_retained_bytes)) / on (instance) tenure_log_disk_limit_bytes)"),
-        ]).limits(0.6, 0.8).note("At 7/8 of the limit, the log refuses writes."),
+        ]).limits(0.6, 0.8).note("Used plus retained bytes, as a share of the limit. At 7/8, the log refuses writes."),
         panel(Stat(Seconds), "Next certificate expires in", &[("", "min(last_over_time(tenure_certificate_expires_at_seconds[14d]) and on (instance) up) - time()")]).limits(30.0 * DAY, 7.0 * DAY),
     ]), ("Traffic", &[
         panel(Stack(PerSecond), "Commands by tenant", &[("{{tenant}}", "topk(10, sum by (tenant) (rate(redis_commands_processed_total[..])))")]),
@@ -40,8 +40,8 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
             ("commands", "sort_desc(sum by (tenant, cluster) (rate(redis_commands_processed_total[..])))"),
             ("reply p99", "histogram_quantile(0.99, sum by (le, tenant, cluster) (rate(tenure_reply_seconds_bucket[..])))"),
             ("memory", "max by (tenant, cluster) (redis_memory_used_bytes / redis_memory_max_bytes)"),
-            ("oldest unsaved write", "time() - max by (tenant, cluster) (tenure_cluster_snapshot_timestamp_seconds)"),
-        ]).note("Memory usage of the fullest shard."),
+            ("snapshot behind by", "time() - max by (tenant, cluster) (tenure_cluster_snapshot_timestamp_seconds)"),
+        ]).note("Memory usage of the fullest shard. Writes that are not in a snapshot yet are safe in the log."),
     ]), ("Control plane", &[
         panel(Stack(PerSecond), "API requests by status", &[("{{status}}", "sum by (status) (rate(tenure_control_http_requests_total[..]))")])
             .note("5xx: the database does not respond, or there is a bug. 429: an API key exceeds its rate limit."),
@@ -58,8 +58,8 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         ]).note("Share of a data node's memory for shards. At 100 %, the node receives no more shards."),
         panel(Lines(Count), "Data nodes", &[("{{state}}", "max by (state) (tenure_control_nodes)")])
             .note("Replicas of a silent node are moved to other nodes after a while."),
-        panel(Lines(Count), "Failovers in an hour", &[("{{outcome}}", "sum by (outcome) (increase(tenure_control_failovers_total[1h]))")])
-            .note("Failovers by the control plane. Many failovers without an upgrade: data nodes stall or lose their network connection."),
+        panel(Lines(Count), "Forced failovers in an hour", &[("{{outcome}}", "sum by (outcome) (increase(tenure_control_failovers_total[1h]))")])
+            .note("Failovers by the control plane, without planned ones and those by replicas themselves. Many failovers without an upgrade: data nodes stall or lose their network connection."),
     ]), ("Processes and certificates", &[
         panel(Table(&[Count, Count]), "Processes", &[
             ("up", "sort_desc(sum by (component) (up{component=~'log|data|control|snapshot'}))"),

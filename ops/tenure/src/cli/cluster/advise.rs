@@ -155,7 +155,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         format!("{summary}\n\n{table}* present settings{of_shards}\n\n{conclusion}\n")
     })?;
     let svg = arguments.svg.as_deref();
-    svg.map_or(Ok(()), |path| write_plot(path, report, question.policy.name))
+    svg.map_or(Ok(()), |path| {
+        write_plot(path, report, &cluster.name, question.policy.name)
+    })
 }
 
 /// Whether the settings that are simulated have changed. Fails only if the cluster was deleted: an outage of the control plane must not

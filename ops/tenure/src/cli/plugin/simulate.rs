@@ -91,7 +91,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let guest = plugin.as_ref().map(|plugin| plugin.policy(plugin.name(), false));
     let report = simulate(&trace, &memory, guest, progress);
     if let Some(path) = &arguments.svg {
-        write_plot(path, &report, name)?;
+        let file = arguments
+            .trace
+            .file_name()
+            .filter(|name| *name != "-")
+            .map(|name| name.to_string_lossy());
+        write_plot(path, &report, file.as_deref().unwrap_or("standard input"), name)?;
     }
     let document = Document {
         requests: report.requests,
@@ -103,8 +108,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Writes the plot of a report to an SVG file, with a thicker line for the marked policy.
-pub(crate) fn write_plot(path: &Path, report: &Report, marked: &str) -> Result<(), Failure> {
-    let svg = report.svg(marked).map_err(|error| anyhow!(error));
+pub(crate) fn write_plot(path: &Path, report: &Report, subject: &str, marked: &str) -> Result<(), Failure> {
+    let svg = report.svg(subject, marked).map_err(|error| anyhow!(error));
     let svg = svg.context("could not draw the plot").or_hint(DEFECT)?;
     fs::write(path, svg)
         .with_context(|| format!("could not write {}", path.display()))
