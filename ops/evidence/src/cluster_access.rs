@@ -10,12 +10,11 @@ use redis::cluster::ClusterClientBuilder;
 use redis::cluster_async::ClusterConnection;
 use redis::{AsyncConnectionConfig, RedisResult, TlsCertificates};
 use tenure_evidence::clients::Endpoint;
+use tenure_probe::RESPONSE_TIMEOUT;
 use tenure_types::NodeId;
 
 /// Timeout of connection attempts. Only a paused process takes longer on loopback.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout of responses. Longer than a new primary holds replies until the previous lease has expired.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses before retries of redis-rs. Its default starts at 1.3 s, which is longer than a failover.
 const RETRY_AFTER_MILLIS_MIN: u64 = 10;
 const RETRY_AFTER_MILLIS_MAX: u64 = 100;

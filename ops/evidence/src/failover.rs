@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tenure_log::Ownership;
+use tenure_probe::{Moment, Pause};
 use tenure_types::NodeId;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
@@ -21,11 +22,9 @@ use crate::attempts::until_complete;
 use crate::cluster_access::ClusterAccess;
 use crate::ledger::Ledger;
 use crate::machine;
-use crate::moment::Moment;
-use crate::pause::Pause;
 use crate::platform::{Network, Platform, TIMEOUT, until};
 use crate::results::{Entry, Run};
-use crate::scenario::{Scenario, View};
+use crate::scenario::{Figure, Scenario, View};
 use crate::{Settings, ports, print_progress, redis_rs};
 
 /// Number of writes for which each type of client must succeed, before the fault and after the failover.
@@ -189,7 +188,11 @@ impl<'s> Bench<'s> {
             acknowledged.push(Moment::now());
             let pause =
                 Pause::longest(acknowledged, fault).with_context(|| format!("{view} has no acknowledged writes"))?;
-            let waited = if is_over { pause.figure(figure, fault) } else { TIMEOUT };
+            let waited = match figure {
+                Figure::UntilAcknowledged | Figure::LongestGap if !is_over => TIMEOUT,
+                Figure::UntilAcknowledged => pause.length_after(fault),
+                Figure::LongestGap => pause.length(),
+            };
             Ok((view, waited.min(TIMEOUT)))
         };
         self.ledger.acknowledged().into_iter().map(waited).collect()

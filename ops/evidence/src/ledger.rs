@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use tenure_probe::Moment;
 
-use crate::moment::Moment;
 use crate::scenario::View;
 
 /// Number of elements per string, which limits the length of a string.

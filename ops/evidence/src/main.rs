@@ -19,16 +19,13 @@
 mod attempts;
 mod cluster_access;
 mod comparison;
-mod connection;
 mod failover;
 mod histories;
 mod ledger;
 mod machine;
-mod moment;
 mod neighbours;
 mod origin;
 mod owner;
-mod pause;
 mod platform;
 mod ports;
 mod recovery;

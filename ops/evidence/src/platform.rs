@@ -16,13 +16,13 @@ use tenure_devcluster::{ControlNode, DataNodes, Fleet, LogNodes, PlatformOptions
 use tenure_log::{Log, Ownership};
 use tenure_log_node::transport::{Dial, TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
+use tenure_probe::Moment;
 use tenure_types::{NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 use crate::Settings;
 use crate::cluster_access::ClusterAccess;
-use crate::moment::Moment;
 use crate::shell::Shell;
 
 /// Timeout of all waits for a state.

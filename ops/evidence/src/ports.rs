@@ -5,13 +5,13 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::Result;
+use tenure_probe::{Connection, Dial, Moment};
+use tenure_resp::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::cluster_access::ClusterAccess;
-use crate::connection::{Answer, Connection, Dial};
+use crate::cluster_access::{CONNECT_TIMEOUT, ClusterAccess};
 use crate::ledger::WriterHandle;
-use crate::moment::Moment;
 
 /// Pause between two requests or connection attempts.
 const INTERVAL: Duration = Duration::from_millis(3);
@@ -24,11 +24,9 @@ pub(crate) fn spawn_clients(
     writer: impl Fn(&str) -> WriterHandle,
 ) -> Result<()> {
     for (node, address) in &access.replicas {
-        tasks.spawn(write_loop(Dial::new(access, *address)?, writer(&node.to_string())));
-        tasks.spawn(read_loop(
-            Dial::new(access, *address)?,
-            writer(&format!("{node}, reader")),
-        ));
+        let dial = Dial::tls(*address, &access.ca_pem, &access.password)?;
+        tasks.spawn(write_loop(dial.clone(), writer(&node.to_string())));
+        tasks.spawn(read_loop(dial, writer(&format!("{node}, reader"))));
     }
     Ok(())
 }
@@ -36,7 +34,7 @@ pub(crate) fn spawn_clients(
 async fn write_loop(dial: Dial, writer: WriterHandle) {
     let mut element = 0;
     loop {
-        let ended = match dial.connect().await {
+        let ended = match dial.connect(CONNECT_TIMEOUT).await {
             Ok(mut connection) => write(&mut connection, &writer, &mut element).await,
             Err(error) => error,
         };
@@ -47,7 +45,7 @@ async fn write_loop(dial: Dial, writer: WriterHandle) {
 
 async fn read_loop(dial: Dial, writer: WriterHandle) {
     loop {
-        let ended = match dial.connect().await {
+        let ended = match dial.connect(CONNECT_TIMEOUT).await {
             Ok(mut connection) => read(&mut connection, &writer).await,
             Err(error) => error,
         };
@@ -90,26 +88,25 @@ async fn read(connection: &mut Connection, writer: &WriterHandle) -> io::Error {
 }
 
 /// Returns the number in a response. Returns `None` if the replica refused the request; the connection remains usable.
-fn number(answer: Answer, writer: &WriterHandle) -> io::Result<Option<usize>> {
-    match answer {
-        Answer::Number(number) => {
-            writer.note_response("success");
-            Ok(Some(number))
-        }
-        Answer::Refused(why) => {
-            if why.starts_with("CLUSTERDOWN") {
-                writer.ledger().note_lapse();
-            }
-            // The slot in the error depends on the key, so it is removed.
-            let why: Vec<_> = why.split(' ').filter(|word| word.parse::<u16>().is_err()).collect();
-            writer.note_response(&why.join(" "));
-            Ok(None)
-        }
-        answer @ (Answer::Word | Answer::Other(_)) => {
-            writer.ledger().note_impossible();
-            Err(io::Error::other(format!(
-                "{answer:?} is no valid reply to APPEND or STRLEN"
-            )))
-        }
+fn number(answer: Value, writer: &WriterHandle) -> io::Result<Option<usize>> {
+    if let Value::Integer(number) = answer
+        && let Ok(number) = usize::try_from(number)
+    {
+        writer.note_response("success");
+        return Ok(Some(number));
     }
+    let Value::Error(why) = answer else {
+        writer.ledger().note_impossible();
+        return Err(io::Error::other(format!(
+            "{answer:?} is no valid reply to APPEND or STRLEN"
+        )));
+    };
+    let why = String::from_utf8_lossy(&why);
+    if why.starts_with("CLUSTERDOWN") {
+        writer.ledger().note_lapse();
+    }
+    // The slot in the error depends on the key, so it is removed.
+    let why: Vec<_> = why.split(' ').filter(|word| word.parse::<u16>().is_err()).collect();
+    writer.note_response(&why.join(" "));
+    Ok(None)
 }

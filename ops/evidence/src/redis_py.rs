@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
+use tenure_probe::Moment;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::task::JoinSet;
 
 use crate::cluster_access::ClusterAccess;
 use crate::ledger::{ELEMENTS_PER_KEY, WriterHandle};
-use crate::moment::Moment;
 use crate::print_progress;
 
 const SCRIPT: &str = include_str!("redis_py.py");

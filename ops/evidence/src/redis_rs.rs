@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use redis::cmd;
+use tenure_probe::Moment;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cluster_access::ClusterAccess;
 use crate::ledger::WriterHandle;
-use crate::moment::Moment;
 
 /// Pause between two writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(3);

@@ -15,6 +15,7 @@ use crate::wrap::WIDTH;
 const EXAMPLES: &str = "\
 To begin:
   tenure dev                           # a whole platform on this machine
+  tenure demo                          # a minute of kill -9, with every write counted
   tenure init                          # or install one, as root with the package
   tenure status                        # healthy or not, and why
   tenure console                       # the same and more, in a browser
@@ -37,6 +38,9 @@ pub(crate) enum Command {
     /// Run a whole platform on this machine until SIGINT or SIGTERM: log nodes, a control plane, data nodes, a
     /// snapshotter and one cluster. Prints how to connect, then the line `ready`.
     Dev(dev::Arguments),
+    /// Show in a minute that no acknowledged write is lost: write to a temporary platform while its processes are killed. Does the same
+    /// to Redis if it is installed. The exit code is 1 if Tenure loses a write.
+    Demo(dev::demo::Arguments),
     /// Make this machine the first of an installation, and print how others join. Run it again to change what a flag names.
     Init(Box<machine::init::Arguments>),
     /// Add this machine to an installation. With three machines, the log gets three copies. Can be repeated.
@@ -119,6 +123,7 @@ impl Command {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Dev(arguments) => dev::run(&arguments),
+            Self::Demo(arguments) => dev::demo::run(&arguments),
             Self::Init(arguments) => machine::init::run(&arguments),
             Self::Join(arguments) => machine::join::run(&arguments),
             Self::Leave(arguments) => machine::leave::run(&arguments),

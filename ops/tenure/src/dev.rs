@@ -5,13 +5,15 @@
 //! before, its clusters come back. `tenure_devcluster` starts the processes, and the client of `cli` creates the
 //! first cluster.
 
+mod cluster;
 mod contract;
-mod demo;
+pub(crate) mod demo;
 mod folder;
 mod greeting;
 mod observe;
 mod platform;
 mod primaries;
+mod programs;
 mod saved_settings;
 mod supervisor;
 
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use tenure_devcluster::Ports;
 use tokio::time::timeout;
 
 use self::folder::Folder;
@@ -70,7 +73,7 @@ async fn run_platform(folder: &Folder, arguments: &Arguments) -> Result<(), Fail
     let programs = arguments.observe.then(Programs::find).transpose()?;
     let starting = async {
         let saved = load_or_create(folder, &arguments.flags).await?;
-        let mut platform = Platform::start(folder, &saved).await?;
+        let mut platform = Platform::start(folder, &saved, Ports::From).await?;
         let query = StatusQuery::new(&platform, &saved)?;
         // After a failover, the primaries in the layout are out of date, and so would the first dev.json be. If the log
         // does not respond in time, dev.json is updated later.

@@ -1,231 +1,249 @@
-//! Cluster of a `tenure dev`. It is created and read with the control plane's API, like any other.
-//! An existing cluster is not changed. Every wait has a timeout.
+//! `tenure demo`: clients write numbered keys while processes are killed, and every acknowledged key is looked for.
+//! Tenure and Redis get the same load, the same faults at the same time, and the same checks. Only what is observed is reported. Uses free
+//! ports and a temporary folder, so it can run beside `tenure dev`. No process outlives it.
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+mod load;
+mod redis;
+mod report;
+mod screen;
+mod tenure;
 
-use anyhow::{Context, anyhow, bail, ensure};
-use tenure_admin::calls;
-use tenure_admin::{ClientError, CreateCluster, CreateTenant, Node, Operation, OperationState, Shard, UpdateTenant};
-use tenure_engine::SLOTS;
-use tenure_server::{ClusterLayout, ReplicaLayout, ServerCertificate, ShardLayout, SlotRange};
-use tenure_types::{NodeId, Quota, TenantId, TenantSpec};
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{future, io};
 
-use super::platform::DEMO;
-use super::saved_settings::SavedSettings;
-use crate::cli::api_client::{ApiClient, CallError};
+use anyhow::{Context, anyhow, ensure};
+use clap::{Args, value_parser};
+use rustix::process::Signal;
+use serde::Serialize;
+use tenure_probe::{Connection, Moment};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
+
+use self::load::Tally;
+use self::redis::Redis;
+use self::report::{Report, Side, Trial};
+use self::screen::Screen;
+use self::tenure::Tenure;
+use super::folder::Folder;
+use crate::cli::output::Output;
 use crate::failure::{DEFECT, Failure, OrHint};
+use crate::stop_signals::StopSignals;
 
-/// Timeout for the platform to reach a state. Long, because the machine may be busy.
+/// Timeout of each wait for a state. Long, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const LONG_POLL: Duration = Duration::from_secs(10);
-/// Number of attempts to place the cluster. On a busy machine, a node that has just connected may look lost again, and the log may
-/// have no leader yet.
-const PLACEMENT_ATTEMPTS_MAX: u32 = 5;
-/// Limit for lists: more elements than any dev platform has.
-const ALL: usize = 10_000;
+const FRAME_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Creates the tenant and the cluster, unless they exist. Returns when the cluster is ready.
-pub(super) fn create(api: &ApiClient, saved: &SavedSettings) -> Result<(), Failure> {
-    if exists(api)? {
-        return Ok(());
-    }
-    let tenant = CreateTenant { name: DEMO.to_owned() };
-    match api.try_send(calls::create_tenant(&tenant), Duration::ZERO) {
-        Ok(_) => {}
-        // An earlier start was interrupted after this step.
-        Err(error) if code_of(&error) == Some("already-exists") => {}
-        Err(error) => return Err(api.failure(error)),
-    }
-    // The developer is the operator: only the machine limits this tenant.
-    let mut unlimited = UpdateTenant::default();
-    for quota in Quota::ALL {
-        *unlimited.quota_mut(quota) = Some(quota.unlimited());
-    }
-    api.send(calls::update_tenant(DEMO, &unlimited))?;
-    let shape = saved.shape;
-    let cluster = CreateCluster {
-        name: DEMO.to_owned(),
-        shards: Some(shape.shards),
-        mode: Some(shape.mode),
-        replicas: u8::try_from(shape.replicas).ok(),
-        memory_bytes: u64::try_from(shape.shard_memory_bytes()).ok(),
-        tls: Some(shape.tls),
-        password: saved.password.clone(),
-        ..CreateCluster::default()
-    };
-    let mut attempts = 1..PLACEMENT_ATTEMPTS_MAX;
-    let change = loop {
-        wait_for_nodes(api, shape.data_nodes)?;
-        match api.try_send(calls::create_cluster(DEMO, &cluster, false), Duration::ZERO) {
-            Err(error)
-                if matches!(code_of(&error), Some("no-capacity" | "log-unavailable")) && attempts.next().is_some() => {}
-            created => break created.map_err(|error| api.failure(error))?,
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Minimum time from one fault to the next, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(1..=60))]
+    interval: u64,
+    /// Program to compare with. Default: redis-server or else valkey-server, if one is on the PATH.
+    #[arg(long, value_name = "FILE")]
+    redis_server: Option<PathBuf>,
+    /// Run only Tenure.
+    #[arg(long, conflicts_with_all = ["redis_server", "redis_flags"])]
+    no_redis: bool,
+    /// Output format.
+    #[arg(long, short, value_enum, default_value_t)]
+    output: Output,
+    /// Flags for both servers of Redis, such as `-- --appendonly yes`. Without them, it has its default settings.
+    #[arg(last = true, value_name = "REDIS_FLAGS")]
+    redis_flags: Vec<String>,
+}
+
+/// Processes that are killed together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Fault {
+    Primary,
+    LogLeader,
+    Everything,
+}
+
+/// Database under test.
+trait Subject {
+    /// Waits until every process runs, and the replica follows the primary.
+    async fn wait_until_whole(&self) -> anyhow::Result<()>;
+
+    /// Kills processes with SIGKILL, and returns their names. Returns `None` if the database has no such process.
+    async fn kill(&self, fault: Fault) -> anyhow::Result<Option<String>>;
+
+    /// Starts the processes that don't run, with the files that they have left.
+    fn restart(&mut self) -> anyhow::Result<()>;
+}
+
+/// Way of an application to the primary.
+trait Route {
+    async fn connect(&self) -> io::Result<Connection>;
+}
+
+impl Fault {
+    const ALL: [Self; 3] = [Self::Primary, Self::LogLeader, Self::Everything];
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::Primary => "the primary",
+            Self::LogLeader => "the log's leader",
+            Self::Everything => "everything",
         }
-    };
-    match change.operation {
-        Some(operation) => wait_until_ended(api, operation),
-        None => Err(Failure::new(
-            anyhow!("the control plane created a cluster without an operation"),
-            DEFECT,
-        )),
     }
 }
 
-/// Returns the URL of the cluster, without user and password.
-pub(super) fn url(api: &ApiClient) -> Result<String, Failure> {
-    let url = api.send(calls::get_cluster(DEMO, DEMO))?.url;
-    url.context("the control plane has no URL for the cluster")
-        .or_hint(DEFECT)
-}
-
-/// Returns the layout of the cluster. `primary` is the preferred node of each shard.
-pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLayout, Failure> {
-    let spec = api.send(calls::get_cluster(DEMO, DEMO))?.spec;
-    let shards = api.all(ALL, |page| calls::list_shards(DEMO, DEMO, page))?.items;
-    let shards = shards
-        .iter()
-        .map(shard)
-        .collect::<anyhow::Result<_>>()
-        .or_hint(DEFECT)?;
-    Ok(ClusterLayout {
-        name: DEMO.to_owned(),
-        tenant: TenantId::new(0),
-        tenant_name: String::new(),
-        tenant_spec: TenantSpec::default(),
-        seed: 0,
-        users: tenure_server::Users::new(Vec::new(), None),
-        spec,
-        // Not used to serve clients. It only marks that TLS is on.
-        tls: saved.shape.tls.then(|| ServerCertificate {
-            certificate_pem: String::new(),
-            key_pem: String::new(),
-        }),
-        shards,
-        plugins: Vec::new(),
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let program = redis::Program::find(arguments)?;
+    let folder = Folder::open(None)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("could not start the runtime").or_hint(DEFECT)?;
+    let (report, end) = runtime.block_on(async {
+        let mut stop = StopSignals::listen()?;
+        // Ctrl-\ and Ctrl-Z would leave the terminal on its alternate screen, and a suspended demo would count its own pause.
+        let listen = |key: Signal| signal(SignalKind::from_raw(key.as_raw())).or_hint(DEFECT);
+        let (mut quit, mut suspend) = (listen(Signal::QUIT)?, listen(Signal::TSTP)?);
+        tokio::select! {
+            report = Box::pin(compare(&folder, program, arguments)) => return report,
+            () = stop.next() => {}
+            _ = quit.recv() => {}
+            _ = suspend.recv() => {}
+        }
+        Err(Failure::new(
+            anyhow!("stopped before the end"),
+            "the demo takes about a minute",
+        ))
+    })?;
+    arguments
+        .output
+        .show(&report.document(end), || report.conclusion(end))?;
+    report.verdict().map_err(|error| {
+        let hint = format!("please report this, with the files in {}", folder.keep().display());
+        Failure::new(error, hint)
     })
 }
 
-fn exists(api: &ApiClient) -> Result<bool, Failure> {
-    match api.try_send(calls::get_cluster(DEMO, DEMO), Duration::ZERO) {
-        Ok(cluster) => {
-            if let Some(operation) = cluster.operation {
-                let operation = api.send(calls::get_operation(&operation, None))?;
-                wait_until_ended(api, operation)?;
-            }
-            Ok(true)
-        }
-        Err(error) if code_of(&error) == Some("not-found") => Ok(false),
-        Err(error) => Err(api.failure(error)),
+/// Starts both databases, and runs all faults. Returns the report with the end of the load. All processes are killed on return.
+async fn compare(
+    folder: &Folder,
+    program: Option<redis::Program>,
+    arguments: &Arguments,
+) -> Result<(Report, Moment), Failure> {
+    super::say("starting three log nodes, three data nodes, a control plane and a snapshotter");
+    let (mut tenure, url) = Tenure::start(folder).await?;
+    let mut redis = None;
+    if let Some(program) = program {
+        super::say(&format!("starting {}: a primary, a replica and Sentinel", program.name));
+        redis = Some(Redis::start(program, folder).await?);
     }
+    let interval = Duration::from_secs(arguments.interval);
+    let warm_up = interval / 2;
+    let report = Report {
+        start: Moment::now(),
+        planned: warm_up + 3 * interval,
+        tenure: Side::new("Tenure"),
+        redis: redis.as_ref().map(|redis| Side::new(&redis.program.name)),
+        redis_flags: arguments.redis_flags.clone(),
+    };
+    let sentinel = redis.as_ref().map(Redis::route);
+    let screen = Screen::open(arguments.output);
+    let faults = async {
+        sleep(warm_up).await;
+        for fault in Fault::ALL {
+            let theirs = async {
+                if let Some((redis, side)) = redis.as_mut().zip(report.redis.as_ref()) {
+                    suffer(redis, side, fault, &screen).await;
+                }
+            };
+            tokio::join!(
+                suffer(&mut tenure, &report.tenure, fault, &screen),
+                theirs,
+                sleep(interval)
+            );
+            // Keys that were written since the restart must be there, too.
+            futures::future::join_all(report.sides().map(|side| side.attempt(recount(&side.tally)))).await;
+        }
+    };
+    let their_load = async {
+        match sentinel.as_ref().zip(report.redis.as_ref()) {
+            Some((sentinel, side)) => load::run(sentinel, &side.tally).await,
+            None => future::pending().await,
+        }
+    };
+    tokio::select! {
+        () = faults => {}
+        never = load::run(&url, &report.tenure.tally) => match never {},
+        never = their_load => match never {},
+        never = show(&report, &screen) => match never {},
+    }
+    Ok((report, Moment::now()))
 }
 
-fn wait_for_nodes(api: &ApiClient, count: u16) -> Result<(), Failure> {
-    let started = Instant::now();
-    loop {
-        let nodes: Vec<Node> = api.all(ALL, calls::list_nodes)?.items;
-        let alive = nodes.iter().filter(|node| node.alive).count();
-        if alive >= usize::from(count) {
-            return Ok(());
+/// Injects a fault, and repairs it. A failure is noted, and ends the faults of this side.
+async fn suffer(subject: &mut impl Subject, side: &Side, fault: Fault, screen: &Screen) {
+    let steps = async {
+        subject
+            .wait_until_whole()
+            .await
+            .with_context(|| format!("could not kill {}", fault.text()))?;
+        let (at, lost_before) = (Moment::now(), side.tally.borrow().count.lost());
+        let killed = subject.kill(fault).await?;
+        side.trials.borrow_mut().push(Trial {
+            fault,
+            at,
+            lost_before,
+            killed: killed.clone(),
+        });
+        let Some(killed) = killed else { return Ok(()) };
+        screen.tell(format!("{}: killed {killed}", side.name));
+        let dead = Moment::now();
+        let has_resumed = async || {
+            ensure!(side.tally.borrow().has_written_since(dead), "no write is acknowledged");
+            Ok(())
+        };
+        // The other processes have to take over by themselves, if there are any.
+        if fault != Fault::Everything {
+            until(&has_resumed).await?;
         }
-        if started.elapsed() > TIMEOUT {
-            let error = anyhow!("only {alive} of {count} data nodes have connected to the control plane");
-            return Err(Failure::new(error, "see output.log of the data nodes"));
-        }
-        sleep(POLL_INTERVAL);
-    }
+        subject.restart()?;
+        until(&has_resumed).await?;
+        subject.wait_until_whole().await?;
+        screen.tell(format!("{}: restarted {killed}", side.name));
+        Ok(())
+    };
+    side.attempt(steps).await;
 }
 
-fn wait_until_ended(api: &ApiClient, mut operation: Operation) -> Result<(), Failure> {
-    let started = Instant::now();
-    loop {
-        match operation.state {
-            OperationState::Succeeded => return Ok(()),
-            OperationState::Failed => {
-                let why = operation
-                    .error
-                    .map_or_else(|| "unknown reason".to_owned(), |error| error.detail);
-                return Err(Failure::new(
-                    anyhow!("the cluster was not created: {why}"),
-                    "see output.log of control-1",
-                ));
-            }
-            OperationState::Pending | OperationState::Running if started.elapsed() > TIMEOUT => {
-                let waits = operation.steps.iter().rfind(|step| !step.detail.is_empty());
-                let waits = waits.map_or("the operation has not started", |step| step.detail.as_str());
-                return Err(Failure::new(
-                    anyhow!("the cluster is not ready: {waits}"),
-                    "see output.log of the nodes",
-                ));
-            }
-            OperationState::Pending | OperationState::Running => {}
-        }
-        let next = api.try_send(calls::get_operation(&operation.id, Some(LONG_POLL)), LONG_POLL);
-        operation = next.map_err(|error| api.failure(error))?;
-    }
-}
-
-fn code_of(error: &CallError) -> Option<&str> {
-    match error {
-        CallError::Answered(ClientError::Problem(problem)) => Some(&problem.code),
-        CallError::Answered(_) | CallError::Unreachable { .. } => None,
-    }
-}
-
-fn shard(shard: &Shard) -> anyhow::Result<ShardLayout> {
-    let replicas = shard
-        .replicas
-        .iter()
-        .filter(|replica| replica.role != tenure_admin::ReplicaRole::Leaving);
-    let replicas = replicas.map(|replica| {
-        Ok(ReplicaLayout {
-            node: node(&replica.node)?,
-            address: replica.address.parse()?,
-        })
-    });
-    Ok(ShardLayout {
-        name: shard.name.clone(),
-        stream: shard.stream.parse()?,
-        slots: shard
-            .slots
-            .iter()
-            .map(|slots| range(slots))
-            .collect::<anyhow::Result<_>>()?,
-        primary: node(&shard.preferred)?,
-        replicas: replicas.collect::<anyhow::Result<_>>()?,
-        give_up: None,
-        begins_with_snapshot: false,
+/// Waits for a count that begins after now.
+async fn recount(tally: &RefCell<Tally>) -> anyhow::Result<()> {
+    let now = Moment::now();
+    until(async || {
+        ensure!(tally.borrow().counted_at > Some(now), "the keys can't be read");
+        Ok(())
     })
+    .await
 }
 
-fn node(name: &str) -> anyhow::Result<NodeId> {
-    match name.strip_prefix("data-").map(str::parse) {
-        Some(Ok(number)) => Ok(NodeId::new(number)),
-        _ => bail!("{name:?} is not a data node"),
+async fn show(report: &Report, screen: &Screen) -> Infallible {
+    loop {
+        screen.draw(|| report.figures(Moment::now()));
+        sleep(FRAME_INTERVAL).await;
     }
 }
 
-fn range(slots: &str) -> anyhow::Result<SlotRange> {
-    let (first, last) = slots.split_once('-').unwrap_or((slots, slots));
-    let (first, last) = (first.parse()?, last.parse()?);
-    ensure!(first <= last && last < SLOTS, "{slots:?} is not a range of slots");
-    Ok(SlotRange { first, last })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slots_and_nodes_are_read_as_the_api_writes_them() {
-        let read = |slots| range(slots).map(|range| (range.first, range.last)).ok();
-        assert_eq!(read("0-8191"), Some((0, 8191)));
-        assert_eq!(read("7"), Some((7, 7)));
-        for wrong in ["", "8-7", "0-16384", "a"] {
-            assert_eq!(read(wrong), None, "{wrong}");
+/// Repeats a check until it succeeds. After the timeout, returns its last error.
+async fn until<T>(check: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let mut last = anyhow!("there is no answer");
+    let repeated = async {
+        loop {
+            match check().await {
+                Ok(found) => return found,
+                Err(error) => last = error,
+            }
+            sleep(POLL_INTERVAL).await;
         }
-        assert_eq!(node("data-3").unwrap(), NodeId::new(3));
-        assert!(node("log-3").is_err());
-    }
+    };
+    let found = timeout(TIMEOUT, repeated).await;
+    found.map_err(|_| last.context(format!("gave up after {} s", TIMEOUT.as_secs())))
 }

@@ -31,7 +31,7 @@ impl Folder {
                 Some(
                     created
                         .context("could not create a temporary folder")
-                        .or_hint("choose a folder with --data-dir FOLDER")?,
+                        .or_hint("set TMPDIR to a writable folder")?,
                 )
             }
         };
@@ -53,6 +53,12 @@ impl Folder {
     /// Returns the absolute path of the folder.
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Keeps the folder even if it is temporary, and returns its path.
+    pub(super) fn keep(mut self) -> PathBuf {
+        self.temporary.take().map(TempDir::keep);
+        self.path
     }
 
     /// Whether the folder is removed at the end.

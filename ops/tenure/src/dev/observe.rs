@@ -8,10 +8,9 @@
 //! ```
 
 use std::convert::Infallible;
+use std::future;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
-use std::{env, future};
 
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
@@ -19,19 +18,15 @@ use serde_json::{Value, json};
 use tenure_admin::calls::{self, KeyScope};
 use tenure_admin::{CreateApiKey, Role};
 use tenure_devcluster::{PRIVATE, Port, Ports, Process, State, make_folder, replace};
-use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
 
 use super::folder::Folder;
 use super::platform::{self, Platform};
+use super::programs::{killed_with_parent, on_path, start, wait_until_it_listens};
 use super::saved_settings::Shape;
 use super::{contract, say};
 use crate::failure::{DEFECT, Failure, OrHint};
 
-/// Timeout for Prometheus to listen.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Folder of Grafana's static files, as its packages install it.
 const GRAFANA_HOME: &str = "/usr/share/grafana";
@@ -123,20 +118,6 @@ impl Observers {
     }
 }
 
-fn on_path(program: &str) -> Option<PathBuf> {
-    let folders = env::var_os("PATH")?;
-    env::split_paths(&folders)
-        .map(|folder| folder.join(program))
-        .find(|file| file.is_file())
-}
-
-/// Returns a command that the kernel kills when `tenure dev` dies.
-fn killed_with_parent(program: &Path) -> Command {
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
-    command
-}
-
 async fn start_prometheus(program: &Path, folder: &Path, address: &str) -> Result<Process, Failure> {
     let mut command = killed_with_parent(program);
     command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
@@ -153,31 +134,6 @@ fn start_grafana(program: &Path, folder: &Path, address: &str) -> Result<Process
     command.args(["server", "--homepath", GRAFANA_HOME]);
     command.envs(grafana_settings(folder, address));
     start("grafana", command, folder)
-}
-
-fn start(name: &str, mut command: Command, folder: &Path) -> Result<Process, Failure> {
-    command.current_dir(folder);
-    let process = Process::start(name, command, &folder.join("output.log"));
-    process.or_hint("check the limits for processes and files of this user: ulimit -u -n")
-}
-
-async fn wait_until_it_listens(process: &Process, address: &str) -> Result<(), Failure> {
-    let listens = async {
-        while TcpStream::connect(address).await.is_err() {
-            if let State::Ended(status) = process.state() {
-                return Err(anyhow!(
-                    "{} ended before it listened on {address}: {status}",
-                    process.name()
-                ));
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    };
-    let listens = timeout(LISTEN_TIMEOUT, listens).await;
-    let listens = listens.with_context(|| format!("{} does not listen on {address}", process.name()));
-    let hint = format!("see {}", process.output().display());
-    listens.and_then(|listens| listens).or_hint(&hint)
 }
 
 /// Creates an API key that can only read the list of processes, and returns its token.

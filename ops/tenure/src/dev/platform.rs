@@ -14,7 +14,7 @@ use tenure_devcluster::{
 use tenure_server::{ClusterLayout, Layout};
 use tokio::task::spawn_blocking;
 
-use super::demo;
+use super::cluster;
 use super::folder::Folder;
 use super::primaries::Primaries;
 use super::saved_settings::{SavedSettings, Shape};
@@ -55,26 +55,29 @@ pub(super) struct Platform {
 }
 
 impl Platform {
-    /// Starts all processes, and returns when all of them serve.
-    pub(super) async fn start(folder: &Folder, saved: &SavedSettings) -> Result<Self, Failure> {
+    /// Starts all processes, and returns when all of them serve. `ports` chooses the ports of a role, given the first one of its settings.
+    pub(super) async fn start(
+        folder: &Folder,
+        saved: &SavedSettings,
+        ports: fn(u16) -> Ports,
+    ) -> Result<Self, Failure> {
         let binary = env::current_exe()
             .context("could not find the file of this program")
             .or_hint(DEFECT)?;
-        let [control_metrics, snapshot_metrics, log_metrics, data_metrics] =
-            saved.shape.metrics_ports().map(Ports::From);
+        let [control_metrics, snapshot_metrics, log_metrics, data_metrics] = saved.shape.metrics_ports().map(ports);
         let mut options = PlatformOptions::new(&binary, folder.path());
         options.log.count = u64::from(saved.shape.log_nodes);
         options.log.groups = u32::from(saved.shape.log_groups);
-        options.log.ports = Ports::From(saved.shape.log_port());
+        options.log.ports = ports(saved.shape.log_port());
         options.log.metrics = Some(log_metrics);
         // A new leader that has no better information waits for the longest possible lease.
         options.log.lease_max = Some(LEASE_FAST);
         options.log.cap_bytes = LOG_CAP_BYTES;
-        options.control.ports = Ports::From(saved.shape.base_port);
-        options.control.client_ports = Ports::From(saved.shape.clients_port());
+        options.control.ports = ports(saved.shape.base_port);
+        options.control.client_ports = ports(saved.shape.clients_port());
         options.control.metrics = Some(control_metrics);
         options.data.count = saved.shape.data_nodes;
-        options.data.ports = Ports::From(saved.shape.data_port());
+        options.data.ports = ports(saved.shape.data_port());
         options.data.metrics = Some(data_metrics);
         options.data.ports_per_node = saved.shape.ports_per_node();
         options.snapshot.metrics = Some(snapshot_metrics);
@@ -96,8 +99,8 @@ impl Platform {
         served.or_hint(&output)?;
         let (api, made) = (client(&control)?, saved.clone());
         let demo = move || {
-            demo::create(&api, &made)?;
-            Ok::<_, Failure>((demo::url(&api)?, demo::layout(&api, &made)?, console::link(&api)?))
+            cluster::create(&api, &made)?;
+            Ok::<_, Failure>((cluster::url(&api)?, cluster::layout(&api, &made)?, console::link(&api)?))
         };
         let (url, layout, console) = spawn_blocking(demo).await.or_hint(DEFECT)??;
         let served = tokio::try_join!(data.wait_all_ready(), snapshot.wait_all_ready());

@@ -20,7 +20,7 @@ use tenure_types::{Epoch, NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use super::demo;
+use super::cluster;
 use super::platform::{Platform, client};
 use super::saved_settings::SavedSettings;
 use crate::cli::api_client::ApiClient;
@@ -122,7 +122,7 @@ impl StatusQuery {
     /// Queries both once. Returns in bounded time, with or without responses.
     pub(super) async fn ask(self, layout: &Layout) -> Report {
         let (api, saved) = (Arc::clone(&self.api), Arc::clone(&self.saved));
-        let cluster = spawn_blocking(move || demo::layout(&api, &saved).ok());
+        let cluster = spawn_blocking(move || cluster::layout(&api, &saved).ok());
         let (owned, cluster) = tokio::join!(self.owners(layout), cluster);
         Report {
             owned,

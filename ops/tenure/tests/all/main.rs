@@ -25,6 +25,7 @@ mod control;
 mod control_loss;
 mod crashes;
 mod data_node_desired_state;
+mod demo;
 mod dev;
 mod disk_cap;
 mod durability;

@@ -7,10 +7,11 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Timestamp in nanoseconds since the machine was booted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(u64);
+pub struct Moment(u64);
 
 impl Moment {
-    pub(crate) fn now() -> Self {
+    /// Reads the clock.
+    pub fn now() -> Self {
         let now = clock_gettime(ClockId::Monotonic);
         // CLOCK_MONOTONIC is never negative.
         let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
@@ -18,12 +19,13 @@ impl Moment {
         Self(seconds * 1_000_000_000 + nanos)
     }
 
-    pub(crate) const fn from_nanos(nanos: u64) -> Self {
+    /// Takes a reading of another process.
+    pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
     /// Returns the time since `earlier`, or zero if `earlier` is later.
-    pub(crate) fn since(self, earlier: Self) -> Duration {
+    pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }

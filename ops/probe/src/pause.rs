@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use crate::moment::Moment;
-use crate::scenario::Figure;
 
 /// Time between two consecutive acknowledged writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Pause {
+pub struct Pause {
     begin: Moment,
     end: Moment,
 }
@@ -15,7 +14,7 @@ pub(crate) struct Pause {
 impl Pause {
     /// Returns the longest pause that ended after the fault. Returns `None` if no write was acknowledged before the
     /// fault, or none after it.
-    pub(crate) fn longest(mut acknowledged: Vec<Moment>, fault: Moment) -> Option<Self> {
+    pub fn longest(mut acknowledged: Vec<Moment>, fault: Moment) -> Option<Self> {
         // Clients record their writes concurrently, so the order may differ.
         acknowledged.sort_unstable();
         let pauses = acknowledged.windows(2).map(|two| Self {
@@ -27,12 +26,14 @@ impl Pause {
             .max_by_key(|pause| pause.end.since(pause.begin))
     }
 
-    /// Returns the figure of a scenario. A reply that was in flight at the time of the fault does not end the pause.
-    pub(crate) fn figure(self, figure: Figure, fault: Moment) -> Duration {
-        match figure {
-            Figure::UntilAcknowledged => self.end.since(fault),
-            Figure::LongestGap => self.end.since(self.begin),
-        }
+    /// Returns the time between the two writes.
+    pub fn length(self) -> Duration {
+        self.end.since(self.begin)
+    }
+
+    /// Returns the time from the fault to the end of the pause. A reply that was in flight at the time of the fault does not end it.
+    pub fn length_after(self, fault: Moment) -> Duration {
+        self.end.since(fault)
     }
 }
 
@@ -44,8 +45,8 @@ mod tests {
         let acknowledged = acknowledged.iter().copied().map(Moment::from_nanos).collect();
         let fault = Moment::from_nanos(fault);
         let pause = Pause::longest(acknowledged, fault)?;
-        let nanos = |figure| u64::try_from(pause.figure(figure, fault).as_nanos()).unwrap();
-        Some((nanos(Figure::UntilAcknowledged), nanos(Figure::LongestGap)))
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap();
+        Some((nanos(pause.length_after(fault)), nanos(pause.length())))
     }
 
     #[test]
