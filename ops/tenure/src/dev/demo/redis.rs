@@ -241,7 +241,7 @@ impl Node {
     fn start(&mut self, program: &Path, flags: &[&str]) -> anyhow::Result<()> {
         if !self.is_running() {
             let mut command = killed_with_parent(program);
-            // These come last, so that no flag of the user opens the server to others, or lets it outlive the demo.
+            // The last flag wins, so no flag of the user opens the server to others, or lets it outlive the demo.
             command
                 .args(flags)
                 .args(["--bind", "127.0.0.1", "--daemonize", "no", "--dir", "."]);
