@@ -1,6 +1,6 @@
-//! Model of fences, leases, the commit pipeline and failover, checked exhaustively with `stateright`. There are three
+//! Model of fences, leases, the commit pipeline and failover, checked exhaustively with `stateright`. There are four
 //! smaller models with a state of their own: [`slices`] for turns larger than a record, [`snapshots`] for archive, trim
-//! and restore, and [`voters`] for group snapshots and lost voters.
+//! and restore, [`voters`] for group snapshots and lost voters, and [`resharding`] for slots that pass to new shards.
 //! Within the limits of a [`Scope`], every order of events keeps every property. For every [`Rule`] there is a scope in which a property
 //! breaks if the rule is removed. The code follows the model: changes to fences, leases or verdicts are made here first.
 //! Leaves to others: Raft itself. A commit is a single step here; openraft has its own tests.
@@ -31,6 +31,7 @@
 
 mod moves;
 pub mod properties;
+pub mod resharding;
 pub mod rules;
 pub mod scope;
 pub mod search;

@@ -1,12 +1,12 @@
-//! Checks all models, or the one given as argument: `streams`, `slices`, `snapshots` or `voters`. Each scope is
-//! searched completely, and then each rule is disabled to show that a property breaks without it.
+//! Checks all models, or the one given as argument: `streams`, `slices`, `snapshots`, `voters` or `resharding`.
+//! Each scope is searched completely, and then each rule is disabled to show that a property breaks without it.
 //! Exits with 1 and prints the run if a property broke, an expected state was not reached, or a rule turned out to be unnecessary.
 
 use std::process::ExitCode;
 use std::time::Instant;
 
 use tenure_log_model::search::Searched;
-use tenure_log_model::{Protocol, Rule, scope, search, slices, snapshots, voters};
+use tenure_log_model::{Protocol, Rule, resharding, scope, search, slices, snapshots, voters};
 
 /// Protocol in one scope, with every rule.
 struct Whole<M> {
@@ -26,11 +26,12 @@ struct Without<M> {
 /// Checks and prints one model. Returns whether everything holds.
 type Print = fn() -> bool;
 
-const MODELS: [(&str, Print); 4] = [
+const MODELS: [(&str, Print); 5] = [
     ("streams", print_streams),
     ("slices", print_slices),
     ("snapshots", print_snapshots),
     ("voters", print_voters),
+    ("resharding", print_resharding),
 ];
 
 fn main() -> ExitCode {
@@ -115,6 +116,24 @@ fn print_voters() -> bool {
             scope: scope.name,
             property,
             protocol: voters::Protocol::without(scope, rule),
+        }
+    }));
+    scopes_hold && rules_needed
+}
+
+fn print_resharding() -> bool {
+    let scopes_hold = print_scopes(resharding::scope::ALL.map(|scope| Whole {
+        scope: scope.name,
+        about: scope.about,
+        protocol: resharding::Protocol::whole(scope),
+    }));
+    let rules_needed = print_rules(resharding::Rule::ALL.into_iter().map(|rule| {
+        let (scope, property) = rule.needed_in();
+        Without {
+            rule: format!("{rule:?}"),
+            scope: scope.name,
+            property,
+            protocol: resharding::Protocol::without(scope, rule),
         }
     }));
     scopes_hold && rules_needed

@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 
 use tenure_log_model::search::{self, Searched};
-use tenure_log_model::{Protocol, Rule, scope, slices, snapshots, voters};
+use tenure_log_model::{Protocol, Rule, resharding, scope, slices, snapshots, voters};
 
 fn holds<M: Searched + Debug>(protocol: M) {
     let name = format!("{protocol:?}");
@@ -159,5 +159,20 @@ fn every_rule_of_voters_is_needed() {
     for rule in voters::Rule::ALL {
         let (scope, property) = rule.needed_in();
         is_needed(voters::Protocol::without(scope, rule), property);
+    }
+}
+
+#[test]
+fn resharding_holds() {
+    for scope in resharding::scope::QUICK {
+        holds(resharding::Protocol::whole(scope));
+    }
+}
+
+#[test]
+fn every_rule_of_resharding_is_needed() {
+    for rule in resharding::Rule::ALL {
+        let (scope, property) = rule.needed_in();
+        is_needed(resharding::Protocol::without(scope, rule), property);
     }
 }
