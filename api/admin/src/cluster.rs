@@ -24,6 +24,9 @@ pub struct Cluster {
     pub conditions: Vec<Condition>,
     /// Requested configuration.
     pub spec: ClusterSpec,
+    /// Resharding in progress. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resharding: Option<Resharding>,
     /// Labels, which have no effect.
     #[serde(default)]
     pub tags: BTreeMap<String, String>,
@@ -38,7 +41,7 @@ pub struct Cluster {
     /// the TLS handshake (SNI). Absent if there is no such port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sni_url: Option<String>,
-    /// Addresses (`host:port`) of all replicas of all shards. Clients that know Redis Cluster can connect to any of them.
+    /// Addresses (`host:port`) of all replicas of the current shards. Clients that know Redis Cluster can connect to any of them.
     pub endpoints: Vec<String>,
     /// Names of the users that can log in.
     pub users: Vec<String>,
@@ -69,6 +72,28 @@ pub struct Cluster {
     pub created_at: String,
     /// Version of the resource, for the header `If-Match`.
     pub etag: String,
+}
+
+/// Replacement of all shards of a cluster by another number of new ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Resharding {
+    /// Current phase.
+    pub phase: ReshardingPhase,
+    /// Settings of the new shards. They become those of the cluster with the switch.
+    pub spec: ClusterSpec,
+}
+
+/// Phase of a resharding. `loading`: the new shards load their data while the old ones serve, and the operation can be cancelled.
+/// `switching`: the slots pass to the new shards. `saving`: these serve, and get their first snapshots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReshardingPhase {
+    /// The new shards load their data.
+    Loading,
+    /// The slots pass to the new shards.
+    Switching,
+    /// The new shards get their first snapshots.
+    Saving,
 }
 
 /// Lifecycle state of a cluster.
@@ -137,7 +162,7 @@ pub struct CreateCluster {
     /// end with a hyphen.
     #[schema(pattern = "^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$")]
     pub name: String,
-    /// Number of shards, 1 to 500. Default 1. A cluster that is restored from another cluster has the same number of shards.
+    /// Number of shards, 1 to 500. Default 1, or as many as the cluster has whose data is restored.
     #[schema(minimum = 1, maximum = 500)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<u16>,
@@ -210,6 +235,11 @@ impl fmt::Debug for CreateCluster {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateCluster {
+    /// Number of shards. Another number replaces all shards by new ones while the cluster serves, and those get the other settings of the
+    /// request. Needs cluster mode, and room for the old and the new shards together.
+    #[schema(minimum = 1, maximum = 500)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u16>,
     /// Kind of Redis server that clients see. Several shards need `cluster`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ClusterMode>,
@@ -398,6 +428,8 @@ pub enum ReplicaRole {
     Broken,
     /// The shard's data was written by a newer version. The node has to be upgraded.
     Outdated,
+    /// New shards have replaced this one. The replica has no data, and redirects its clients.
+    Sealed,
     /// The node does not respond.
     Lost,
     /// The replica is being removed from the node.

@@ -35,7 +35,8 @@ mod user;
 pub use client::{Call, ClientError, IDEMPOTENCY_KEY, Method, Nothing, calls, percent_encoded};
 pub use cluster::{
     ChangePassword, Cluster, ClusterChange, ClusterState, Condition, ConditionStatus, ConditionType, CreateCluster,
-    DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Shard, UpdateCluster,
+    DeletedCluster, Failover, Loading, PasswordAction, Replica, ReplicaRole, Resharding, ReshardingPhase, Shard,
+    UpdateCluster,
 };
 pub use commands::{Replies, RunCommands, Word};
 pub use discovery::ScrapeTarget;

@@ -534,6 +534,9 @@ pub struct Route {
     /// Tenant of the cluster. Forwarded connections count for it.
     #[prost(uint64, tag = "5")]
     pub tenant: u64,
+    /// Whether any of the replicas may get the clients if the primary can't be reached. Set in a resharding, after which the shard has none.
+    #[prost(bool, tag = "6")]
+    pub any_replica: bool,
 }
 /// Cluster with at least one replica on the node. Lists all shards, because the node redirects clients to the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -567,6 +570,25 @@ pub struct Cluster {
     /// Login by client certificates, as JSON: `tenure_types::ClientCertificates`. Empty: there is none.
     #[prost(string, tag = "11")]
     pub client_certificates: ::prost::alloc::string::String,
+    /// Resharding in progress, which replaces all of `shards`.
+    #[prost(message, optional, tag = "12")]
+    pub resharding: ::core::option::Option<Resharding>,
+    /// Shards that were replaced. Their streams may be deleted, and their replicas only redirect clients.
+    #[prost(message, repeated, tag = "13")]
+    pub retired: ::prost::alloc::vec::Vec<Shard>,
+}
+/// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Resharding {
+    /// The stream of the first child is the number of the plan, which the seals of the parents name.
+    #[prost(message, repeated, tag = "1")]
+    pub children: ::prost::alloc::vec::Vec<Shard>,
+    /// Settings of the children, as JSON: `tenure_types::ClusterSpec`.
+    #[prost(string, tag = "2")]
+    pub spec: ::prost::alloc::string::String,
+    /// Whether the owner of the first parent has to seal it. The other parents follow that seal.
+    #[prost(bool, tag = "3")]
+    pub is_sealing: bool,
 }
 /// Plugin that is attached to a cluster. The node fetches its module with the Module call and caches it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -632,11 +654,14 @@ pub enum Standing {
     /// Replays the log, or waits until an earlier lease has expired.
     Loading = 1,
     Primary = 2,
+    /// Follows the primary. In a resharding also: a replica of a new shard that is close behind the old ones.
     Replica = 3,
     /// Owner whose lease has expired because the log does not answer.
     Lapsed = 4,
     /// Replica whose data does not match its stream. An operator has to investigate.
     Broken = 5,
+    /// Replica of a shard whose slots have passed to new shards. It has no data, and redirects clients.
+    Sealed = 6,
 }
 impl Standing {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -651,6 +676,7 @@ impl Standing {
             Self::Replica => "STANDING_REPLICA",
             Self::Lapsed => "STANDING_LAPSED",
             Self::Broken => "STANDING_BROKEN",
+            Self::Sealed => "STANDING_SEALED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -662,6 +688,7 @@ impl Standing {
             "STANDING_REPLICA" => Some(Self::Replica),
             "STANDING_LAPSED" => Some(Self::Lapsed),
             "STANDING_BROKEN" => Some(Self::Broken),
+            "STANDING_SEALED" => Some(Self::Sealed),
             _ => None,
         }
     }
@@ -826,24 +853,34 @@ pub struct StreamOrder {
     pub stored_bytes_max: u64,
 }
 /// Initial data of a new stream. Only keys in the slots of the order are imported.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Origin {
-    #[prost(oneof = "origin::Origin", tags = "1, 2")]
+    #[prost(oneof = "origin::Origin", tags = "3, 2")]
     pub origin: ::core::option::Option<origin::Origin>,
 }
 /// Nested message and enum types in `Origin`.
 pub mod origin {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Origin {
-        #[prost(message, tag = "1")]
-        Moment(super::Moment),
+        #[prost(message, tag = "3")]
+        Moments(super::Moments),
         /// Name of an RDB file that a user has put into the object store.
         #[prost(string, tag = "2")]
         RdbFile(::prost::alloc::string::String),
     }
 }
+/// States of other shards, which together have each slot of the order once. The first one wins a conflict between libraries or settings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Moments {
+    #[prost(message, repeated, tag = "1")]
+    pub moments: ::prost::alloc::vec::Vec<Moment>,
+    /// Whether these shards are the parents in a resharding. Each moment is then the seal, and the new stream is in service before its
+    /// snapshot exists.
+    #[prost(bool, tag = "2")]
+    pub are_parents: bool,
+}
 /// State of a shard at a moment in the past.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Moment {
     #[prost(fixed64, tag = "1")]
     pub stream: u64,
@@ -858,4 +895,7 @@ pub struct Moment {
     /// acknowledged write is missing. 0 for an earlier moment.
     #[prost(uint64, tag = "4")]
     pub upto_lsn: u64,
+    /// Slots that are taken from this shard. Empty: all that it has.
+    #[prost(message, repeated, tag = "5")]
+    pub slots: ::prost::alloc::vec::Vec<SlotRange>,
 }

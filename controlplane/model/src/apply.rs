@@ -39,6 +39,11 @@ impl World {
             Write::PutShard(row, expect) => self
                 .shards
                 .put(revised!(row, expect), |row| (row.cluster, row.name.clone())),
+            Write::DeleteShard(id, _) => {
+                let stream = self.shard(*id).map(|row| row.stream);
+                self.saved.delete(|row| Some(row.stream) == stream);
+                self.shards.delete(|row| row.id == *id);
+            }
             Write::PutReplica(row, expect) => self.replicas.put(revised!(row, expect), |row| (row.shard, row.node)),
             Write::DeleteReplica(shard, node, _) => {
                 self.replicas.delete(|row| (row.shard, row.node) == (*shard, *node))
@@ -135,7 +140,8 @@ impl World {
     }
 
     fn delete_cluster(&mut self, id: ClusterId) {
-        let (shards, streams): (BTreeSet<_>, BTreeSet<_>) = self.shards_of(id).map(|row| (row.id, row.stream)).unzip();
+        let (shards, streams): (BTreeSet<_>, BTreeSet<_>) =
+            self.all_shards_of(id).map(|row| (row.id, row.stream)).unzip();
         self.replicas.delete(|row| shards.contains(&row.shard));
         self.saved.delete(|row| streams.contains(&row.stream));
         self.shards.delete(|row| row.cluster == id);

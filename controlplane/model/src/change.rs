@@ -58,6 +58,8 @@ pub enum Write {
     DeleteCluster(ClusterId, Revision),
     /// Begins a new generation.
     PutShard(Shard, Expect),
+    /// Deletes a shard. Refused while it has replicas. Begins a new generation.
+    DeleteShard(ShardId, Revision),
     /// Begins a new generation.
     PutReplica(Replica, Expect),
     /// Begins a new generation.
@@ -202,6 +204,7 @@ impl Write {
             | Self::PutCluster(..)
             | Self::DeleteCluster(..)
             | Self::PutShard(..)
+            | Self::DeleteShard(..)
             | Self::PutReplica(..)
             | Self::DeleteReplica(..)
             | Self::PutAttachment(..)

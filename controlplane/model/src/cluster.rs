@@ -9,7 +9,7 @@ use tenure_types::{
     ClientCertificates, ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime, access_digest,
 };
 
-use crate::{ClusterId, Name, Revision, ShardId, TenantKey, Write};
+use crate::{ClusterId, Lineage, Name, Phase, Resharding, Revision, ShardId, TenantKey, Write};
 
 /// Desired state of a tenant's cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub struct Cluster {
     pub lowered: Option<Lowered>,
     /// Earlier memory limit, in bytes, which the nodes keep while replicas move to nodes with room for that in `spec`.
     pub held_memory_bytes: Option<u64>,
+    /// Resharding in progress.
+    pub resharding: Option<Resharding>,
     /// Seed for hashing keys. Only sent to data nodes.
     pub seed: u64,
     /// Users, ordered by name. One of them is `default`.
@@ -69,6 +71,14 @@ impl Cluster {
     /// Returns the digest that replicas report once they have its users and its setting for client certificates.
     pub fn access_digest(&self) -> u64 {
         access_digest(&self.users, self.client_certificates.as_ref())
+    }
+
+    /// Returns the settings that the cluster has once its resharding, if any, is complete.
+    pub fn requested_spec(&self) -> ClusterSpec {
+        let pending = self
+            .resharding
+            .filter(|resharding| !matches!(resharding.phase, Phase::Saving { .. }));
+        pending.map_or(self.spec, |resharding| resharding.other)
     }
 
     /// Returns the settings that nodes apply: those requested, but with the memory limit that is held.
@@ -147,6 +157,8 @@ pub struct Shard {
     pub owned: Option<(Epoch, Owner)>,
     /// Initial data of the shard.
     pub beginning: Beginning,
+    /// Place in the history of reshardings.
+    pub lineage: Lineage,
     /// Revision of the row.
     pub revision: Revision,
 }
@@ -158,25 +170,41 @@ pub enum Beginning {
     Empty,
     /// The snapshot with the initial data has not been created yet. The cluster is not sent to any node until then. Followed by `Restored`.
     Restoring(Origin),
-    /// The initial data is in a snapshot. From now on, nodes never start the shard without a snapshot.
+    /// The initial data is in a snapshot, or in the parents of a resharding. Nodes never start the shard without it.
     Restored,
 }
 
 /// Source of a new shard's initial data. Only keys in the shard's slots are imported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// State of another shard at a moment in the past: all records that were written up to then, and no later ones except those up to `upto`.
-    Moment {
-        /// Stream of the other shard.
-        stream: StreamId,
-        /// Time of the moment.
-        at: WallTime,
-        /// Tail of the stream when `at` was chosen as "now". Includes acknowledged records whose timestamps lie in the future because of
-        /// clock skew.
-        upto: Option<Lsn>,
-    },
+    /// States of other shards, ordered by their slots. Never empty.
+    Moments(Vec<Moment>),
     /// Name of an RDB file in the object store.
     RdbFile(String),
+}
+
+/// State of a shard in the past: all records that were written up to a time, and no later ones except those up to `upto`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Moment {
+    /// Stream of the shard.
+    pub stream: StreamId,
+    /// Time of the moment.
+    pub at: WallTime,
+    /// Tail of the stream when `at` was chosen as "now". Includes acknowledged records whose timestamps lie in the future because of clock
+    /// skew.
+    pub upto: Option<Lsn>,
+    /// Slots that are taken from the shard. Empty: all that it has.
+    pub slots: Vec<SlotRange>,
+}
+
+impl Beginning {
+    /// Returns the moments that the shard is being restored from.
+    pub fn moments(&self) -> &[Moment] {
+        match self {
+            Self::Restoring(Origin::Moments(moments)) => moments,
+            Self::Restoring(Origin::RdbFile(_)) | Self::Empty | Self::Restored => &[],
+        }
+    }
 }
 
 /// Range of hash slots; both ends are included.

@@ -1,11 +1,12 @@
-//! Deleted clusters that can be restored: each of their shards has a final snapshot, whose files are not due for removal.
+//! Deleted clusters that can be restored: each of their shards has a final snapshot, whose files are not due for removal. The shards that
+//! a resharding has replaced are kept in the same way.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tenure_types::{ClusterSpec, TenantId, WallTime};
 
-use crate::{ClusterId, Lowered, Moments, Removal, SlotRange, World, removals_over_quota};
+use crate::{ClusterId, Lineage, Lowered, Moments, Removal, SlotRange, Stage, World, removals_over_quota};
 
 /// Last snapshot of a deleted shard, with everything that a restore needs to know. Stored as JSON, so a new field needs a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,9 @@ pub struct FinalSnapshot {
     pub slots: Vec<SlotRange>,
     /// Whether the shard began with restored data.
     pub began_with_data: bool,
+    /// Place of the shard in the history of its cluster. Its stage is `Current` if the cluster was deleted with it.
+    #[serde(default)]
+    pub lineage: Lineage,
     /// Oldest engine version that reads the data.
     pub engine_min: u16,
     /// Position of the last record; 0 if there is none.
@@ -51,17 +55,67 @@ impl World {
         let is_kept = |removal: &&Removal| {
             removal.tenant == tenant && removal.keep_until > now && !over_quota.contains(&removal.stream)
         };
-        let mut clusters: BTreeMap<ClusterId, Vec<DeletedShard<'_>>> = BTreeMap::new();
-        for removal in self.removals.iter().filter(is_kept) {
-            if let Some(snapshot) = &removal.final_snapshot {
-                clusters.entry(snapshot.cluster).or_default().push((removal, snapshot));
-            }
-        }
-        let complete = clusters.into_values().filter_map(|mut shards| {
-            shards.sort_by_key(|(removal, _)| &removal.shard);
-            let first = *shards.first()?;
-            (shards.len() == usize::from(first.1.spec.shards)).then_some(DeletedCluster { first, shards })
-        });
-        complete.collect()
+        let kept = with_snapshots(self.removals.iter().filter(is_kept));
+        let last = kept.filter(|(_, snapshot)| snapshot.lineage.stage == Stage::Current);
+        complete(last, |snapshot| snapshot.cluster).into_values().collect()
     }
+
+    /// Returns the earlier shards of a cluster from which moments can be restored, newest first, each set as a cluster of its own. `shards`:
+    /// the lineage of the shards that followed them.
+    pub fn ancestors(
+        &self,
+        cluster: ClusterId,
+        shards: impl IntoIterator<Item = Lineage>,
+        now: WallTime,
+    ) -> Vec<DeletedCluster<'_>> {
+        let Some(mut depth) = depth_before(shards) else {
+            return Vec::new();
+        };
+        let over_quota = removals_over_quota(self);
+        let is_kept = |removal: &&Removal| removal.keep_until > now && !over_quota.contains(&removal.stream);
+        let kept = with_snapshots(self.removals.iter().filter(is_kept));
+        let own = kept.filter(|(_, snapshot)| snapshot.cluster == cluster);
+        let (mut by_depth, mut ancestors) = (complete(own, |snapshot| snapshot.lineage.depth), Vec::new());
+        while let Some(parents) = by_depth.remove(&depth) {
+            let earlier = depth_before(parents.lineage());
+            ancestors.push(parents);
+            let Some(earlier) = earlier else { break };
+            depth = earlier;
+        }
+        ancestors
+    }
+}
+
+impl DeletedCluster<'_> {
+    /// Returns the lineage of each shard.
+    pub fn lineage(&self) -> impl Iterator<Item = Lineage> {
+        self.shards.iter().map(|(_, snapshot)| snapshot.lineage)
+    }
+}
+
+/// Returns the depth of the parents of these shards, if the history of each goes back to them.
+fn depth_before(shards: impl IntoIterator<Item = Lineage>) -> Option<u32> {
+    let depths = shards
+        .into_iter()
+        .map(|shard| shard.began_at.and(shard.depth.checked_sub(1)));
+    depths.min()?
+}
+
+fn with_snapshots<'a>(removals: impl Iterator<Item = &'a Removal>) -> impl Iterator<Item = DeletedShard<'a>> {
+    removals.filter_map(|removal| Some((removal, removal.final_snapshot.as_ref()?)))
+}
+
+/// Groups shards by a key, and returns the groups that have all slots.
+fn complete<'a, K: Ord>(
+    shards: impl Iterator<Item = DeletedShard<'a>>,
+    key: impl Fn(&FinalSnapshot) -> K,
+) -> BTreeMap<K, DeletedCluster<'a>> {
+    let mut groups: BTreeMap<K, Vec<DeletedShard<'_>>> = BTreeMap::new();
+    shards.for_each(|shard| groups.entry(key(shard.1)).or_default().push(shard));
+    let complete = groups.into_iter().filter_map(|(key, mut shards)| {
+        shards.sort_by_key(|(removal, _)| &removal.shard);
+        let first = *shards.first()?;
+        (shards.len() == usize::from(first.1.spec.shards)).then_some((key, DeletedCluster { first, shards }))
+    });
+    complete.collect()
 }

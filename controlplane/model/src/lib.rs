@@ -26,6 +26,7 @@ mod plugin;
 mod process;
 mod quota;
 mod record;
+mod resharding;
 mod snapshot;
 mod table;
 mod tenant;
@@ -36,7 +37,8 @@ mod world;
 pub use access::{ApiKey, Role, SignIn};
 pub use change::{Change, Expect, Write};
 pub use cluster::{
-    Beginning, Certificate, Cluster, ClusterState, Lowered, Origin, Replaces, Replica, ReplicaState, Shard, SlotRange,
+    Beginning, Certificate, Cluster, ClusterState, Lowered, Moment, Origin, Replaces, Replica, ReplicaState, Shard,
+    SlotRange,
 };
 pub use control_plane::{ControlPlane, Recalled, Recovery};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
@@ -62,6 +64,7 @@ pub use plugin::{
 pub use process::Process;
 pub use quota::{QuotaExceeded, check_quotas, quota_use, removals_over_quota, stored_share};
 pub use record::{AuditRow, Event, Remembered};
+pub use resharding::{Lineage, Phase, Resharding, Stage, common_slots};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};
 pub use table::Table;
 pub use tenant::{Crash, Tenant};

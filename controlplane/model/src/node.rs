@@ -151,6 +151,8 @@ pub enum Standing {
     Broken,
     /// Cannot read its stream, which a newer engine writes, until the node is upgraded.
     Outdated,
+    /// Belongs to a shard that new ones have replaced, and redirects its clients.
+    Sealed,
 }
 
 /// Part of the desired state that a node could not apply.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, Quota, QuotaUse, StreamId, TenantLoad, fair_share};
 
-use crate::{Cluster, NodeReport, Tenant, World};
+use crate::{Cluster, FinalSnapshot, NodeReport, Stage, Tenant, World};
 
 /// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,11 +26,15 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
         let loads = reports.iter().filter_map(|report| report.load(tenant.number.get()));
         sum(loads.map(of))
     };
+    // A cluster that is resharded counts once, with the larger of its two settings.
+    let of_spec = |cluster: &Cluster, of: fn(&ClusterSpec) -> u64| {
+        of(&cluster.spec).max(cluster.resharding.map_or(0, |resharding| of(&resharding.other)))
+    };
     let used = match quota {
         Quota::Clusters => of_clusters(&|_| 1),
-        Quota::Replicas => of_clusters(&|cluster| members(&cluster.spec)),
+        Quota::Replicas => of_clusters(&|cluster| of_spec(cluster, members)),
         Quota::Memory => {
-            of_clusters(&|cluster| reserved_bytes(&cluster.spec).saturating_add(excess_bytes(world, cluster)))
+            of_clusters(&|cluster| of_spec(cluster, reserved_bytes).saturating_add(excess_bytes(world, cluster)))
         }
         Quota::Connections => of_nodes(|load| load.connections),
         Quota::Requests => of_nodes(|load| load.requests_per_second),
@@ -86,7 +90,7 @@ pub fn stored_share(world: &World, tenant: &Tenant) -> Option<u64> {
 /// Returns the size of the files of each of a tenant's shards.
 fn stored_bytes(world: &World, tenant: &Tenant) -> impl Iterator<Item = u64> {
     let clusters = world.clusters_of(tenant.id);
-    let shards = clusters.flat_map(|cluster| world.shards_of(cluster.id));
+    let shards = clusters.flat_map(|cluster| world.all_shards_of(cluster.id));
     shards.filter_map(|shard| Some(world.saved_of(shard.stream)?.stored_bytes))
 }
 
@@ -104,7 +108,7 @@ fn sum(amounts: impl Iterator<Item = u64>) -> u64 {
 fn excess_bytes(world: &World, cluster: &Cluster) -> u64 {
     let shards = world.shards_of(cluster.id);
     let members = shards.flat_map(|shard| world.members_of(shard.id).map(move |replica| (shard, replica.node)));
-    sum(members.map(|(shard, node)| world.excess_bytes(cluster, shard, node)))
+    sum(members.map(|(shard, node)| world.excess_bytes(shard, node)))
 }
 
 fn members(spec: &ClusterSpec) -> u64 {
@@ -116,7 +120,8 @@ fn reserved_bytes(spec: &ClusterSpec) -> u64 {
 }
 
 /// Returns the streams of deleted clusters whose files have to go before their time. A tenant keeps as many deleted shards as it may have
-/// replicas, with as many bytes as the archives of its memory quota would have. Those that would stay longest are kept.
+/// replicas, with as many bytes as the archives of its memory quota would have. Those that would stay longest are kept, but shards
+/// that a resharding has replaced only after all deleted ones.
 pub fn removals_over_quota(world: &World) -> BTreeSet<StreamId> {
     let room = |tenant: &Tenant| {
         let bytes = tenant.spec.memory_bytes_max.saturating_mul(ClusterSpec::ARCHIVE_FACTOR);
@@ -125,7 +130,13 @@ pub fn removals_over_quota(world: &World) -> BTreeSet<StreamId> {
     // A deleted tenant adds no further removals, so all of its files stay.
     let mut left: BTreeMap<_, _> = world.tenants.iter().map(room).collect();
     let mut removals: Vec<_> = world.removals.iter().collect();
-    removals.sort_by_key(|removal| Reverse(removal.keep_until));
+    let is_replaced = |snapshot: &FinalSnapshot| snapshot.lineage.stage != Stage::Current;
+    removals.sort_by_key(|removal| {
+        (
+            removal.final_snapshot.as_ref().is_some_and(is_replaced),
+            Reverse(removal.keep_until),
+        )
+    });
     let mut over = BTreeSet::new();
     for removal in removals {
         match left.get_mut(&removal.tenant) {

@@ -188,8 +188,10 @@ fn holdings(world: &World, first: StreamId, from: WallTime) -> BTreeMap<StreamId
         let spec = cluster.spec_of_nodes();
         let held = Held {
             memory_bytes: match cluster.state {
-                ClusterState::Active => spec.memory_bytes.saturating_mul(u64::from(spec.replicas) + 1),
-                ClusterState::Creating | ClusterState::Deleting => 0,
+                ClusterState::Active if shard.lineage.stage == crate::Stage::Current => {
+                    spec.memory_bytes.saturating_mul(u64::from(spec.replicas) + 1)
+                }
+                ClusterState::Active | ClusterState::Creating | ClusterState::Deleting => 0,
             },
             stored_bytes: world.saved_of(shard.stream).map_or(0, |saved| saved.stored_bytes),
             since: from.max(cluster.created_at),

@@ -9,7 +9,7 @@ use crate::table::Index::{First, Second, Third};
 use crate::{
     Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
     Operation, OperationId, PluginId, Process, Pushed, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream,
-    Shard, ShardId, Snapshotter, Table, Tenant, TenantKey,
+    Shard, ShardId, Snapshotter, Stage, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -111,8 +111,13 @@ impl World {
         self.shards.select(First, |shard| shard.id, id).next()
     }
 
-    /// Returns the shards of a cluster, ordered by name.
+    /// Returns the current shards of a cluster, ordered by name. Together they have each slot once.
     pub fn shards_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Shard> + Clone {
+        self.shards_in(cluster, Stage::Current)
+    }
+
+    /// Returns the shards of a cluster in all stages, ordered by name.
+    pub fn all_shards_of(&self, cluster: ClusterId) -> impl Iterator<Item = &Shard> + Clone {
         self.shards.select(Second, |shard| shard.cluster, cluster)
     }
 
@@ -154,9 +159,9 @@ impl World {
         members.find(|new| new.replaces.is_some_and(|replaces| replaces.node == old.node))
     }
 
-    /// Returns the replicas of all shards of a cluster, without those that are leaving.
+    /// Returns the replicas of a cluster's shards in all stages, without those that are leaving.
     pub fn members_of_cluster(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
-        self.shards_of(cluster).flat_map(|shard| self.members_of(shard.id))
+        self.all_shards_of(cluster).flat_map(|shard| self.members_of(shard.id))
     }
 
     /// Returns the replicas on a node, including those that are leaving.
@@ -207,9 +212,9 @@ impl World {
     }
 
     /// Returns the memory that the keys of a replica take beyond its reservation, in bytes. That happens after its limit was lowered.
-    pub fn excess_bytes(&self, cluster: &Cluster, shard: &Shard, node: NodeId) -> u64 {
+    pub fn excess_bytes(&self, shard: &Shard, node: NodeId) -> u64 {
         let seen = self.last_report(node).and_then(|report| report.replica(shard.stream));
-        let allowed = cluster.spec.reserved_bytes().saturating_add(ClusterSpec::MARGIN_BYTES);
+        let allowed = self.reserved_bytes(shard).saturating_add(ClusterSpec::MARGIN_BYTES);
         seen.map_or(0, |seen| seen.memory_bytes.saturating_sub(allowed))
     }
 

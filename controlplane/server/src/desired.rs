@@ -5,7 +5,8 @@
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use tenure_control_model::{
-    Attachment, Beginning, Certificate, Cluster, ClusterState, GatewayNode, NodePolicy, Replica, Shard, Tenant, World,
+    Attachment, Beginning, Certificate, Cluster, ClusterState, GatewayNode, NodePolicy, Phase, Replica, Resharding,
+    Shard, Tenant, World,
 };
 use tenure_types::NodeId;
 use tenure_wire::control_v1 as wire;
@@ -47,7 +48,7 @@ struct Hosted<'a> {
     tenant: &'a Tenant,
     row: &'a Cluster,
     tls: Option<&'a Certificate>,
-    /// By name.
+    /// Current shards, by name.
     shards: Vec<&'a Shard>,
 }
 
@@ -80,15 +81,34 @@ impl<'a> Hosted<'a> {
     }
 
     fn cluster(&self) -> wire::Cluster {
+        let (world, id) = (self.world, self.row.id);
+        let in_stage = |stage| Vec::from_iter(world.shards_in(id, stage).map(|shard| shard_of(world, shard)));
+        // Nodes learn of the switch from the log. For them the parents are the shards of the cluster until they are retired.
+        let (parents, children) = world.stages_of(id).unzip();
+        let spec = match self.row.resharding {
+            Some(Resharding {
+                phase: Phase::Saving { .. },
+                other,
+            }) => other,
+            Some(_) | None => self.row.spec_of_nodes(),
+        };
+        let known = (self.row.resharding).filter(|resharding| !matches!(resharding.phase, Phase::Preparing { .. }));
+        let retired = world.all_shards_of(id).filter(|shard| shard.is_retired());
         wire::Cluster {
             name: self.row.name.to_string(),
             tenant: self.tenant.number.get(),
             seed: self.row.seed,
             users: json(&self.row.users),
             client_certificates: self.row.client_certificates.as_ref().map(json).unwrap_or_default(),
-            spec: json(&self.row.spec_of_nodes()),
+            spec: json(&spec),
             tls: self.tls.map(server_certificate),
-            shards: self.shards.iter().map(|shard| shard_of(self.world, shard)).collect(),
+            shards: in_stage(parents.unwrap_or_default()),
+            resharding: known.zip(children).map(|(resharding, children)| wire::Resharding {
+                children: in_stage(children),
+                spec: json(&self.row.requested_spec()),
+                is_sealing: resharding.phase.has_sealed(),
+            }),
+            retired: retired.map(|shard| shard_of(world, shard)).collect(),
             plugins: plugins(self.world, self.row),
             tenant_name: self.tenant.name.to_string(),
             tenant_spec: json(&self.tenant.spec),
@@ -110,6 +130,7 @@ impl<'a> Hosted<'a> {
             port: self.row.port.map_or(0, u32::from),
             server_name: server_name.unwrap_or_default(),
             stream: first.stream.to_bits(),
+            any_replica: self.row.resharding.is_some(),
             replicas: replicas
                 .into_iter()
                 .filter_map(|row| replica(self.world, row))
@@ -217,6 +238,7 @@ mod tests {
             server_name: String::new(),
             stream: world.shards[0].stream.to_bits(),
             replicas: vec![at(1, 7101), at(2, 7201)],
+            any_replica: false,
         };
         let gateway = wire::Gateway {
             host: String::new(),

@@ -90,6 +90,7 @@ impl<'v> Planner<'v> {
             engine_min: view.engine_needed(shard),
             // Zones that have no other replica are preferred in any case.
             may_share_zones: target != Target::KeepingZones || shares_zone,
+            memory_bytes: view.reserved_bytes(shard),
             ..PlacementRequest::of(view.cluster(shard.cluster).ok_or_else(NoCapacity::default)?)
         };
         let to = replacement(&self.inventory, &request, &others, &excluded)?;

@@ -41,7 +41,10 @@ pub(crate) async fn observe(
     loop {
         let newest = world.borrow_and_update().clone();
         let shards = newest.iter().flat_map(|world| &world.shards);
-        let asked: Vec<_> = shards.map(|shard| shard.stream).collect();
+        let asked: Vec<_> = shards
+            .filter(|shard| !shard.is_retired())
+            .map(|shard| shard.stream)
+            .collect();
         let timeline = newest.as_ref().map(|world| world.timeline());
         let (answered, status, superseded) = tokio::join!(
             describe(&*shared.log, asked, || shared.now()),
@@ -192,7 +195,8 @@ fn is_idle(world: &World, answered: &[StreamSeen]) -> bool {
         let limit = seen.lease.filter(|_| !seen.released).map(fence_after);
         limit.is_some_and(|limit| seen.silent + IDLE_INTERVAL <= limit)
     };
-    world.operations.is_empty() && answered.len() == world.shards.len() && answered.iter().all(stays)
+    let streams = world.shards.iter().filter(|shard| !shard.is_retired()).count();
+    world.operations.is_empty() && answered.len() == streams && answered.iter().all(stays)
 }
 
 fn is_outdated(at: WallTime, now: WallTime) -> bool {

@@ -8,6 +8,7 @@ pub(crate) mod drain_node;
 pub(crate) mod failover;
 pub(crate) mod plugins;
 pub(crate) mod rebalance;
+pub(crate) mod reshard;
 pub(crate) mod rotate_authority;
 pub(crate) mod update_cluster;
 pub(crate) mod upgrade;
@@ -28,6 +29,7 @@ pub(crate) const WORKFLOWS: &[Kind] = &[
     Kind::of::<plugins::AttachPlugin>(),
     Kind::of::<plugins::DetachPlugin>(),
     Kind::of::<rebalance::Rebalance>(),
+    Kind::of::<reshard::Reshard>(),
     Kind::of::<rotate_authority::RotateAuthority>(),
     Kind::of::<update_cluster::UpdateCluster>(),
     Kind::of::<upgrade::Upgrade>(),

@@ -7,7 +7,7 @@
 //!   cleanup   epochs   gateway   moves   slots_crossed   snapshots   usage          pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
 //!   replace   snapshots   upgrades   the driver of operations                       with state between passes
-//!   failover   forget   recovery                                                    with requests to the log or the database
+//!   failover   forget   recovery   retired                                          with requests to the log or the database
 //! ```
 
 mod certificates;
@@ -24,6 +24,7 @@ mod presence;
 mod quarantine;
 mod recovery;
 mod replace;
+mod retired;
 mod slots_crossed;
 mod snapshots;
 #[cfg(test)]
@@ -80,6 +81,7 @@ struct Leading {
     quarantine: quarantine::Quarantine,
     expiry: expiry::Expiry,
     replace: replace::Replace,
+    retired: retired::Retired,
     snapshots: snapshots::Snapshots,
     upgrades: upgrades::Upgrades,
     failover: failover::Failover,
@@ -212,6 +214,7 @@ impl Leading {
             quarantine: quarantine::Quarantine::default(),
             expiry: expiry::Expiry::default(),
             replace: replace::Replace::default(),
+            retired: retired::Retired::default(),
             snapshots: snapshots::Snapshots::default(),
             upgrades: upgrades::Upgrades::default(),
             failover: failover::Failover::default(),
@@ -249,6 +252,8 @@ impl Leading {
         changes.extend(self.upgrades.plan(view));
         if self.generation.may_change(view) {
             changes.extend(self.driver.plan(view));
+            self.retired.act(shared, view).await;
+            changes.extend(self.retired.plan(view));
         } else {
             // No operation runs: one in an older copy of the database might delete what is in use again.
             self.driver.pause();

@@ -13,6 +13,7 @@ use crate::snapshots::responding;
 use crate::view::View;
 
 const MIB: u64 = 1 << 20;
+const SHARDS_MAX: u64 = 500;
 const REPLICAS_MAX: u64 = 5;
 const MEMORY_BYTES_MIN: u64 = MIB;
 /// Maximum memory of a shard: 16 TiB. More than a node has, and small enough that no sum over a cluster overflows.
@@ -34,6 +35,12 @@ pub(crate) const PASSWORD: Field = Field {
 
 /// Fields of `UpdateCluster`. `CreateCluster` has them, too.
 pub(crate) const FIELDS: &[Field] = &[
+    Field {
+        name: "shards",
+        optional: true,
+        rule: "a whole number from 1 to 500",
+        is_valid: |value| is_whole(value, 1..=SHARDS_MAX),
+    },
     Field {
         name: "mode",
         optional: true,
@@ -98,6 +105,7 @@ pub(crate) const FIELDS: &[Field] = &[
 pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Cluster, ApiError> {
     // Names every field, so that no setting can be requested without effect.
     let UpdateCluster {
+        shards,
         mode,
         replicas,
         memory_bytes,
@@ -109,8 +117,9 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         deletion_protection,
     } = requested;
     let old = before.spec;
-    if mode.is_some_and(|mode| !mode.allows(old.shards.into())) {
-        let rule = format!("cluster for {} shards: a standalone cluster has one shard", old.shards);
+    let shards = shards.unwrap_or(old.shards);
+    if mode.is_some_and(|mode| !mode.allows(shards.into())) {
+        let rule = format!("cluster for {shards} shards: a standalone cluster has one shard");
         return Err(ApiError::invalid_field("/mode", rule));
     }
     let memory_bytes = memory_bytes.unwrap_or(old.memory_bytes);
@@ -132,6 +141,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
     let policy = |name: &String| name.parse().unwrap_or(EvictionPolicy::AllKeysLru);
     let mut after = Cluster {
         spec: ClusterSpec {
+            shards,
             mode: mode.or(old.mode),
             replicas: replicas.unwrap_or(old.replicas),
             memory_bytes,

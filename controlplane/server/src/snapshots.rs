@@ -18,7 +18,9 @@ pub(crate) use self::exchange::Exchanges;
 pub(crate) use self::freshness::{Freshness, Stale, freshness};
 #[cfg(test)]
 pub(crate) use self::orders::orders;
-pub(crate) use self::window::{first_moment, short_window, window_from};
+pub(crate) use self::window::{
+    first_moment, inherited_from, lineage_of, restorable_lineage, short_window, window_from,
+};
 use crate::observed::is_recent;
 
 /// Time without a report after which a snapshotter is replaced by another one. They report about once a second.

@@ -149,6 +149,7 @@ pub(crate) fn world() -> World {
             lowered: None,
             held_memory_bytes: None,
             client_certificates: None,
+            resharding: None,
         }]
         .into(),
         shards: vec![shard(1, 1), shard(2, 2)].into(),
@@ -353,6 +354,7 @@ fn shard(number: u32, preferred: u64) -> Shard {
         owned: Some((Epoch::new(3), owner(preferred, number))),
         beginning: Beginning::Empty,
         revision: Revision::FIRST,
+        lineage: tenure_control_model::Lineage::default(),
     }
 }
 
@@ -467,4 +469,15 @@ impl PluginCheck for FakePluginCheck {
         }
         Manifest::parse(manifest).map_err(|error| unfit(error.to_string()))
     }
+}
+
+/// Returns the origin of a shard that is restored from one other shard.
+pub(crate) fn moment(stream: StreamId, at: WallTime, upto: Option<Lsn>) -> tenure_control_model::Origin {
+    let slots = Vec::new();
+    tenure_control_model::Origin::Moments(vec![tenure_control_model::Moment {
+        stream,
+        at,
+        upto,
+        slots,
+    }])
 }

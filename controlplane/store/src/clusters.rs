@@ -27,6 +27,7 @@ SELECT
     lowered,
     held_memory_bytes,
     client_certificates,
+    resharding,
     port,
     slots_crossed_at,
     revision
@@ -53,11 +54,12 @@ INSERT INTO clusters (
     lowered,
     held_memory_bytes,
     client_certificates,
+    resharding,
     port,
     slots_crossed_at,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, 1)";
 
 /// Updates everything except the port, which never changes, and `slots_crossed_at`, which may have changed since the row was read.
 const UPDATE: &str = "
@@ -80,8 +82,9 @@ SET
     lowered = $16,
     held_memory_bytes = $17,
     client_certificates = $18,
+    resharding = $19,
     revision = revision + 1
-WHERE id = $1 AND revision = $19";
+WHERE id = $1 AND revision = $20";
 
 const PUT_SLOTS_CROSSED: &str = "
 UPDATE clusters
@@ -160,6 +163,7 @@ fn columns(cluster: &Cluster) -> Vec<Value> {
         cluster.lowered,
         cluster.held_memory_bytes,
         cluster.client_certificates.clone(),
+        cluster.resharding,
     ]
 }
 
@@ -176,6 +180,7 @@ fn cluster(row: &Row) -> Result<Cluster, SqlError> {
         window_from: row.get("window_from")?,
         lowered: row.get("lowered")?,
         held_memory_bytes: row.get("held_memory_bytes")?,
+        resharding: row.get("resharding")?,
         seed: row.get("seed")?,
         users,
         client_certificates: row.get("client_certificates")?,

@@ -244,6 +244,7 @@ macro_rules! as_json {
 }
 
 as_json!(tenure_types::ProcessReport, tenure_types::ClientCertificates);
+as_json!(tenure_control_model::Lineage, tenure_control_model::Resharding);
 as_json!(ClusterSpec, TenantSpec, FinalSnapshot, Lowered, BTreeMap<String, String>);
 
 /// Format of stored lists. A change of the items that is incompatible with stored ones needs the next number.

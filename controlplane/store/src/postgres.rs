@@ -56,6 +56,11 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/postgres/0025_plugin_logs.sql"),
     ),
     (26, "sign-ins", include_str!("../migrations/postgres/0026_sign_ins.sql")),
+    (
+        27,
+        "resharding",
+        include_str!("../migrations/postgres/0027_resharding.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

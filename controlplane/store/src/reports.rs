@@ -171,6 +171,7 @@ enum StoredStanding {
     Lapsed,
     Broken,
     Outdated,
+    Sealed,
 }
 
 impl StoredStanding {
@@ -182,6 +183,7 @@ impl StoredStanding {
             Standing::Lapsed => Self::Lapsed,
             Standing::Broken => Self::Broken,
             Standing::Outdated => Self::Outdated,
+            Standing::Sealed => Self::Sealed,
         }
     }
 
@@ -193,6 +195,7 @@ impl StoredStanding {
             Self::Lapsed => Standing::Lapsed,
             Self::Broken => Standing::Broken,
             Self::Outdated => Standing::Outdated,
+            Self::Sealed => Standing::Sealed,
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Shards of clusters.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Beginning, ClusterId, Expect, Origin, Shard, SlotRange};
-use tenure_types::{Epoch, Lsn, Owner};
+use tenure_control_model::{Beginning, ClusterId, Expect, Moment, Origin, Revision, Shard, ShardId, SlotRange};
+use tenure_types::{Epoch, Lsn, Owner, StreamId, WallTime};
 
 use crate::StoreError;
 use crate::column::{List, word_columns};
-use crate::sql::{Row, SqlError, Transaction, Value, put as put_one, read, values};
+use crate::sql::{Row, SqlError, Transaction, Value, deleted, put as put_one, read, values};
 
 const ALL: &str = "
 SELECT
@@ -21,10 +21,9 @@ SELECT
     owner_node,
     owner_incarnation,
     beginning,
-    origin_stream,
-    origin_at,
-    origin_upto,
+    origin_moments,
     origin_file,
+    lineage,
     revision
 FROM shards
 ORDER BY cluster, name";
@@ -42,13 +41,12 @@ INSERT INTO shards (
     owner_node,
     owner_incarnation,
     beginning,
-    origin_stream,
-    origin_at,
-    origin_upto,
+    origin_moments,
     origin_file,
+    lineage,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, 1)";
 
 const UPDATE: &str = "
 UPDATE shards
@@ -63,12 +61,15 @@ SET
     owner_node = $9,
     owner_incarnation = $10,
     beginning = $11,
-    origin_stream = $12,
-    origin_at = $13,
-    origin_upto = $14,
-    origin_file = $15,
+    origin_moments = $12,
+    origin_file = $13,
+    lineage = $14,
     revision = revision + 1
-WHERE id = $1 AND revision = $16";
+WHERE id = $1 AND revision = $15";
+
+const DELETE: &str = "
+DELETE FROM shards
+WHERE id = $1 AND revision = $2";
 
 const DELETE_OF_CLUSTER: &str = "
 DELETE FROM shards
@@ -89,6 +90,12 @@ pub(crate) async fn put(sql: &mut dyn Transaction, shard: &Shard, expect: Expect
     };
     put_one(written, || format!("shard {} of {}", shard.name, shard.cluster))?;
     crate::usage::note_stream(sql, shard.stream).await
+}
+
+pub(crate) async fn delete(sql: &mut dyn Transaction, id: ShardId, revision: Revision) -> Result<(), StoreError> {
+    deleted(sql.change(DELETE, values![id, revision]).await, || {
+        format!("shard {id}")
+    })
 }
 
 pub(crate) async fn delete_of_cluster(sql: &mut dyn Transaction, cluster: ClusterId) -> Result<(), StoreError> {
@@ -122,18 +129,23 @@ impl BeginningWord {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredRange {
-    first: u16,
-    last: u16,
+struct StoredMoment {
+    stream: u64,
+    at: WallTime,
+    /// 0 if there is none.
+    upto: u64,
+    slots: Vec<SlotRange>,
 }
 
 fn columns(shard: &Shard) -> Vec<Value> {
-    let range = |range: &SlotRange| StoredRange {
-        first: range.first,
-        last: range.last,
+    let stored = |moment: &Moment| StoredMoment {
+        stream: moment.stream.to_bits(),
+        at: moment.at,
+        upto: Lsn::count(moment.upto),
+        slots: moment.slots.clone(),
     };
-    let (moment, file) = match &shard.beginning {
-        Beginning::Restoring(Origin::Moment { stream, at, upto }) => (Some((*stream, *at, *upto)), None),
+    let (moments, file) = match &shard.beginning {
+        Beginning::Restoring(Origin::Moments(moments)) => (Some(List(moments.iter().map(stored).collect())), None),
         Beginning::Restoring(Origin::RdbFile(file)) => (None, Some(file.as_str())),
         Beginning::Empty | Beginning::Restored => (None, None),
     };
@@ -141,7 +153,7 @@ fn columns(shard: &Shard) -> Vec<Value> {
         shard.id,
         shard.cluster,
         shard.name.as_str(),
-        List(shard.slots.iter().map(range).collect()),
+        List(shard.slots.clone()),
         shard.stream,
         shard.preferred,
         shard.give_up,
@@ -149,29 +161,25 @@ fn columns(shard: &Shard) -> Vec<Value> {
         shard.owned.map(|(_, owner)| owner.node),
         shard.owned.map(|(_, owner)| owner.incarnation),
         BeginningWord::of(&shard.beginning),
-        moment.map(|(stream, ..)| stream),
-        moment.map(|(_, at, _)| at),
-        moment.and_then(|(.., upto)| upto).map(Lsn::get),
+        moments,
         file,
+        shard.lineage,
     ]
 }
 
 fn shard(row: &Row) -> Result<Shard, SqlError> {
     let List(slots) = row.get("slots")?;
-    let range = |range: StoredRange| SlotRange {
-        first: range.first,
-        last: range.last,
-    };
     Ok(Shard {
         id: row.get("id")?,
         cluster: row.get("cluster")?,
         name: row.get("name")?,
-        slots: slots.into_iter().map(range).collect(),
+        slots,
         stream: row.get("stream")?,
         preferred: row.get("preferred")?,
         give_up: row.get("give_up")?,
         owned: owned(row)?,
         beginning: beginning(row)?,
+        lineage: row.get("lineage")?,
         revision: row.get("revision")?,
     })
 }
@@ -185,17 +193,19 @@ fn owned(row: &Row) -> Result<Option<(Epoch, Owner)>, SqlError> {
     Ok(Some((epoch, owner)))
 }
 
-/// Reads the initial data. The schema guarantees that a shard that is being restored has either a stream with a time, or a file.
+/// Reads the initial data. The schema guarantees that a shard that is being restored has either moments or a file.
 fn beginning(row: &Row) -> Result<Beginning, SqlError> {
+    let moment = |stored: StoredMoment| Moment {
+        stream: StreamId::from_bits(stored.stream),
+        at: stored.at,
+        upto: Lsn::new(stored.upto),
+        slots: stored.slots,
+    };
     Ok(match row.get("beginning")? {
         BeginningWord::Empty => Beginning::Empty,
         BeginningWord::Restored => Beginning::Restored,
-        BeginningWord::Restoring => Beginning::Restoring(match row.get("origin_stream")? {
-            Some(stream) => Origin::Moment {
-                stream,
-                at: row.get("origin_at")?,
-                upto: row.get::<Option<u64>>("origin_upto")?.and_then(Lsn::new),
-            },
+        BeginningWord::Restoring => Beginning::Restoring(match row.get("origin_moments")? {
+            Some(List(moments)) => Origin::Moments(moments.into_iter().map(moment).collect()),
             None => Origin::RdbFile(row.get("origin_file")?),
         }),
     })

@@ -87,6 +87,11 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/sqlite/0025_plugin_logs.sql"),
     ),
     (26, "sign-ins", include_str!("../migrations/sqlite/0026_sign_ins.sql")),
+    (
+        27,
+        "resharding",
+        include_str!("../migrations/sqlite/0027_resharding.sql"),
+    ),
 ];
 
 impl SqliteStore {

@@ -247,6 +247,7 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::PutSlotsCrossed(id, at) => clusters::put_slots_crossed(sql, *id, *at).await,
         Write::DeleteCluster(id, revision) => clusters::delete(sql, *id, *revision).await,
         Write::PutShard(shard, expect) => shards::put(sql, shard, *expect).await,
+        Write::DeleteShard(id, revision) => shards::delete(sql, *id, *revision).await,
         Write::PutReplica(replica, expect) => replicas::put(sql, replica, *expect).await,
         Write::DeleteReplica(shard, node, revision) => replicas::delete(sql, *shard, *node, *revision).await,
         Write::AddPlugin(plugin, module) => plugins::add(sql, plugin, module).await,

@@ -215,6 +215,11 @@ encoded! {
         } = 90,
         /// Removes all stored scripts.
         ClearScripts = 91,
+        /// Ends the stream: its slots pass to new shards. No effect follows.
+        Seal {
+            /// Number of the resharding, by which its new shards recognise the seal.
+            plan: u64,
+        } = 92,
     }
 }
 

@@ -10,6 +10,7 @@ mod compute;
 mod evict;
 mod expire;
 mod export;
+mod inherit;
 mod load;
 mod notify;
 mod sample;
@@ -23,6 +24,7 @@ use tenure_types::{Epoch, EvictionPolicy, PolicyKind, WallTime};
 
 pub use self::changed::{ChangedKey, ChangedKeys};
 pub(crate) use self::expire::Clock;
+pub use self::inherit::{InheritError, Parent};
 use self::sample::Recording;
 use self::undo::Undo;
 pub(crate) use self::write::Events;
@@ -106,6 +108,8 @@ pub struct Image {
     scripts: StoredScripts,
     /// Setting `notify-keyspace-events`. Part of the data, so that it survives a failover.
     event_classes: EventClasses,
+    /// See [`Image::seal`].
+    seal: Option<u64>,
     messages: Messages,
     options: ImageOptions,
     mode: Mode,
@@ -178,6 +182,7 @@ impl Image {
             libraries: Libraries::default(),
             scripts: StoredScripts::default(),
             event_classes: EventClasses::default(),
+            seal: None,
             messages: Messages::default(),
             options,
             mode: Mode::Replica,
@@ -280,13 +285,19 @@ impl Image {
         &self.scripts
     }
 
-    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries, scripts and settings.
+    /// Plan of the seal that has ended the stream, if there is one. A sealed image is never served.
+    pub fn seal(&self) -> Option<u64> {
+        self.seal
+    }
+
+    /// Digest of all data, without access data: keys with their databases, values and expiries, libraries, scripts, settings and the seal.
     pub fn digest(&self) -> u64 {
         let metadata = self.libraries.revision().wrapping_add(self.event_classes.digest());
         self.keyspace
             .digest()
             .wrapping_add(metadata)
             .wrapping_add(self.scripts.digest())
+            .wrapping_add(self.seal.map_or(0, |plan| !plan))
     }
 
     /// Options of the image.

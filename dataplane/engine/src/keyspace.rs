@@ -26,10 +26,13 @@ pub use position::{KeyPosition, KeyPositionMap};
 use queued::Queued;
 use tenure_types::WallTime;
 
-use crate::Random;
 use crate::collections::memory::class_bytes;
 use crate::collections::split_table::SplitTable;
 use crate::eviction::{Access, Candidate, Guest, Keys, Moved, QueuePolicy, Tracking};
+use crate::{Cursor, Random, Slots};
+
+/// Number of keys whose names are copied at once when slots are removed.
+const DRAINED_AT_ONCE: usize = 4096;
 
 /// Number of keys that are compared for an eviction while the queues of a new policy fill. As `maxmemory-samples` of Redis.
 const SAMPLES_BEFORE_QUEUES: usize = 5;
@@ -322,6 +325,35 @@ impl Keyspace {
         }
         let key: Box<[u8]> = entry.key().into();
         self.change(position, &key, |old| *old = entry);
+    }
+
+    /// Whether a database has a key in these slots.
+    pub(crate) fn has_any(&self, database: DatabaseNumber, slots: &Slots) -> bool {
+        slots.ranges().any(|range| {
+            let (mut from, mut is_found) = (Some(Cursor::START), false);
+            while let Some(cursor) = from.filter(|_| !is_found) {
+                from = (self.database(database)).scan_slots(range.clone(), cursor, 1, |_| is_found = true);
+            }
+            is_found
+        })
+    }
+
+    /// Removes the keys of these slots from a database, and passes their entries to `take`.
+    pub(crate) fn drain(&mut self, database: DatabaseNumber, slots: &Slots, mut take: impl FnMut(KeyPosition, Entry)) {
+        for range in slots.ranges() {
+            let mut from = Some(Cursor::START);
+            while let Some(cursor) = from {
+                let mut keys: Vec<Box<[u8]>> = Vec::new();
+                let see = |entry: &Entry| keys.push(entry.key().into());
+                from = (self.database(database)).scan_slots(range.clone(), cursor, DRAINED_AT_ONCE, see);
+                for key in keys {
+                    let position = KeyPosition::of(hash_of(&key, self.seed), database);
+                    if let Some(entry) = self.remove(position, &key) {
+                        take(position, entry);
+                    }
+                }
+            }
+        }
     }
 
     /// Removes and returns all keys.

@@ -24,8 +24,11 @@ pub use crate::dump::{Dialect, Target};
 pub use error::RdbError;
 pub(crate) use export::Export;
 pub use export::{Content, ExportError};
-pub use read::{Limits, Read, read, read_within};
+pub use read::{Limits, Read, Subset, read, read_within};
 pub use write::{Written, write, write_for};
+
+/// Name of the fact that has the plan of a [seal](crate::Image::seal), as a decimal number.
+const SEAL_FACT: &str = "tenure-seal";
 
 /// Kinds of sections other than keys.
 pub(crate) mod section {

@@ -15,11 +15,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use tenure_types::Epoch;
 
-use crate::EffectError;
+use crate::{Effect, EffectError, Effects};
 
 /// Version of payloads and effects. An engine reads those of its own version and of older ones. Versions 1 to 3 were never released, and
 /// cannot be read.
-pub const PAYLOAD_VERSION: u16 = 11;
+pub const PAYLOAD_VERSION: u16 = 12;
 
 /// Maximum bytes of effects in one record. Other writers of the log wait while a record is written to disk: with 1 MiB, a small write next
 /// to large ones took twice as long.
@@ -93,6 +93,15 @@ impl Slicing {
 /// Whether a record begins a turn. If so, the data before it is complete.
 pub fn begins_turn(payload: &[u8]) -> bool {
     payload.first() != Some(&NEXT)
+}
+
+/// Returns the plan of the seal in a record. A seal is the only change in its record.
+pub fn seal_in(payload: &[u8]) -> Option<u64> {
+    let first = Effects::of(payload).find(|effect| !matches!(effect, Ok(Effect::Select { .. })));
+    let Some(Ok(Effect::Seal { plan })) = first else {
+        return None;
+    };
+    Some(plan)
 }
 
 /// Turn whose last slice was not read yet.

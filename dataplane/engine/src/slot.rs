@@ -28,6 +28,58 @@ impl Slot {
     }
 }
 
+/// Set of slots.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Slots(Vec<RangeInclusive<Slot>>);
+
+impl Slots {
+    /// Returns the set of all slots.
+    pub fn all() -> Self {
+        Self(vec![Slot::ALL])
+    }
+
+    /// Creates a set from ranges of numbers that don't overlap. Ignores ranges that are empty or contain other numbers than slots.
+    pub fn of(ranges: impl IntoIterator<Item = RangeInclusive<u16>>) -> Self {
+        let ranges = ranges.into_iter().filter(|range| !range.is_empty());
+        let ranges = ranges.filter_map(|range| Some(Slot::new(*range.start())?..=Slot::new(*range.end())?));
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_by_key(|range| *range.start());
+        Self(ranges)
+    }
+
+    /// Whether the set contains no slot.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the set contains the slot of a key.
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        let slot = key_slot(key);
+        self.0.iter().any(|range| range.contains(&slot))
+    }
+
+    /// Returns the slots that are in both sets.
+    #[must_use]
+    pub fn and(&self, other: &Self) -> Self {
+        let pairs = self.0.iter().flat_map(|one| other.0.iter().map(move |two| (one, two)));
+        Self::of(pairs.map(|(one, two)| one.start().max(two.start()).0..=one.end().min(two.end()).0))
+    }
+
+    /// Returns all slots that are not in the set.
+    #[must_use]
+    pub fn others(&self) -> Self {
+        let starts = [0].into_iter().chain(self.0.iter().map(|range| range.end().0 + 1));
+        let ends = self.0.iter().map(|range| range.start().0).chain([SLOTS]);
+        let gaps = starts.zip(ends);
+        Self::of(gaps.filter_map(|(start, end)| Some(start..=end.checked_sub(1)?)))
+    }
+
+    /// Returns the ranges of the set, in ascending order.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = RangeInclusive<Slot>> {
+        self.0.iter().cloned()
+    }
+}
+
 /// Returns the slot of a key. If the key has a hash tag, which is a non-empty text between the first `{` and the next `}`, only the tag
 /// counts.
 pub fn key_slot(key: &[u8]) -> Slot {

@@ -29,8 +29,10 @@ pub struct Candidate {
     pub is_given_up: bool,
     /// Whether another replica has an older engine version, and could no longer follow once this one has written.
     pub outdates_others: bool,
-    /// Time since the replica was created.
+    /// Time since the replica was created, or since it has inherited its data.
     pub uptime: Duration,
+    /// Whether it has inherited its data from sealed shards, so that clients are waiting for the first owner.
+    pub is_heir: bool,
     /// Lease length of the epochs that it requests.
     pub lease: LeaseLength,
 }
@@ -86,10 +88,12 @@ pub fn decide(candidate: &Candidate, status: &StreamStatus) -> Decision {
 }
 
 /// Decides for a stream that never had an owner. The first choice starts it. The others wait for a long time, because the first
-/// choice may start later than they do.
+/// choice may start later than they do. In a resharding all replicas were ready, so they wait as after a release.
 fn first(candidate: &Candidate, age: Duration) -> Decision {
     let delay = if candidate.is_first_choice {
         Duration::ZERO
+    } else if candidate.is_heir {
+        step(candidate.lease) * candidate.rank
     } else {
         candidate.lease.as_duration() * FIRST_CHOICE_LEASES + step(candidate.lease) * candidate.rank
     };
@@ -164,6 +168,7 @@ mod tests {
             is_first_choice: false,
             is_given_up: false,
             outdates_others: false,
+            is_heir: false,
             uptime: Duration::from_secs(100),
             lease: L,
         }

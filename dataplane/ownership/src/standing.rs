@@ -16,4 +16,6 @@ pub enum Standing {
     /// The stream doesn't match the data, or the snapshot that the replica needs is missing. All commands on data are refused until
     /// an operator has solved the problem.
     Broken,
+    /// The slots of the shard have passed to new shards. The replica has no data, and redirects its clients.
+    Sealed,
 }

@@ -12,7 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tenure_engine::{Lookups, Message};
+use tenure_engine::{Lookups, Message, key_slot};
 
 pub(crate) use self::blocked::{Blocked, BlockedRequest, Outcome};
 use self::pause::Pause;
@@ -23,10 +23,11 @@ pub(crate) use self::watch::Watch;
 use self::watch::Watches;
 use crate::background::drop_in_background;
 use crate::budget::Budget;
-use crate::client::{Client, Clients, Push};
+use crate::client::{Client, Clients, End, Push};
 use crate::clocks::Clocks;
-use crate::layout::limit;
-use crate::pubsub::{Channels, Deadline, Links, Origin};
+use crate::layout::{ClusterLayout, limit};
+use crate::pubsub::{Channels, Deadline, Links, Origin, Topic};
+use crate::session::moved;
 use crate::topology::Topology;
 use crate::tracking::Tracking;
 
@@ -128,7 +129,21 @@ impl Frontend {
         if self.tracking.take_has_served() {
             self.invalidate_caches();
         }
-        self.blocked.fail_all(UNBLOCKED);
+        self.blocked.fail_all(|_| UNBLOCKED.into());
+    }
+
+    /// Notes that the slots have passed to the shards of `cluster`. Redirects blocked requests there, and closes subscribers that would miss
+    /// messages: those of shard channels, and all if there are keyspace events. The others get their messages through links.
+    pub(crate) fn note_seal(&self, cluster: &ClusterLayout, has_events: bool) {
+        self.blocked.fail_all(|key| {
+            let slot = key_slot(key);
+            moved(slot, cluster.shard_of(slot.get())).to_string().into()
+        });
+        self.channels.visit(|topic, _, client| {
+            if topic == Topic::ShardChannel || has_events && topic != Topic::Relay {
+                client.end(End::SentAway);
+            }
+        });
     }
 
     /// Invalidates the caches of all clients. Waits for no ticket, because none may be released.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use tenure_engine::Slots;
 use tenure_plugin_abi::Module;
 use tenure_preface::PeerKey;
 use tenure_types::{
@@ -50,6 +51,8 @@ pub struct RouteLayout {
     pub stream: StreamId,
     /// Replicas of that shard.
     pub replicas: Vec<ReplicaLayout>,
+    /// Whether any of them may get the clients if the primary can't be reached. After its seal the shard has none.
+    pub any_replica: bool,
 }
 
 /// Cluster of a tenant.
@@ -73,8 +76,30 @@ pub struct ClusterLayout {
     pub tls: Option<ServerCertificate>,
     /// Shards, which together have each slot exactly once.
     pub shards: Vec<ShardLayout>,
+    /// Resharding in progress, which replaces all of `shards`.
+    pub resharding: Option<Resharding>,
+    /// Shards that were replaced. Their replicas only redirect clients.
+    pub retired: Vec<ShardLayout>,
     /// Plugins that are attached to the cluster.
     pub plugins: Vec<PluginLayout>,
+}
+
+/// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Resharding {
+    /// New shards, which together have each slot exactly once.
+    pub children: Vec<ShardLayout>,
+    /// Settings of the children.
+    pub spec: ClusterSpec,
+    /// Whether the owner of the first parent has to seal it.
+    pub is_sealing: bool,
+}
+
+impl Resharding {
+    /// Returns the number that the seals of this resharding have. No other one has it, since streams are never reused.
+    pub(crate) fn plan(&self) -> u64 {
+        self.children.first().map_or(0, |first| first.stream.to_bits())
+    }
 }
 
 /// Plugin that is attached to a cluster. Two are equal if their modules have the same hash, whoever compiled them.
@@ -262,6 +287,31 @@ impl ClusterLayout {
         self.shards.iter().find(|shard| shard.has(slot))
     }
 
+    /// Returns the shards that have a stream: the present ones, and the children of a resharding.
+    pub(crate) fn live_shards(&self) -> impl Iterator<Item = &ShardLayout> {
+        let children = self.resharding.iter().flat_map(|resharding| &resharding.children);
+        self.shards.iter().chain(children)
+    }
+
+    /// Returns all shards that have replicas, including retired ones.
+    pub(crate) fn all_shards(&self) -> impl Iterator<Item = &ShardLayout> {
+        self.live_shards().chain(&self.retired)
+    }
+
+    /// Returns the shard with this stream, whether it is present, new or retired.
+    pub(crate) fn shard(&self, stream: StreamId) -> Option<&ShardLayout> {
+        self.all_shards().find(|shard| shard.stream == stream)
+    }
+
+    /// Returns the layout as it is after the resharding in progress.
+    pub(crate) fn resharded(&self) -> Option<Self> {
+        let mut after = self.resharding.as_ref().map(|_| self.clone())?;
+        let Resharding { children, spec, .. } = after.resharding.take()?;
+        after.retired.append(&mut after.shards);
+        (after.shards, after.spec) = (children, spec);
+        Some(after)
+    }
+
     /// Checks that this layout can replace `before`: no slot may move between two shards that exist in both.
     pub(crate) fn check_after(&self, before: &Self) -> Result<(), LayoutError> {
         let known = |stream| before.shards.iter().any(|shard| shard.stream == stream);
@@ -282,6 +332,7 @@ impl ClusterLayout {
 
     /// Checks the settings, that each slot is in one shard, and that each primary hosts its shard.
     pub fn check(&self) -> Result<(), LayoutError> {
+        self.resharded().map_or(Ok(()), |after| after.check())?;
         self.spec.check().map_err(|error| LayoutError::Spec {
             cluster: self.name.clone(),
             error,
@@ -308,10 +359,12 @@ impl ClusterLayout {
             let cluster = self.name.clone();
             return Err(LayoutError::SlotMissing { cluster, slot });
         }
+        // The replicas of sealed parents aren't replaced when their nodes are removed.
+        let is_sealing = self.resharding.as_ref().is_some_and(|resharding| resharding.is_sealing);
         let misplaced = self
             .shards
             .iter()
-            .find(|shard| shard.address_on(shard.primary).is_none());
+            .find(|shard| !is_sealing && shard.address_on(shard.primary).is_none());
         match misplaced {
             Some(shard) => Err(LayoutError::PrimaryElsewhere {
                 cluster: self.name.clone(),
@@ -329,6 +382,11 @@ impl ShardLayout {
         self.slots
             .iter()
             .any(|range| (range.first..=range.last).contains(&slot))
+    }
+
+    /// Returns the slots as a set.
+    pub(crate) fn slot_set(&self) -> Slots {
+        Slots::of(self.slots.iter().map(|range| range.first..=range.last))
     }
 
     /// Returns the address of the replica on a node.

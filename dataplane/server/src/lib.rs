@@ -59,12 +59,12 @@ pub use commands::{VOCABULARY, waits};
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
 pub use crash::CrashFile;
 pub use layout::{
-    ClusterLayout, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, RouteLayout, ServerCertificate,
-    ShardLayout, SlotRange,
+    ClusterLayout, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, Resharding, RouteLayout,
+    ServerCertificate, ShardLayout, SlotRange,
 };
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
 pub use plugin::{LogLine, PluginReport, PluginStats};
 pub use replica::{Loading, Refused, ReplicaReport};
-pub use snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
+pub use snapshots::{Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
 pub use tenure_ownership::Standing;

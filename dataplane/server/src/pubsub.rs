@@ -181,7 +181,11 @@ impl Channels {
 
     /// Returns the number of clients with a subscription, without links.
     pub(crate) fn subscribers(&self) -> usize {
-        let links = self.receivers(Topic::Relay, kind_name(MessageKind::Plain));
-        self.subscribers.get().saturating_sub(links)
+        self.subscribers.get().saturating_sub(self.links())
+    }
+
+    /// Returns the number of links of other replicas.
+    pub(crate) fn links(&self) -> usize {
+        self.receivers(Topic::Relay, kind_name(MessageKind::Plain))
     }
 }

@@ -144,10 +144,10 @@ async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
     }
 }
 
-/// Returns the other replicas of the cluster.
+/// Returns the other replicas of the cluster. Clients of old and new shards reach each other during a resharding, and after it.
 fn peers(replica: &Replica) -> BTreeSet<Peer> {
     let mut peers = BTreeSet::new();
-    for shard in &replica.cluster().shards {
+    for shard in replica.cluster().all_shards() {
         let (stream, all) = (shard.stream, shard.replicas.iter());
         // By address: another node may have had that of this one, and not have come back yet.
         let own = shard

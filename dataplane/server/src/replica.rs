@@ -5,13 +5,15 @@
 //! ```text
 //!   follow ──▶ take over (fence) ──▶ own (load, wait-out, serve) ──▶ Fenced ──▶ follow …    one task per replica: `life`
 //!     ▲ ▲ nominate ◀── observe             │ turns ──▶ commit ──▶ Log
-//!     └ initial_data ◀── Snapshots
+//!     └ initial_data ◀── Snapshots         └ seal ──▶ sealed
+//!         └ inherit ◀── parents
 //! ```
 
 mod commit;
 mod config;
 mod export;
 mod follow;
+mod inherit;
 mod initial_data;
 mod invalidate;
 mod life;
@@ -27,6 +29,7 @@ mod replicas;
 mod report;
 mod role;
 mod sample;
+mod seal;
 #[cfg(test)]
 mod serving;
 mod signals;
@@ -97,6 +100,8 @@ pub(crate) enum Refusal {
     Outdated,
     #[error("CLUSTERDOWN The shard stopped because its data doesn't match its log; an operator has to intervene")]
     Broken,
+    #[error("CLUSTERDOWN New shards have replaced this one: refresh the map of slots")]
+    Sealed,
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
     #[error("TRYAGAIN The log grants this shard no credit to write, nothing was executed")]
@@ -150,6 +155,10 @@ pub(crate) struct Replica {
     /// Plugins that are attached to the cluster.
     plugins: Rc<Plugins>,
     state: RefCell<State>,
+    /// Whether the role is [`Role::Sealed`]. Read during turns, which borrow the state.
+    is_sealed: Cell<bool>,
+    /// Whether the replica is a child in a resharding that is close behind its parents.
+    follows_parents: Cell<bool>,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
     pub(crate) frontend: Frontend,
@@ -170,10 +179,13 @@ impl Replica {
     /// Creates a replica that follows and has read nothing yet. [`run_replica`] runs it.
     pub(crate) fn new(parts: ReplicaParts) -> Rc<Self> {
         let Services { clock, budget, .. } = &parts.services;
-        let state = State::new(parts.config.stream, &parts.topology.layout(), budget, parts.seed);
+        let stream = parts.config.stream;
+        let state = State::new(stream, &parts.topology.layout_for(stream, false), budget, parts.seed);
         let replica = Rc::new(Self {
             started_at: clock.boot(),
             state: RefCell::new(state),
+            is_sealed: Cell::new(false),
+            follows_parents: Cell::new(false),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
             frontend: Frontend::new(Rc::clone(&parts.topology), Arc::clone(clock), budget),
             scripts: Scripts::new(parts.compiler, budget),
@@ -256,9 +268,9 @@ impl Replica {
         self.started_at
     }
 
-    /// Returns the current layout of the cluster.
+    /// Returns the current layout of the cluster, as the clients of this replica see it.
     pub(crate) fn cluster(&self) -> Arc<ClusterLayout> {
-        self.topology.layout()
+        self.topology.layout_for(self.config.stream, self.is_sealed.get())
     }
 
     /// Returns the layout of the cluster, with the known primaries.
@@ -274,6 +286,13 @@ impl Replica {
     /// Returns the current state.
     pub(crate) fn standing(&self) -> Standing {
         self.state.borrow().standing(self.clock().boot())
+    }
+
+    /// Returns a state as it is shown to those who ask whether the replica is ready. A child that is close behind its parents executes
+    /// nothing yet, but requests may wait for it.
+    pub(crate) fn shown(&self, standing: Standing) -> Standing {
+        let is_ready = standing == Standing::Loading && self.follows_parents.get();
+        if is_ready { Standing::Replica } else { standing }
     }
 
     /// Starts a turn: reads the clocks, and determines which commands may be executed. Must be called after the requests of the turn
@@ -340,16 +359,22 @@ impl Replica {
             plugin: None,
             reason,
         });
+        // A sealed replica is kept for its clients, not for the links of other replicas.
+        let links = if self.is_sealed.get() {
+            self.frontend.channels.links()
+        } else {
+            0
+        };
         ReplicaReport {
             stream: self.config.stream,
-            standing: state.standing(self.clock().boot()),
+            standing: self.shown(state.standing(self.clock().boot())),
             incarnation: state.incarnation,
             epoch: self.topology.epoch_of(self.config.stream),
             lsn: state.committed_position(),
             loading: state.loading.as_ref().and_then(Progress::loading),
             keys: state.image.keyspace().len() as u64,
-            memory_bytes: memory_bytes as u64,
-            clients: self.frontend.clients.len() as u64,
+            memory_bytes: memory_bytes.max(self.reporting.needed_bytes.get()) as u64,
+            clients: self.frontend.clients.len().saturating_sub(links) as u64,
             slots_crossed_at: self.reporting.slots_crossed_at.get(),
             access_digest: self.frontend.access_digest.get(),
             snapshot_due_at: self
@@ -471,7 +496,7 @@ impl Replica {
         let owned = {
             let mut state = self.state.borrow_mut();
             // An image that was changed half-way can't be repaired, not even by a new epoch.
-            if let Role::Broken = state.role {
+            if matches!(state.role, Role::Broken) && !matches!(role, Role::Sealed) {
                 return;
             }
             let owned = state.role.pipeline().is_some();
@@ -482,6 +507,8 @@ impl Replica {
             if !matches!(role, Role::Loading) {
                 state.loading = None;
             }
+            self.is_sealed.set(matches!(role, Role::Sealed));
+            self.follows_parents.set(false);
             state.role = role;
             state.waiting.clear();
             owned

@@ -22,7 +22,7 @@ pub(crate) use dispatch::Dispatch;
 use dispatch::Throttle;
 pub(crate) use error::{Reason, SessionError, TrackingError};
 pub(crate) use rejection::Rejection;
-pub(crate) use routes::{KeySlots, Routes};
+pub(crate) use routes::{KeySlots, Routes, moved};
 pub(crate) use script::RunningScript;
 pub(crate) use table::{Found, Registered, Table};
 pub(crate) use transaction::Transaction;

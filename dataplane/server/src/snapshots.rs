@@ -4,6 +4,7 @@
 use std::fmt;
 
 use futures::future::BoxFuture;
+use tenure_engine::rdb::Subset;
 use tenure_engine::{Image, ImageOptions};
 use tenure_log::{Chain, EngineVersion};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
@@ -11,12 +12,13 @@ use tokio::sync::watch;
 
 /// Source of the snapshots of all shards.
 pub trait Snapshots: Send + Sync {
-    /// Returns the newest snapshot of a stream, as an image with these options, or `None` if there is none. The caller's
-    /// thread serves clients, so the future must work on other threads, and time out by itself if the store doesn't answer.
-    /// Sends its progress to `reading`.
+    /// Returns the newest snapshot of a stream, as an image with these options, or `None` if there is none. Keys outside of `subset`
+    /// aren't needed. The caller's thread serves clients, so the future must work on other threads, and time out by itself if the store
+    /// doesn't answer. Sends its progress to `reading`.
     fn newest(
         &self,
         stream: StreamId,
+        subset: Subset,
         options: ImageOptions,
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>>;
@@ -24,6 +26,11 @@ pub trait Snapshots: Send + Sync {
 
 /// Error when snapshots can't be read.
 pub type SnapshotsError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Error when the keys of a [`Subset`] need more than its memory.
+#[derive(Debug, thiserror::Error)]
+#[error("the keys need more memory than the shard has")]
+pub struct TooLarge;
 
 /// Progress of a snapshot that is being read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

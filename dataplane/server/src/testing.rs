@@ -73,6 +73,8 @@ pub(crate) fn cluster() -> ClusterLayout {
         tls: None,
         shards: vec![shard("0001", 1, 0, 16_383)],
         plugins: Vec::new(),
+        resharding: None,
+        retired: Vec::new(),
     }
 }
 

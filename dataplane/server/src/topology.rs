@@ -24,6 +24,8 @@ pub(crate) struct Topology {
     desired: RefCell<Arc<ClusterLayout>>,
     /// Layout with the current primaries.
     layout: RefCell<Arc<ClusterLayout>>,
+    /// The same as it is after the resharding in progress.
+    resharded: RefCell<Option<Arc<ClusterLayout>>>,
     /// Newest known epoch of each shard, and its owner. Without one, the first choice counts as the primary.
     owners: RefCell<BTreeMap<StreamId, (Epoch, NodeId)>>,
     /// Epochs to be handed over, and the times at which the orders arrived.
@@ -39,6 +41,7 @@ impl Topology {
         let topology = Self {
             desired: RefCell::new(Arc::clone(&layout)),
             layout: RefCell::new(Arc::clone(&layout)),
+            resharded: RefCell::default(),
             owners: RefCell::default(),
             handovers: RefCell::default(),
             layout_changed: watch::Sender::new(()),
@@ -52,10 +55,20 @@ impl Topology {
         Arc::clone(&self.layout.borrow())
     }
 
+    /// Returns the layout for the clients of a replica. In a resharding, children and sealed parents show the new shards. So no client
+    /// is ever sent from a child back to a parent.
+    pub(crate) fn layout_for(&self, stream: StreamId, is_sealed: bool) -> Arc<ClusterLayout> {
+        let is_in = |layout: &ClusterLayout| layout.shards.iter().any(|shard| shard.stream == stream);
+        let (layout, resharded) = (self.layout.borrow(), self.resharded.borrow());
+        let after = resharded
+            .as_ref()
+            .filter(|after| is_in(after) || is_sealed && is_in(&layout));
+        Arc::clone(after.unwrap_or(&layout))
+    }
+
     /// Reads the layout of a shard, with the first choice as its primary. Returns `None` if the cluster no longer has the shard.
     pub(crate) fn desired_shard<T>(&self, stream: StreamId, read: impl FnOnce(&ShardLayout) -> T) -> Option<T> {
-        let desired = self.desired.borrow();
-        desired.shards.iter().find(|shard| shard.stream == stream).map(read)
+        self.desired.borrow().shard(stream).map(read)
     }
 
     /// Returns a receiver that is notified when the layout is replaced.
@@ -80,10 +93,9 @@ impl Topology {
     pub(crate) fn set_layout(&self, layout: Arc<ClusterLayout>) {
         self.owners
             .borrow_mut()
-            .retain(|stream, _| layout.shards.iter().any(|shard| shard.stream == *stream));
+            .retain(|stream, _| layout.shard(*stream).is_some());
         let given_up = layout
-            .shards
-            .iter()
+            .live_shards()
             .filter_map(|shard| Some((shard.stream, shard.give_up?)));
         let mut handovers = BTreeMap::new();
         for (stream, epoch) in given_up {
@@ -93,9 +105,16 @@ impl Topology {
             handovers.insert(stream, (epoch, since.unwrap_or_else(Instant::now)));
         }
         self.handovers.replace(handovers);
-        self.desired.replace(Arc::clone(&layout));
-        self.layout.replace(self.with_owners(layout));
+        self.desired.replace(layout);
+        self.show_owners();
         self.layout_changed.send_replace(());
+    }
+
+    fn show_owners(&self) {
+        let desired = self.desired.borrow();
+        let resharded = desired.resharded().map(|after| self.with_owners(Arc::new(after)));
+        self.resharded.replace(resharded);
+        self.layout.replace(self.with_owners(Arc::clone(&desired)));
     }
 
     fn with_owners(&self, layout: Arc<ClusterLayout>) -> Arc<ClusterLayout> {
@@ -119,19 +138,14 @@ impl Topology {
         if epoch <= self.epoch_of(stream) {
             return false;
         }
-        let known = self.layout();
-        let Some(at) = known.shards.iter().position(|shard| shard.stream == stream) else {
+        let known = self.layout_for(stream, false);
+        // Otherwise the layout is outdated, so the address of the owner is unknown.
+        let Some(shard) = known.shard(stream).filter(|shard| shard.address_on(owner).is_some()) else {
             return false;
         };
-        if known.shards[at].address_on(owner).is_none() {
-            // The layout is outdated, so the address of the owner is unknown.
-            return false;
-        }
         self.owners.borrow_mut().insert(stream, (epoch, owner));
-        if known.shards[at].primary != owner {
-            let mut changed = ClusterLayout::clone(&known);
-            changed.shards[at].primary = owner;
-            self.layout.replace(Arc::new(changed));
+        if shard.primary != owner {
+            self.show_owners();
         }
         true
     }

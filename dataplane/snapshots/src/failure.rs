@@ -33,6 +33,7 @@ impl From<OriginError> for Failure {
             OriginError::Store(_)
             | OriginError::Behind { .. }
             | OriginError::Growing { .. }
+            | OriginError::NotSealed { .. }
             | OriginError::Unknown
             | OriginError::Put(_)
             | OriginError::Ended(_) => false,

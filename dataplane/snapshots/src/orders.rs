@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use tenure_engine::SLOTS;
+use tenure_engine::{SLOTS, Slots};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
@@ -63,12 +63,13 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Returns the stream whose snapshots are loaded for the order.
-    pub(crate) fn loaded_stream(&self) -> StreamId {
-        match &self.origin {
-            Some(Origin::Moment(moment)) => moment.stream,
-            Some(Origin::RdbFile(_) | Origin::Unknown) | None => self.stream,
-        }
+    /// Returns the other streams whose snapshots are loaded for the order, one after the other.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = StreamId> {
+        let sources = match &self.origin {
+            Some(Origin::Moments(sources) | Origin::Parents(sources)) => &sources[..],
+            Some(Origin::RdbFile(_) | Origin::Unknown) | None => &[],
+        };
+        sources.iter().map(|(moment, _)| moment.stream)
     }
 
     /// Returns an upper bound of the memory that the order needs for the data of its shard. The ceiling of a shard is at most twice its
@@ -85,8 +86,10 @@ impl Order {
 /// Initial data of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Another stream at some moment.
-    Moment(Moment),
+    /// Other streams at some moment, each with the slots to take from it.
+    Moments(Vec<(Moment, Slots)>),
+    /// The same for the parents in a resharding, up to their seals.
+    Parents(Vec<(Moment, Slots)>),
     /// RDB file that a user has put into the object store.
     RdbFile(String),
     /// Kind of initial data that only later versions support.
@@ -148,12 +151,23 @@ impl From<wire::StreamOrder> for Order {
 impl From<wire::Origin> for Origin {
     fn from(origin: wire::Origin) -> Self {
         match origin.origin {
-            Some(wire::origin::Origin::Moment(moment)) => Self::Moment(Moment {
-                stream: StreamId::from_bits(moment.stream),
-                at: WallTime::from_unix_millis(moment.at_millis),
-                upto: Lsn::new(moment.upto_lsn),
-                begins_with_data: moment.begins_with_snapshot,
-            }),
+            Some(wire::origin::Origin::Moments(wire::Moments { moments, are_parents })) => {
+                let source = |moment: wire::Moment| {
+                    let slots = match moment.slots.is_empty() {
+                        true => Slots::all(),
+                        false => Slots::of(moment.slots.into_iter().filter_map(range)),
+                    };
+                    let moment = Moment {
+                        stream: StreamId::from_bits(moment.stream),
+                        at: WallTime::from_unix_millis(if are_parents { u64::MAX } else { moment.at_millis }),
+                        upto: Lsn::new(moment.upto_lsn),
+                        begins_with_data: moment.begins_with_snapshot,
+                    };
+                    (moment, slots)
+                };
+                let kind = if are_parents { Self::Parents } else { Self::Moments };
+                kind(moments.into_iter().map(source).collect())
+            }
             Some(wire::origin::Origin::RdbFile(name)) => Self::RdbFile(name),
             None => Self::Unknown,
         }

@@ -1,12 +1,11 @@
-//! Initial data of a stream: another stream at some moment, or an RDB file.
-//! Guarantees that the initial data is created completely or not at all, and before any node serves the stream. For a moment, it contains
+//! Initial data of a stream: other streams at some moment or at their seals, or an RDB file.
+//! Guarantees that the initial data is created completely or not at all. For a moment, it contains
 //! exactly the records that were written up to then; for "now", every acknowledged record. Errors say what is missing.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tenure_engine::rdb::{self, Limits, RdbError};
-use tenure_engine::{Effect, EventClasses, Image, ImageOptions, Mode, SLOTS, Slot, key_slot};
+use tenure_engine::{EventClasses, Image, ImageOptions, Mode, Slots};
 use tenure_log::{Description, EngineVersion};
 use tenure_types::{Lsn, StreamId, TenantId, WallTime};
 use time::OffsetDateTime;
@@ -66,6 +65,12 @@ pub(crate) enum OriginError {
     #[error("{stream} has too many slow writes since its newest snapshot: waiting for the next one")]
     Behind {
         /// Requested stream.
+        stream: StreamId,
+    },
+    /// A parent in a resharding has no seal, although its child has an owner. This happens only if the log has lost a majority.
+    #[error("{stream} is not sealed: waiting for its owner to seal it again")]
+    NotSealed {
+        /// Stream of the parent.
         stream: StreamId,
     },
     /// The log has fewer records than at the time of the request. This happens only if it has lost a majority.
@@ -139,10 +144,8 @@ pub(crate) enum OriginError {
         /// Memory limit of the shard's keys.
         memory_bytes_max: u64,
     },
-    /// The other cluster had a higher memory limit at that moment.
-    #[error(
-        "the data of that moment takes {bytes} bytes, since the cluster had more memory then: create the new one with as much"
-    )]
+    /// The other cluster had a higher memory limit at that moment, or its keys are unevenly distributed over the new shards.
+    #[error("the data of that moment takes {bytes} bytes in this shard: create the new cluster with as much memory")]
     Larger {
         /// Memory of the keys.
         bytes: u64,
@@ -206,21 +209,22 @@ impl Rounds {
             return Ok(());
         }
         self.remove_remains(stream, &contents).await;
-        // The stream is not in service yet, so nothing depends on manifests that cannot be read.
+        // The log has dropped no records of the stream yet, so nothing depends on manifests that cannot be read.
         let unreadable = contents.unreadable.iter().map(|name| name.manifest(stream));
         self.store.objects.remove(unreadable.collect()).await?;
 
-        let begun_at = self.clock.wall();
+        let mut begun_at = self.clock.wall();
         let data = match origin {
-            Origin::Moment(moment) => self.moment(*moment, &order.slots).await?,
+            Origin::Moments(sources) => self.joined(sources, order, false).await?,
+            Origin::Parents(sources) => {
+                let data = self.joined(sources, order, true).await?;
+                // The child has served since the last seal, so later moments are in its own stream.
+                begun_at = data.written_at;
+                data
+            }
             Origin::RdbFile(file) => self.import(file, order, begun_at).await?,
             Origin::Unknown => return Err(OriginError::Unknown),
         };
-        let bytes = data.image.memory_bytes() as u64;
-        if bytes > order.data_bytes_max() {
-            spawn_blocking(move || drop(data)).await?;
-            return Err(OriginError::Larger { bytes });
-        }
         let draft = Draft {
             stream,
             tenant: order.tenant,
@@ -244,8 +248,37 @@ impl Rounds {
         Ok(())
     }
 
+    /// Returns the data that a shard gets from other streams. Replays all slots of each, and then drops the others: unlike a data node, it
+    /// must also cope with records that combine keys of several slots.
+    async fn joined(&self, sources: &[(Moment, Slots)], order: &Order, are_parents: bool) -> Result<Data, OriginError> {
+        let mut joined = self.empty_data();
+        for (moment, slots) in sources {
+            let data = self.moment(*moment).await?;
+            let (is_sealed, stream) = (data.image.seal().is_some(), moment.stream);
+            joined.engine_version = joined.engine_version.max(data.engine_version);
+            joined.written_at = joined.written_at.max(data.written_at);
+            if !are_parents {
+                // The copy continues from the requested moment. With the current time of this machine, keys could expire too early.
+                joined.written_at = joined.written_at.max(moment.at);
+            }
+            let (slots, bytes_max) = (slots.and(&Slots::of(order.slots.clone())), order.data_bytes_max());
+            let joining = spawn_blocking(move || {
+                let parent = joined.image.inherit(data.image, slots);
+                joined.image.join(parent);
+                // A child is in service already, whatever its size.
+                match joined.image.memory_bytes() as u64 {
+                    _ if are_parents && !is_sealed => Err(OriginError::NotSealed { stream }),
+                    bytes if !are_parents && bytes > bytes_max => Err(OriginError::Larger { bytes }),
+                    _ => Ok(joined),
+                }
+            });
+            joined = joining.await??;
+        }
+        Ok(joined)
+    }
+
     /// Returns the data of a stream at some moment.
-    async fn moment(&self, moment: Moment, slots: &[RangeInclusive<u16>]) -> Result<Data, OriginError> {
+    async fn moment(&self, moment: Moment) -> Result<Data, OriginError> {
         let Moment { stream, at, upto, .. } = moment;
         // The tail is read after the moment was chosen, so all records that were acknowledged before lie before the tail.
         let description = self.describe(stream).await?;
@@ -297,10 +330,10 @@ impl Rounds {
             }
         }
         // If the moment lies within a turn, the data is that before the turn.
-        let (mut data, End::Complete | End::WithinTurn) = replaying.finish().await? else {
+        let (data, End::Complete | End::WithinTurn) = replaying.finish().await? else {
             return Err(OriginError::Behind { stream });
         };
-        if description.is_none() && !is_past {
+        if description.is_none() && !is_past && data.image.seal().is_none() {
             let known = contents.snapshots.last().map(|newest| newest.manifest.begun_at);
             let to = known.map_or(data.written_at, |known| known.max(data.written_at));
             let is_short = if upto.is_some() { end < upto } else { at > to };
@@ -308,10 +341,7 @@ impl Rounds {
                 return Err(OriginError::TooLate { moment, to });
             }
         }
-        // The copy continues from the requested moment. With the current time of this machine, keys could expire too early.
-        data.written_at = data.written_at.max(at);
-        let slots = slots.to_vec();
-        Ok(spawn_blocking(move || only_slots(data, &slots)).await?)
+        Ok(data)
     }
 
     /// Returns the newest intact snapshot that contains neither later records nor records that the log has lost. Without one, a stream that
@@ -392,9 +422,9 @@ impl Importing {
         let (order, now) = (&self.order, self.now);
         let mut image = Image::new(self.options);
         image.begin_turn(now, Mode::Replica);
-        let wanted = |key: &[u8], expires_at: Option<WallTime>| {
-            is_in(&order.slots, key_slot(key)) && expires_at.is_none_or(|at| at > now)
-        };
+        let slots = Slots::of(order.slots.clone());
+        let wanted =
+            |key: &[u8], expires_at: Option<WallTime>| slots.has_key(key) && expires_at.is_none_or(|at| at > now);
         let unpacked_bytes = self.file_bytes.saturating_mul(COMPRESSION_RATIO_MAX);
         let limits = Limits {
             memory_bytes_max: usize::try_from(self.reserved_bytes()).unwrap_or(usize::MAX),
@@ -412,6 +442,7 @@ impl Importing {
         }
         // An import has data only. Older engines must be able to read its snapshot.
         image.load_event_classes(EventClasses::default());
+        image.load_seal(None);
         Ok(image)
     }
 
@@ -443,30 +474,6 @@ impl Importing {
         }
         OriginError::Rdb { file, source }
     }
-}
-
-/// Removes the keys of all other slots. There are usually none, since a new cluster has the same slots as the old one.
-fn only_slots(mut data: Data, slots: &[RangeInclusive<u16>]) -> Data {
-    let others = (0..SLOTS).filter_map(Slot::new).filter(|slot| !is_in(slots, *slot));
-    for slot in others {
-        let mut keys = Vec::new();
-        for database in data.image.keyspace().databases() {
-            let number = database.number();
-            database.scan_slot(slot, usize::MAX, |entry| keys.push((number, entry.key().to_vec())));
-        }
-        for (database, key) in keys {
-            data.image.select(database);
-            // A removal is never refused.
-            let _ = data.image.write_quietly(&Effect::Remove { key: &key });
-        }
-        drop(data.image.take_effects());
-    }
-    data.image.forget_lookups();
-    data
-}
-
-fn is_in(slots: &[RangeInclusive<u16>], slot: Slot) -> bool {
-    slots.iter().any(|range| range.contains(&slot.get()))
 }
 
 /// Describes the requested moment or position, for error messages.

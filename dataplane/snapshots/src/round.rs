@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures::StreamExt;
+use tenure_engine::rdb::Subset;
 use tenure_engine::slices::begins_turn;
 use tenure_engine::{Image, ImageOptions};
 use tenure_log::{CallError, Description, EngineVersion, Log, StreamPoint, Trim, TrimRefused, Unknown};
@@ -325,7 +326,11 @@ impl Rounds {
         if manifest.memory_bytes > memory_bytes_max {
             return Err(ReplayError::TooLarge { memory_bytes_max }.into());
         }
-        match self.store.load(manifest, self.image_options(), |_, _| ()).await {
+        match self
+            .store
+            .load(manifest, Subset::all(), self.image_options(), |_, _| ())
+            .await
+        {
             Ok(image) => Ok(Some(Data {
                 image,
                 written_at: manifest.written_at,

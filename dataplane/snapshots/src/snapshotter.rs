@@ -27,7 +27,7 @@ use tracing::{info, warn};
 use crate::due::{self, Facts, Urgency};
 use crate::failure::Failure;
 use crate::metrics::{SNAPSHOTTER_FAMILIES, add};
-use crate::orders::{Order, Orders};
+use crate::orders::{Order, Orders, Origin};
 use crate::outage::Outage;
 use crate::round::{Outcome, Progress, Rounds};
 use crate::scheduler::{Due, Scheduler, Task};
@@ -428,17 +428,20 @@ impl Snapshotter {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
             let task = self.due(order, state, boot, now)?;
             // The work begins with a snapshot, which may be from before the memory limit was lowered.
-            let loaded = streams.get(&order.loaded_stream()).filter(|_| !order.remove);
-            let snapshots = loaded
-                .iter()
-                .flat_map(|state| &state.contents)
-                .flat_map(|contents| &contents.snapshots);
-            let sizes = snapshots.map(|snapshot| snapshot.manifest.memory_bytes);
+            let largest = |stream: StreamId| {
+                let contents = streams.get(&stream)?.contents.as_ref().filter(|_| !order.remove)?;
+                let sizes = contents.snapshots.iter().map(|snapshot| snapshot.manifest.memory_bytes);
+                sizes.max()
+            };
+            let loaded_bytes = order.sources().chain([order.stream]).filter_map(largest).max();
+            // Keys of earlier sources are in memory while the next one is loaded.
+            let joined_bytes = order.sources().nth(1).and(order.memory_bytes_max);
+            let needed_bytes = loaded_bytes.unwrap_or(0).saturating_add(joined_bytes.unwrap_or(0));
             Some(Due {
                 tenant: order.tenant,
                 stream: order.stream,
                 task,
-                memory_bytes: sizes.fold(order.data_bytes_max(), u64::max),
+                memory_bytes: needed_bytes.max(order.data_bytes_max()),
                 worked_at: state.worked_at,
             })
         });
@@ -466,6 +469,10 @@ impl Snapshotter {
         let contents = state.contents.as_ref()?;
         let newest = contents.snapshots.last().map(|newest| &newest.manifest);
         if order.origin.is_some() && newest.is_none() {
+            if matches!(order.origin, Some(Origin::Parents(_))) {
+                // A child gets an owner only after all of its parents are sealed.
+                state.description?.ownership?;
+            }
             return Some(if state.is_failing() {
                 Task::RetryBegin
             } else {

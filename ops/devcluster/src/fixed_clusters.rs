@@ -83,6 +83,8 @@ pub(crate) fn place(
             tls: server,
             shards: placement.plan(first_stream, &mut next_port)?,
             plugins: Vec::new(),
+            resharding: None,
+            retired: Vec::new(),
         };
         // A node would only report an invalid cluster, and the test would wait for it.
         cluster.check()?;
@@ -118,6 +120,8 @@ fn cluster(cluster: &ClusterLayout) -> Result<wire::Cluster> {
         }),
         shards: cluster.shards.iter().map(shard).collect(),
         plugins: Vec::new(),
+        resharding: None,
+        retired: Vec::new(),
     })
 }
 

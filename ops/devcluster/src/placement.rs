@@ -167,6 +167,8 @@ mod tests {
                 tls: None,
                 shards,
                 plugins: Vec::new(),
+                resharding: None,
+                retired: Vec::new(),
             };
             cluster.check().unwrap();
         }

@@ -5,6 +5,7 @@
 
 mod plugins;
 mod quotas;
+mod resharding;
 mod rows;
 mod snapshots;
 mod upgrades;
@@ -39,6 +40,11 @@ fn messages_about_plugins_are_encoded_as_their_golden_bytes() {
 #[test]
 fn messages_about_quotas_are_encoded_as_their_golden_bytes() {
     check(&quotas::rows());
+}
+
+#[test]
+fn messages_about_resharding_are_encoded_as_their_golden_bytes() {
+    check(&resharding::rows());
 }
 
 #[test]

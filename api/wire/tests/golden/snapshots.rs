@@ -79,7 +79,7 @@ pub(super) fn rows() -> Vec<Row> {
             },
             "08 02  11 8877665544332211  1a 05 302e312e30  22 0b 092a000000030000003001  2a 05 3574307265  32 06 5b3a3a5d3a31",
         ),
-        Row::of(moment(), "0a 10 092a0000000300000010ac0218012005"),
+        Row::of(moment(), "1a 12 0a10 092a0000000300000010ac0218012005"),
         Row::of(
             Origin {
                 origin: Some(origin::Origin::RdbFile("a.rdb".to_owned())),
@@ -103,7 +103,7 @@ pub(super) fn rows() -> Vec<Row> {
                 stored_bytes_max: 0,
             },
             "09 2a00000003000000  10 0b  1a 04 73686f70  22 04 30303031  2a 03 10ff3f  30 80a305  38 ac02 \
-             42 12 0a10092a0000000300000010ac0218012005  48 01  50 01  58 ac02",
+             42 14 1a120a10092a0000000300000010ac0218012005  48 01  50 01  58 ac02",
         ),
         Row::of(
             SnapshotterOrders {
@@ -180,8 +180,12 @@ fn moment() -> Origin {
         at_millis: 300,
         begins_with_snapshot: true,
         upto_lsn: 5,
+        slots: Vec::new(),
     };
     Origin {
-        origin: Some(origin::Origin::Moment(moment)),
+        origin: Some(origin::Origin::Moments(Moments {
+            moments: vec![moment],
+            are_parents: false,
+        })),
     }
 }

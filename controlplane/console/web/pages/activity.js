@@ -55,7 +55,7 @@ function auditTable(entries) {
   }, entries);
 }
 
-function cancel({ id, kind, target }) {
+export function cancel({ id, kind, target }) {
   act({
     title: `Cancel: ${words(kind)} ${printable(target)}`,
     text: "Steps that are complete may stay.",

@@ -1,8 +1,10 @@
 // Frame of the pages of one cluster: name, problems and tabs.
 
-import { watch } from "../api.js";
+import { progressText } from "../action.js";
+import { path, watch } from "../api.js";
 import { plural, sentence, size } from "../format.js";
-import { empty, html, loaded, notice, nothing, tabs } from "../ui.js";
+import { button, empty, html, loaded, notice, nothing, tabs } from "../ui.js";
+import { cancel } from "./activity.js";
 import { apiOf, isOutage, pageOf, problemsOf, stateBadge } from "./clusters.js";
 import { connectTab } from "./connect.js";
 import { dataTab } from "./data.js";
@@ -35,7 +37,14 @@ export function clusterPage({ tenant, name, tab = "" }) {
       ${cluster ? html`${stateBadge(cluster)}<small>${summary(cluster.spec)}</small>` : nothing}
     </header>
     ${tabs("Cluster", Object.fromEntries(links))}
-    ${loaded(resource, () => html`${cluster.operation ? nothing : problemsOf(cluster).map(problem)}${show(cluster)}`)}`;
+    ${loaded(resource, () => html`${cluster.operation ? nothing : problemsOf(cluster).map(problem)}${resharding(cluster)}${show(cluster)}`)}`;
+}
+
+function resharding({ resharding, operation: id }) {
+  if (!resharding || !id) return nothing;
+  const operation = watch(path`/v1/operations/${id}`).data;
+  const cancelButton = operation && resharding.phase === "loading" ? button("Cancel the resharding", "operator", () => cancel(operation)) : nothing;
+  return notice("warn", html`Resharding to ${summary(resharding.spec)}. ${operation ? progressText(operation) : ""} ${cancelButton}`);
 }
 
 function summary({ shards, replicas, memory_bytes, eviction_policy }) {

@@ -39,7 +39,9 @@ export const dataTab = (cluster) => withShards(cluster, (shards) => {
   const login = logins.get(cluster.id);
   if (!workspaces.has(login)) workspaces.set(login, { pattern: "", database: 0, shard: shards[0].name, exchanges: [], recalled: 0 });
   const browser = Object.assign(local("browser"), { cluster, shards, workspace: workspaces.get(login) });
-  if (!browser.scan) search(browser);
+  const isGone = !shards.some(({ name }) => name === browser.workspace.shard);
+  if (isGone) browser.workspace.shard = shards[0].name;
+  if (!browser.scan || isGone) search(browser);
   return html`<div class="split">
       ${card("Keys", html`${filterForm(browser)}${keyList(browser)}`, logOutButton(cluster))}
       ${card("Value", browser.value ? valueView(browser.value) : empty("No key is chosen", "Choose one in the list to see its value."))}
@@ -49,7 +51,8 @@ export const dataTab = (cluster) => withShards(cluster, (shards) => {
 
 // Shows a page that needs a login and all shards.
 export function withShards(cluster, show) {
-  return withLogin(cluster, () => loaded(watch(`${apiOf(cluster)}/shards?page_size=500`, 60_000), ({ items }) => show(items)));
+  // The size is part of the address, so the list is read again after a resharding.
+  return withLogin(cluster, () => loaded(watch(`${apiOf(cluster)}/shards?page_size=${cluster.spec.shards}`, 60_000), ({ items }) => show(items)));
 }
 
 export function select(label, values, chosen, choose) {

@@ -17,7 +17,7 @@ export const insightsTab = (cluster) => withShards(cluster, (shards) => {
     Object.assign(shown, { where: { shard }, slow: {}, hot: {} });
     loadSlow(cluster, shown);
   };
-  if (!shown.where) choose(shards[0].name);
+  if (!shards.some(({ name }) => name === shown.where?.shard)) choose(shards[0].name);
   const shardChoice = select("Shard", shards.map(({ name }) => name), shown.where.shard, choose);
   const prompt = shards.length > 1 ? "a client of this shard" : html`<code>${shell("tenure", "cluster", "connect", cluster.name, "--tenant", cluster.tenant)}</code>`;
   const same = (commands) => html`<small>The same in ${prompt}: <code>${commands.map((command) => command.join(" ")).join(", then ")}</code></small>`;

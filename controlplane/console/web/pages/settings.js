@@ -9,6 +9,10 @@ import { POLICIES, apiOf } from "./clusters.js";
 
 // Settings by their flags on the command line: the field of the API, and functions to and from text.
 const SETTINGS = {
+  shards: {
+    label: "Shards", field: "shards", parse: Number,
+    hint: "New shards replace the old ones while the cluster serves. Needs cluster mode, and room for both.",
+  },
   memory: {
     label: "Memory", field: "memory_bytes", show: exactSize, parse: parseSize,
     hint: "For the keys of each shard. Less than they use needs an allkeys- policy, which evicts the rest.",

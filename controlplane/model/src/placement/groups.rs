@@ -48,6 +48,7 @@ mod tests {
             owned: None,
             beginning: Beginning::Empty,
             revision: Revision::FIRST,
+            lineage: crate::Lineage::default(),
         }
     }
 

@@ -78,9 +78,13 @@ impl Inventory {
             let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, world.cluster(shard.cluster)?))) else {
                 continue;
             };
-            node.promised_bytes += u128::from(cluster.spec.reserved_bytes());
-            node.promised_bytes += u128::from(world.excess_bytes(cluster, shard, node.id));
-            if replica.state == ReplicaState::Wanted {
+            node.promised_bytes += u128::from(world.reserved_bytes(shard));
+            node.promised_bytes += u128::from(world.excess_bytes(shard, node.id));
+            // Shards that are being replaced don't make a node less fit for their children.
+            let is_replaced = world
+                .stages_of(cluster.id)
+                .is_some_and(|(parents, _)| parents == shard.lineage.stage);
+            if replica.state == ReplicaState::Wanted && !is_replaced && !shard.is_retired() {
                 node.members.push(Member {
                     cluster: cluster.id,
                     tenant: cluster.tenant,

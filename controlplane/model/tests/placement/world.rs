@@ -68,6 +68,7 @@ pub(crate) fn put(
         owned: None,
         beginning: Beginning::Empty,
         revision: Revision::FIRST,
+        lineage: tenure_control_model::Lineage::default(),
     });
     for (node, port, state) in members {
         world.replicas.push(Replica {
@@ -106,6 +107,7 @@ fn cluster_row(id: u128, tenant: u128, memory_mib: u64) -> Cluster {
         lowered: None,
         held_memory_bytes: None,
         client_certificates: None,
+        resharding: None,
     }
 }
 

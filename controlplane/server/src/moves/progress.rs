@@ -6,7 +6,7 @@ use tenure_types::NodeId;
 
 use super::event;
 use crate::operations::failover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
-use crate::operations::waits::{is_lost, not_following, not_started};
+use crate::operations::waits::{is_lost, not_following, not_started, without_generation};
 use crate::show::data_node;
 use crate::view::View;
 
@@ -42,7 +42,11 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     let old = view.members_of(shard.id).find(|old| old.node == replaces.node)?;
     let (from, to) = (data_node(old.node), data_node(new.node));
     let wait = |detail| Some((detail, Vec::new()));
-    let owner = view.owned(shard).map(|(_, owner)| owner.node);
+    // The last owner of a sealed shard has nothing to hand over.
+    let owner = view
+        .owned(shard)
+        .filter(|_| !shard.has_ended())
+        .map(|(_, owner)| owner.node);
     if is_handing_over(view, shard) {
         return wait("the primary hands over".to_owned());
     }
@@ -89,12 +93,7 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
 
 /// Waits until the nodes have a generation. One that doesn't know the new replica could not forward clients to it.
 fn not_known(view: &View, generation: u64) -> Option<String> {
-    let mut nodes = view.nodes.iter().map(|node| node.id);
-    let has_it = |node| {
-        view.last_report(node)
-            .is_some_and(|report| report.generation >= generation)
-    };
-    let behind = nodes.find(|node| !has_it(*node) && !is_lost(view, *node))?;
+    let behind = without_generation(view, generation)?;
     Some(format!("{} does not know the new replica yet", data_node(behind)))
 }
 

@@ -5,15 +5,15 @@
 pub(super) mod body;
 mod progress;
 mod restore;
-mod streams;
+pub(super) mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_admin::{self as api, ClusterChange, Restore};
 use tenure_control_model::{
-    Attachment, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Inventory, Operation, OperationState,
-    PLUGINS_OF_CLUSTER_MAX, PlacementRequest, Revision, Role, Shard, ShardId, StepState, Write, free_client_port,
-    place,
+    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Inventory, Lineage, Operation,
+    OperationState, PLUGINS_OF_CLUSTER_MAX, Placed, PlacementRequest, Revision, Role, Shard, ShardId, SlotRange,
+    StepState, Write, free_client_port, place,
 };
 use tenure_control_store::Limit;
 use tenure_types::{ClusterSpec, StreamId, User};
@@ -81,6 +81,7 @@ pub(super) async fn create(call: &Call, requested: api::CreateCluster) -> Result
         created_at: view.now,
         revision: Revision::FIRST,
         held_memory_bytes: None,
+        resharding: None,
         client_certificates: None,
     };
     let mut cluster = body::described(&blank, &requested, source.as_ref().map(|source| &source.spec))?;
@@ -126,30 +127,11 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     let placed = place(&Inventory::of(view, |node| view.is_alive(node.id)), &ask);
     let placed = placed.map_err(|no_capacity| ApiError::new(Code::NoCapacity, no_capacity.to_string()))?;
     let mut change = Change::from(Write::PutCluster(cluster.clone(), Expect::Absent));
-    for (number, (((slots, beginning), mut members), stream)) in
-        (1..).zip(plans.into_iter().zip(placed).zip(&new.streams))
-    {
-        // The first member becomes the primary, and the others have to be able to follow it. With equal engines the
-        // order of the placement stays.
-        members.sort_by_key(|member| view.engine_of(member.node));
-        let id = ShardId::new(new_id());
-        let shard = Shard {
-            id,
-            cluster: cluster.id,
-            name: format!("{number:04}"),
-            slots,
-            stream: *stream,
-            preferred: members.first().ok_or_else(ApiError::internal)?.node,
-            give_up: None,
-            owned: None,
-            beginning,
-            revision: Revision::FIRST,
-        };
-        change.writes.push(Write::PutShard(shard, Expect::Absent));
-        change
-            .writes
-            .extend(members.into_iter().map(|member| member.added(id, view.now)));
-    }
+    let shards = (1..).zip(plans).zip(&new.streams);
+    let shards = shards.map(|((number, (slots, beginning)), stream)| (number, slots, beginning, *stream));
+    change
+        .writes
+        .extend(added_shards(view, cluster.id, Lineage::default(), shards, placed));
     let event = |kind, message| {
         let message = format!("cluster {} {message}", view.cluster_path(cluster));
         Write::AddEvent(view.event(kind, Some(cluster), message))
@@ -171,6 +153,39 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     let restore = new.requested.restore.as_ref();
     change = change.with(event("cluster-created", request_message(&cluster.spec, restore)));
     Decision::start(view, change, &operation(view, cluster, restore.is_some()))
+}
+
+/// Returns the writes that add shards with their members. `shards`: the number, slots, initial data and stream of each.
+pub(super) fn added_shards(
+    view: &View,
+    cluster: ClusterId,
+    lineage: Lineage,
+    shards: impl Iterator<Item = (u16, Vec<SlotRange>, Beginning, StreamId)>,
+    placed: Vec<Vec<Placed>>,
+) -> Vec<Write> {
+    let mut writes = Vec::new();
+    for ((number, slots, beginning, stream), mut members) in shards.zip(placed) {
+        // The first member becomes the primary, and the others have to be able to follow it. With equal engines the
+        // order of the placement stays.
+        members.sort_by_key(|member| view.engine_of(member.node));
+        let id = ShardId::new(new_id());
+        let shard = members.first().map(|first| Shard {
+            id,
+            cluster,
+            name: format!("{number:04}"),
+            slots,
+            stream,
+            preferred: first.node,
+            give_up: None,
+            owned: None,
+            beginning,
+            lineage,
+            revision: Revision::FIRST,
+        });
+        writes.extend(shard.map(|shard| Write::PutShard(shard, Expect::Absent)));
+        writes.extend(members.into_iter().map(|member| member.added(id, view.now)));
+    }
+    writes
 }
 
 /// Returns the operation, whose first step the request has done. `restores` is set if the cluster begins with data.

@@ -15,17 +15,16 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
 use tenure_control_model::{
-    Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Operation, Origin, Removal, Role, Shard,
-    Write,
+    Beginning, Change, Cluster, ClusterState, FinalSnapshot, Lock, Moments, Operation, Removal, Role, Shard, Write,
 };
-use tenure_log::Delete;
-use tenure_types::{Lsn, WallTime};
+use tenure_log::{Delete, Log};
+use tenure_types::{Lsn, StreamId, Timeline, WallTime};
 use tokio::time::{sleep, timeout};
 
 use super::waits::still_hosted;
 use crate::service::{ApiError, Argument, Call, Code, Decision, Form, IF_MATCH, Reply, Request, Scope};
 use crate::show::data_node;
-use crate::snapshots::{first_moment, lacking, next_begin, obstacle};
+use crate::snapshots::{first_moment, lacking, lineage_of, next_begin, obstacle};
 use crate::timeline::is_superseded;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
@@ -191,19 +190,10 @@ impl Workflow for DeleteCluster {
             return Progress::At(SNAPSHOT, waiting);
         }
         let progress = run.task(DELETE, |log, progress| {
-            let streams = Vec::from_iter(view.shards_of(cluster.id).map(|shard| shard.stream));
+            let streams = Vec::from_iter(view.all_shards_of(cluster.id).map(|shard| shard.stream));
             let timeline = view.timeline();
             async move {
-                let delete = || async {
-                    // A control plane that was recovered meanwhile may serve the cluster.
-                    is_superseded(&*log, timeline)
-                        .await
-                        .filter(|is_superseded| !is_superseded)?;
-                    try_join_all(streams.iter().map(|stream| log.delete(Delete { stream: *stream })))
-                        .await
-                        .ok()
-                };
-                while !matches!(timeout(DELETE_TIMEOUT, delete()).await, Ok(Some(_))) {
+                while !delete_streams(&*log, timeline, &streams).await {
                     progress.send_replace(Progress::At(DELETE, "the log does not answer".to_owned()));
                     sleep(DELETE_TIMEOUT).await;
                 }
@@ -212,6 +202,7 @@ impl Workflow for DeleteCluster {
         });
         if matches!(progress, Progress::Done(_)) {
             self.removals(view, cluster)
+                .into_iter()
                 .for_each(|removal| run.write(Write::AddRemoval(removal)));
             run.event("cluster-deleted", format!("cluster {} was deleted", cluster.name));
             run.write(Write::DeleteCluster(cluster.id, cluster.revision));
@@ -238,8 +229,7 @@ impl DeleteCluster {
     }
 
     /// Returns the rows that order the removal of the cluster's files. There are none if the platform never had snapshots.
-    fn removals(&self, view: &View, cluster: &Cluster) -> impl Iterator<Item = Removal> {
-        let tenant = view.tenant(cluster.tenant).filter(|_| has_objects(view));
+    fn removals(&self, view: &View, cluster: &Cluster) -> Vec<Removal> {
         let least = if self.has_final_snapshot {
             RETAIN_SECONDS_DEFAULT
         } else {
@@ -248,37 +238,67 @@ impl DeleteCluster {
         let seconds = self
             .retain_seconds
             .unwrap_or(cluster.spec.restore_window_seconds.max(least));
-        let keep_until = view.now.as_unix_millis().saturating_add(seconds.saturating_mul(1000));
-        let from = first_moment(view, cluster, view.now);
-        let removal = move |shard: &Shard| {
-            let saved = view.saved_of(shard.stream);
-            let newest = saved.and_then(|saved| saved.newest).filter(|_| self.has_final_snapshot);
-            Some(Removal {
-                stream: shard.stream,
-                tenant: tenant?.number,
-                cluster: cluster.name.to_string(),
-                shard: shard.name.clone(),
-                keep_until: WallTime::from_unix_millis(keep_until),
-                stored_bytes: saved.map_or(0, |saved| saved.stored_bytes),
-                final_snapshot: newest.map(|newest| FinalSnapshot {
-                    cluster: cluster.id,
-                    spec: cluster.spec,
-                    lowered: cluster.lowered,
-                    port: cluster.port,
-                    plugins: view.plugins_of(cluster.id),
-                    slots: shard.slots.clone(),
-                    began_with_data: shard.beginning != Beginning::Empty,
-                    engine_min: view.engine_needed(shard),
-                    lsn: Lsn::count(newest.lsn),
-                    restorable: Moments {
-                        from,
-                        to: newest.begun_at,
-                    },
-                }),
-            })
-        };
-        view.shards_of(cluster.id).filter_map(removal)
+        removals(
+            view,
+            cluster,
+            view.shards_of(cluster.id),
+            seconds,
+            self.has_final_snapshot,
+        )
     }
+}
+
+/// Returns the rows that order the removal of the files of these shards after some seconds. `are_final`: whether their newest snapshots
+/// have all data, so that they can be restored. There are none if the platform never had snapshots.
+pub(super) fn removals<'a>(
+    view: &View,
+    cluster: &Cluster,
+    shards: impl Iterator<Item = &'a Shard> + Clone,
+    seconds: u64,
+    are_final: bool,
+) -> Vec<Removal> {
+    let tenant = view.tenant(cluster.tenant).filter(|_| has_objects(view));
+    let keep_until = view.now.as_unix_millis().saturating_add(seconds.saturating_mul(1000));
+    let from = first_moment(view, cluster, shards.clone(), view.now);
+    let removal = |shard: &Shard| {
+        let saved = view.saved_of(shard.stream);
+        let newest = saved.and_then(|saved| saved.newest).filter(|_| are_final);
+        Some(Removal {
+            stream: shard.stream,
+            tenant: tenant?.number,
+            cluster: cluster.name.to_string(),
+            shard: shard.name.clone(),
+            keep_until: WallTime::from_unix_millis(keep_until),
+            stored_bytes: saved.map_or(0, |saved| saved.stored_bytes),
+            final_snapshot: newest.map(|newest| FinalSnapshot {
+                cluster: cluster.id,
+                spec: view.spec_of(shard).unwrap_or(cluster.spec),
+                lowered: cluster.lowered,
+                port: cluster.port,
+                plugins: view.plugins_of(cluster.id),
+                slots: shard.slots.clone(),
+                began_with_data: shard.beginning != Beginning::Empty,
+                lineage: lineage_of(view, shard),
+                engine_min: view.engine_needed(shard),
+                lsn: Lsn::count(newest.lsn),
+                restorable: Moments {
+                    from,
+                    to: newest.begun_at,
+                },
+            }),
+        })
+    };
+    shards.filter_map(removal).collect()
+}
+
+/// Deletes streams in the log, within a limited time. Returns whether all are deleted.
+pub(crate) async fn delete_streams(log: &dyn Log, timeline: Timeline, streams: &[StreamId]) -> bool {
+    let delete = async {
+        // A control plane that was recovered meanwhile may need them.
+        let deletions = streams.iter().map(|stream| log.delete(Delete { stream: *stream }));
+        is_superseded(log, timeline).await == Some(false) && try_join_all(deletions).await.is_ok()
+    };
+    timeout(DELETE_TIMEOUT, delete).await == Ok(true)
 }
 
 /// Returns a node that only this process cannot reach, and that may still acknowledge writes, as a message.
@@ -300,12 +320,14 @@ fn has_objects(view: &View) -> bool {
 }
 
 /// Returns a cluster that is still being restored from this one.
-fn restoring_from<'a>(view: &'a View, source: &Cluster) -> Option<&'a Cluster> {
-    let is_waiting = |shard: &Shard| match &shard.beginning {
-        Beginning::Restoring(Origin::Moment { stream, .. }) => {
-            view.shard_of(*stream).is_some_and(|of| of.cluster == source.id)
-        }
-        Beginning::Restoring(Origin::RdbFile(_)) | Beginning::Empty | Beginning::Restored => false,
+pub(super) fn restoring_from<'a>(view: &'a View, source: &Cluster) -> Option<&'a Cluster> {
+    let is_of_source = |stream| view.shard_of(stream).is_some_and(|of| of.cluster == source.id);
+    let is_waiting = |shard: &Shard| {
+        shard
+            .beginning
+            .moments()
+            .iter()
+            .any(|moment| is_of_source(moment.stream))
     };
     let mut remaining = view
         .clusters_of(source.tenant)
@@ -368,7 +390,9 @@ mod tests {
             let deletion = DeleteCluster::default();
             let removals = deletion.removals(&view, &cluster);
             let seconds = |removal: &Removal| (removal.keep_until.as_unix_millis() - NOW.as_unix_millis()) / 1000;
-            let retained = removals.map(|removal| (seconds(&removal), removal.stored_bytes));
+            let retained = removals
+                .into_iter()
+                .map(|removal| (seconds(&removal), removal.stored_bytes));
             retained.collect::<Vec<_>>()
         };
         assert_eq!(retained(&world), [(86_400, 500); 2]);

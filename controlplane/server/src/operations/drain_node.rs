@@ -310,6 +310,8 @@ impl<'v> Work<'v> {
             let is_primary = view.owned(shard).is_some_and(|(_, owner)| owner.node == node);
             if let Some(state) = moves::in_progress(view, replica) {
                 running.push(state);
+            } else if shard.has_ended() {
+                // The replica only redirects clients. It stays as long as it is useful, or as its node.
             } else if !keeps_replicas || open_members(view, shard).next().is_none() {
                 waiting.push((MoveKind::Replica, shard));
             } else if is_handing_over(view, shard) {

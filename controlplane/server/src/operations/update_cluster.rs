@@ -6,6 +6,8 @@
 //! 2. The nodes apply the settings. That also shows which nodes work: a primary may have died just before the request.
 //! 3. Surplus replicas are removed, also if the operation fails or is cancelled.
 //! 4. The operation waits for replicas to start or stop, and for keys to be evicted.
+//!
+//! A request with another number of shards starts the operation of `reshard` instead.
 
 mod checks;
 mod replicas;
@@ -16,11 +18,11 @@ use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
     Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Write, size,
 };
-use tenure_types::ClusterSpec;
-use tenure_types::{Allowed, User};
+use tenure_types::{Allowed, ClusterSpec, StreamId, User};
 
-use super::create_cluster::{body, create};
+use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
+use super::reshard;
 use super::waits::{OnNode, not_following, not_started, rollout, still_hosted};
 use crate::service::body::Field;
 use crate::service::{
@@ -40,7 +42,6 @@ const EVICT: &str = "evict keys";
 
 const GROWN: &str = "it needed more memory than its node had";
 
-const SHARDS: &str = "cannot be changed";
 const TLS: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
 
 const IF_NONE_MATCH: Argument = Argument(
@@ -75,19 +76,17 @@ pub(crate) const PATCH: Request = Request {
 };
 
 async fn patch(call: &Call) -> Result<Answer, ApiError> {
-    let fixed = |name, rule| Field {
-        name,
+    let fixed = [Field {
+        name: "tls",
         optional: true,
-        rule,
+        rule: TLS,
         is_valid: |_| false,
-    };
-    let fixed = [fixed("shards", SHARDS), fixed("tls", TLS)];
+    }];
     let requested: api::UpdateCluster = call.read(&[settings::FIELDS, &fixed].concat())?;
     // Looked up first, so that a wrong name of a cluster is reported as such.
     call.cluster(&call.view)?;
     let policy = Policy::of(call, requested.eviction_policy.as_deref()).await?;
-    call.decide(|view| plan(call, view, &policy, |before| settings::changed(before, &requested)))
-        .await
+    decide(call, &policy, |_, before| settings::changed(before, &requested)).await
 }
 
 pub(crate) const PUT: Request = Request {
@@ -143,12 +142,6 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
             after.spec.replicas = 0;
         }
         let (old, new) = (before.spec, after.spec);
-        if new.shards != old.shards {
-            return Err(ApiError::invalid_field(
-                "/shards",
-                format!("{SHARDS}; the cluster has {}", old.shards),
-            ));
-        }
         if new.tls != old.tls {
             return Err(ApiError::invalid_field(
                 "/tls",
@@ -164,8 +157,42 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
         }
         Ok(after)
     };
-    call.decide(|view| plan(call, view, &policy, |before| described(view, before)))
+    decide(call, &policy, described).await
+}
+
+/// Changes a cluster to the row that `wanted` returns.
+async fn decide(
+    call: &Call,
+    policy: &Policy,
+    wanted: impl Fn(&View, &Cluster) -> Result<Cluster, ApiError> + Send + Sync,
+) -> Result<Answer, ApiError> {
+    // Not the view of the call: another request may just have created the cluster.
+    let view = &call.service.view().await?;
+    let before = call.cluster(view)?;
+    let shards = wanted(view, &as_requested(before))?.spec.shards;
+    let mut streams = streams::placeholders(shards);
+    if shards != before.requested_spec().shards && !call.is_dry_run() {
+        // Stream numbers are never reused, so they are allocated only if the change is possible.
+        plan(call, view, policy, &streams, |before| wanted(view, before))?;
+        streams = streams::allocate(call, shards).await?;
+    } else if !call.is_dry_run() {
+        streams.clear();
+    }
+    call.decide(|view| plan(call, view, policy, &streams, |before| wanted(view, before)))
         .await
+}
+
+/// Returns a cluster with the settings that a request is compared with, so that repeating it changes nothing.
+fn as_requested(cluster: &Cluster) -> Cluster {
+    let spec = cluster.requested_spec();
+    Cluster {
+        // Clusters of earlier builds have no mode, which is no difference.
+        spec: ClusterSpec {
+            mode: Some(spec.mode()),
+            ..spec
+        },
+        ..cluster.clone()
+    }
 }
 
 /// Requested eviction policy.
@@ -191,16 +218,16 @@ impl Policy {
     }
 }
 
-/// Plans the change of a cluster to the row that `wanted` returns.
+/// Plans the change of a cluster to the row that `wanted` returns. `streams`: those of new shards.
 fn plan(
     call: &Call,
     view: &View,
     policy: &Policy,
+    streams: &[StreamId],
     wanted: impl Fn(&Cluster) -> Result<Cluster, ApiError>,
 ) -> Result<Decision, ApiError> {
-    let before = &mut call.cluster(view)?.clone();
-    // Clusters of earlier builds have no mode, which is no difference.
-    before.spec.mode = Some(before.spec.mode());
+    let stored = call.cluster(view)?;
+    let before = &as_requested(stored);
     call.require_match(before.revision)?;
     if before.state == ClusterState::Deleting {
         return Err(ApiError::not_active(before, "it is being deleted"));
@@ -211,7 +238,12 @@ fn plan(
     if new.restore_window_seconds != old.restore_window_seconds {
         after.window_from = Some(window_from(before, view.now));
     }
-    if new.memory_bytes < old.memory_bytes {
+    let reshards = new.shards != old.shards;
+    if reshards && !change.writes.is_empty() {
+        let rule = "a plugin as the old or the new policy applies to all shards at once: change it in a request without shards";
+        return Err(ApiError::invalid_field("/eviction_policy", rule));
+    }
+    if new.memory_bytes < old.memory_bytes && !reshards {
         let earlier = before
             .lowered
             .filter(|lowered| lowered.at > window_from(before, view.now));
@@ -228,15 +260,24 @@ fn plan(
             differences(before, &after)
         );
         let event = view.event("cluster-updating", Some(before), message);
-        change
-            .writes
-            .extend([Write::cluster(after.clone()), Write::AddEvent(event)]);
+        if reshards {
+            after.resharding = Some(reshard::begun(view, before.id, new));
+        }
+        // The current shards keep their settings during a resharding.
+        let spec = after.resharding.map_or(new, |_| stored.spec);
+        let row = Cluster { spec, ..after.clone() };
+        change.writes.extend([Write::cluster(row), Write::AddEvent(event)]);
     }
     if !concerns_nodes {
         let running = view.holder_of(&Lock::cluster(before.id)).filter(|_| !call.is_dry_run());
         return Decision::of_cluster(view, change, before.id, running);
     }
     call.require_idle(view, before, "it cannot be changed")?;
+    if reshards {
+        checks::check_resharding(view, before, &new)?;
+        settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
+        return reshard::plan(call, view, change, &after, streams);
+    }
     let evicts = checks::check_keys_fit(view, before, &new)?;
     if call.get(FORCE.0) != Some("true") {
         checks::check_mode(view, before, &new)?;

@@ -65,7 +65,8 @@ impl Workflow for VerifyLog {
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let view = run.view;
         run.task(READ, |log, progress| {
-            let streams = Vec::from_iter(view.shards.iter().map(|shard| (shard.stream, view.path_of(shard))));
+            let shards = view.shards.iter().filter(|shard| !shard.is_retired());
+            let streams = Vec::from_iter(shards.map(|shard| (shard.stream, view.path_of(shard))));
             async move { verify_all(&*log, &streams, |done| drop(progress.send(Progress::At(READ, done)))).await }
         })
     }

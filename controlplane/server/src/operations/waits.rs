@@ -128,7 +128,9 @@ pub(super) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
 
 /// Waits until the nodes have removed the leaving replicas of a cluster, or are lost.
 pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
-    let mut replicas = view.shards_of(cluster.id).flat_map(|shard| view.replicas_of(shard.id));
+    let mut replicas = view
+        .all_shards_of(cluster.id)
+        .flat_map(|shard| view.replicas_of(shard.id));
     let hosting = replicas.find(|replica| is_still_hosted(view, replica))?;
     Some(format!("{} still hosts a replica", data_node(hosting.node)))
 }
@@ -136,6 +138,16 @@ pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
 /// Whether a replica is leaving a node that has not removed it yet, and is not lost.
 pub(super) fn is_still_hosted(view: &View, replica: &Replica) -> bool {
     replica.state == ReplicaState::Leaving && !is_lost(view, replica.node) && !view.is_removed(replica)
+}
+
+/// Waits until the nodes have a generation, except those that are lost. Returns one that hasn't.
+pub(crate) fn without_generation(view: &View, generation: u64) -> Option<NodeId> {
+    let has_it = |node| {
+        view.last_report(node)
+            .is_some_and(|report| report.generation >= generation)
+    };
+    let mut nodes = view.nodes.iter().map(|node| node.id);
+    nodes.find(|node| !has_it(*node) && !is_lost(view, *node))
 }
 
 /// Returns how much of its data a shard has loaded on the most advanced of these nodes. Empty if one of them does not

@@ -189,7 +189,7 @@ impl States {
             return vec!["no data node has connected to the address of this control plane".to_owned()];
         }
         let clusters = self.0.iter().flat_map(|(_, desired)| &desired.clusters);
-        let answered = BTreeSet::from_iter(clusters.filter_map(|cluster| Some(cluster.shards.first()?.stream)));
+        let answered = BTreeSet::from_iter(clusters.flat_map(adopt::live_shards).map(|shard| shard.stream));
         // The clusters of each node that no answer has.
         let mut alone = BTreeMap::from_iter(view.nodes.iter().map(|node| (node.id, Vec::new())));
         for route in self.routes() {

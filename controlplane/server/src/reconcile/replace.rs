@@ -47,7 +47,7 @@ impl Replace {
         }
         let lost = view.shards.iter().filter_map(|shard| {
             let cluster = view.cluster(shard.cluster)?;
-            let is_present = cluster.state != ClusterState::Deleting;
+            let is_present = cluster.state != ClusterState::Deleting && !shard.has_ended();
             Some((shard, lost(view, shard).filter(|_| is_present)?))
         });
         let mut lost: Vec<_> = lost.collect();

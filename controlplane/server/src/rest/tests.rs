@@ -23,6 +23,7 @@ mod platform;
 mod plugins;
 mod random_requests;
 mod recovery;
+mod resharding;
 mod scale;
 mod snapshots;
 mod status;

@@ -63,6 +63,7 @@ codes! {
     NotActive = "not-active", 409, "the cluster is not active";
     DeletionProtected = "deletion-protected", 409, "the cluster is protected against deletion";
     MemoryInUse = "memory-in-use", 409, "the keys need more memory";
+    NeedsClusterMode = "needs-cluster-mode", 409, "only a cluster in cluster mode can be resharded";
     SlotsCrossed = "slots-crossed", 409, "the application does not fit cluster mode";
     RotationInProgress = "rotation-in-progress", 409, "the cluster has two passwords already";
     NotPrepared = "not-prepared", 409, "there is no next authority for clients";

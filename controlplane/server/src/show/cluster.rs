@@ -1,7 +1,7 @@
 //! Response bodies for clusters.
 
 use tenure_admin as api;
-use tenure_control_model::{Cluster, ClusterState, DeletedCluster};
+use tenure_control_model::{Cluster, ClusterState, DeletedCluster, Phase};
 use tenure_types::{Allowed, User, WallTime};
 
 use super::conditions::conditions;
@@ -27,6 +27,14 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         },
         conditions: conditions(view, cluster),
         spec: cluster.spec,
+        resharding: cluster.resharding.map(|resharding| api::Resharding {
+            phase: match resharding.phase {
+                Phase::Preparing { .. } | Phase::Loading => api::ReshardingPhase::Loading,
+                Phase::Sealing => api::ReshardingPhase::Switching,
+                Phase::Saving { .. } => api::ReshardingPhase::Saving,
+            },
+            spec: cluster.requested_spec(),
+        }),
         tags: cluster.tags.clone(),
         deletion_protection: cluster.is_protected,
         url: view.options.clients.url(view, cluster).or_else(|| sni_url.clone()),
@@ -96,6 +104,6 @@ pub(crate) fn deleted_cluster(
 }
 
 fn endpoints(view: &View, cluster: &Cluster) -> Vec<String> {
-    let members = view.members_of_cluster(cluster.id);
+    let members = view.shards_of(cluster.id).flat_map(|shard| view.members_of(shard.id));
     members.map(|replica| address(view, replica)).collect()
 }

@@ -154,7 +154,11 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
                     format!("shard {name} is written by a newer engine than that of {node}: upgrade {node}"),
                 );
             }
-            ReplicaRole::Pending | ReplicaRole::Loading | ReplicaRole::Lapsed | ReplicaRole::Leaving => {
+            ReplicaRole::Pending
+            | ReplicaRole::Loading
+            | ReplicaRole::Lapsed
+            | ReplicaRole::Sealed
+            | ReplicaRole::Leaving => {
                 return failed("ReplicaNotReady", format!("shard {name} is not ready on {node}"));
             }
         }

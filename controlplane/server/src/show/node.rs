@@ -54,10 +54,7 @@ pub(crate) fn node(view: &View, node: &Node, replicas_max: Option<usize>) -> api
 
 /// Returns the memory that is reserved on a node. Leaving replicas count until they are removed.
 fn promised_bytes(view: &View, node: &Node) -> u64 {
-    let of_replica = |replica: &Replica| {
-        let cluster = view.shard(replica.shard).and_then(|shard| view.cluster(shard.cluster));
-        cluster.map_or(0, |cluster| cluster.spec.reserved_bytes())
-    };
+    let of_replica = |replica: &Replica| view.shard(replica.shard).map_or(0, |shard| view.reserved_bytes(shard));
     view.replicas_on(node.id).map(of_replica).fold(0, u64::saturating_add)
 }
 

@@ -36,6 +36,7 @@ pub(super) fn role(view: &View, shard: &Shard, replica: &Replica) -> api::Replic
         Some(Standing::Lapsed) => api::ReplicaRole::Lapsed,
         Some(Standing::Broken) => api::ReplicaRole::Broken,
         Some(Standing::Outdated) => api::ReplicaRole::Outdated,
+        Some(Standing::Sealed) => api::ReplicaRole::Sealed,
     }
 }
 

@@ -5,6 +5,7 @@ use tenure_control_model::{Cluster, ListedSnapshot, Moments};
 use tenure_types::Lsn;
 
 use super::time;
+use crate::snapshots::inherited_from;
 use crate::view::View;
 
 /// Returns a snapshot, as the snapshotter reported it.
@@ -25,8 +26,9 @@ pub(crate) fn snapshot(listed: ListedSnapshot) -> api::Snapshot {
 pub(super) fn restorable(view: &View, cluster: &Cluster) -> Option<api::Restorable> {
     let shards = view.shards_of(cluster.id);
     let moments = Moments::shared(shards.map(|shard| view.saved_of(shard.stream)?.restorable))?;
+    let from = inherited_from(view, cluster, view.now).unwrap_or(moments.from);
     Some(api::Restorable {
-        from: time(moments.from.max(cluster.created_at)),
+        from: time(from.max(cluster.created_at)),
         to: time(moments.to),
     })
 }

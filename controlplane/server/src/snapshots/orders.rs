@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
-    Beginning, Cluster, ClusterId, ClusterState, Origin, Removal, Shard, SlotRange, Snapshotter, TenantKey, World,
-    removals_over_quota, stored_share,
+    Beginning, Cluster, ClusterId, ClusterState, Moment, Origin, Phase, Removal, Shard, SlotRange, Snapshotter, Stage,
+    TenantKey, World, removals_over_quota, stored_share,
 };
 use tenure_types::{Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
@@ -69,8 +69,15 @@ impl<'a> Index<'a> {
         for seen in world.reports.iter().flat_map(|report| &report.replicas) {
             // A snapshot that is ordered for a later time would count for every request until then.
             if let Some(at) = seen.snapshot_due_at.filter(|at| *at <= now) {
-                let newest = due_at.entry(seen.stream).or_insert(at);
-                *newest = at.max(*newest);
+                // A child that can't replay the records of its parents needs newer snapshots of them.
+                let parents = world
+                    .shard_of(seen.stream)
+                    .into_iter()
+                    .flat_map(|shard| world.parents_of(shard));
+                for stream in parents.map(|parent| parent.stream).chain([seen.stream]) {
+                    let newest = due_at.entry(stream).or_insert(at);
+                    *newest = at.max(*newest);
+                }
             }
         }
         let is_abandoned = |cluster: &&Cluster| {
@@ -84,7 +91,7 @@ impl<'a> Index<'a> {
             .collect();
         let mut needed = BTreeMap::new();
         for shard in world.shards.iter().filter(|shard| !abandoned.contains(&shard.cluster)) {
-            if let Beginning::Restoring(Origin::Moment { stream, at, .. }) = &shard.beginning {
+            for Moment { stream, at, .. } in shard.beginning.moments() {
                 let ago = now.as_unix_millis().saturating_sub(at.as_unix_millis()) / 1000;
                 let seconds = (ago / NEEDED_STEP_SECONDS + 2) * NEEDED_STEP_SECONDS;
                 let longest = needed.entry(*stream).or_insert(seconds);
@@ -112,13 +119,20 @@ impl<'a> Index<'a> {
         if cluster.state == ClusterState::Deleting && final_from.is_none() || self.abandoned.contains(&cluster.id) {
             return None;
         }
-        let window = cluster.spec.restore_window_seconds;
+        let spec = self.world.spec_of(shard)?;
+        let window = spec.restore_window_seconds;
+        let resharding_from = match cluster.resharding.map(|resharding| resharding.phase) {
+            Some(Phase::Preparing { from }) if shard.lineage.stage == Stage::Current => Some(from),
+            Some(Phase::Saving { from }) if shard.lineage.stage == Stage::Sealed && window > 0 => Some(from),
+            Some(_) | None => None,
+        };
         let needed = self.needed.get(&shard.stream).copied().unwrap_or(0);
         let requested_from = self
             .requested_from
             .get(&cluster.id)
             .max(self.due_at.get(&shard.stream))
-            .max(final_from);
+            .max(final_from)
+            .max(resharding_from.as_ref());
         // The moment that a restore waits for may be the oldest in a full archive. Without any limit, a tenant could fill the store by
         // restoring all the time.
         let archives = if needed > 0 { 2 } else { 1 };
@@ -130,11 +144,11 @@ impl<'a> Index<'a> {
             slots: shard.slots.iter().map(slots).collect(),
             restore_window_seconds: window.max(needed),
             begun_from_millis: requested_from.map_or(0, |requested_from| requested_from.as_unix_millis()),
-            origin: self.origin(&shard.beginning),
+            origin: self.origin(shard),
             remove: false,
             begins_with_snapshot: shard.beginning != Beginning::Empty,
-            memory_bytes: cluster.spec.memory_bytes,
-            archive_bytes_max: cluster.spec.archive_bytes().saturating_mul(archives),
+            memory_bytes: spec.memory_bytes,
+            archive_bytes_max: spec.archive_bytes().saturating_mul(archives),
             stored_bytes_max: self
                 .shares
                 .get(&cluster.tenant)
@@ -142,18 +156,34 @@ impl<'a> Index<'a> {
         })
     }
 
-    fn origin(&self, beginning: &Beginning) -> Option<wire::Origin> {
-        let origin = match beginning {
-            Beginning::Empty | Beginning::Restored => return None,
-            Beginning::Restoring(Origin::Moment { stream, at, upto }) => wire::origin::Origin::Moment(wire::Moment {
-                stream: stream.to_bits(),
-                at_millis: at.as_unix_millis(),
-                begins_with_snapshot: self.began_with_data(*stream),
-                upto_lsn: upto.map_or(0, Lsn::get),
-            }),
-            Beginning::Restoring(Origin::RdbFile(file)) => wire::origin::Origin::RdbFile(file.clone()),
+    fn origin(&self, shard: &Shard) -> Option<wire::Origin> {
+        let whole = |stream: StreamId| wire::Moment {
+            stream: stream.to_bits(),
+            begins_with_snapshot: self.began_with_data(stream),
+            ..wire::Moment::default()
         };
-        Some(wire::Origin { origin: Some(origin) })
+        let moment = |moment: &Moment| wire::Moment {
+            at_millis: moment.at.as_unix_millis(),
+            upto_lsn: moment.upto.map_or(0, Lsn::get),
+            slots: moment.slots.iter().map(slots).collect(),
+            ..whole(moment.stream)
+        };
+        let of = |moments: Vec<_>, are_parents| {
+            (!moments.is_empty()).then_some(wire::origin::Origin::Moments(wire::Moments { moments, are_parents }))
+        };
+        let origin = match &shard.beginning {
+            Beginning::Empty => None,
+            Beginning::Restored => of(
+                self.world
+                    .parents_of(shard)
+                    .map(|parent| whole(parent.stream))
+                    .collect(),
+                true,
+            ),
+            Beginning::Restoring(Origin::Moments(moments)) => of(moments.iter().map(moment).collect(), false),
+            Beginning::Restoring(Origin::RdbFile(file)) => Some(wire::origin::Origin::RdbFile(file.clone())),
+        };
+        origin.is_some().then_some(wire::Origin { origin })
     }
 
     fn began_with_data(&self, stream: StreamId) -> bool {
@@ -257,11 +287,7 @@ mod tests {
         let source = removal(9);
         world.removals = vec![source.clone()].into();
         world.clusters[SHOP].state = ClusterState::Creating;
-        world.shards[0].beginning = Beginning::Restoring(Origin::Moment {
-            stream: source.stream,
-            at: before(1000),
-            upto: None,
-        });
+        world.shards[0].beginning = Beginning::Restoring(crate::testing::moment(source.stream, before(1000), None));
         let ordered = |world: &World| {
             let orders = orders(world, NOW);
             orders.iter().map(|order| order.remove).collect::<Vec<_>>()
@@ -306,7 +332,7 @@ mod tests {
         world.removals = vec![source.clone()].into();
         let is_removed = |world: &World| orders(world, NOW).iter().any(|order| order.remove);
         assert!(is_removed(&world));
-        let origin = |stream, at, upto| Beginning::Restoring(Origin::Moment { stream, at, upto });
+        let origin = |stream, at, upto| Beginning::Restoring(crate::testing::moment(stream, at, upto));
         world.shards[0].beginning = origin(source.stream, before(1000), Lsn::new(7));
         world.shards[1].beginning = origin(stream(1), before(7_300_000), None);
         assert!(!is_removed(&world));
@@ -316,10 +342,14 @@ mod tests {
             at_millis: before(1000).as_unix_millis(),
             begins_with_snapshot: false,
             upto_lsn: 7,
+            slots: Vec::new(),
         };
         assert_eq!(
             sent[0].origin.clone().unwrap().origin,
-            Some(wire::origin::Origin::Moment(moment))
+            Some(wire::origin::Origin::Moments(wire::Moments {
+                moments: vec![moment],
+                are_parents: false
+            }))
         );
         let windows = [sent[0].restore_window_seconds, sent[1].restore_window_seconds];
         assert_eq!(windows, [4 * 3600, 60], "longer than the configured window");

@@ -1,6 +1,6 @@
 //! Restore window of a cluster: where it begins, and whether the limit of its archive or the quota of its tenant has made it shorter than its setting.
 
-use tenure_control_model::{Beginning, Cluster, Shard, Tenant, World, quota_use, stored_share};
+use tenure_control_model::{Beginning, Cluster, Lineage, Shard, Tenant, World, quota_use, stored_share};
 use tenure_types::{Quota, WallTime};
 
 use crate::show::time;
@@ -12,10 +12,35 @@ pub(crate) fn window_from(cluster: &Cluster, now: WallTime) -> WallTime {
     cluster.window_from.map_or(from, |changed| changed.max(from))
 }
 
-/// Returns the earliest time that can be restored. A cluster that began empty within its restore window has all its records, unless its
-/// archive was full. Without a report of a snapshotter the creation time is assumed.
-pub(crate) fn first_moment(world: &World, cluster: &Cluster, now: WallTime) -> WallTime {
-    let shards = || world.shards_of(cluster.id);
+/// Returns the lineage of a shard, as far as it matters for a restore: if it has lost its first moments, it doesn't lead to its parents.
+pub(crate) fn lineage_of(world: &World, shard: &Shard) -> Lineage {
+    let is_truncated = world.saved_of(shard.stream).is_some_and(|saved| saved.is_truncated);
+    Lineage {
+        began_at: shard.lineage.began_at.filter(|_| !is_truncated),
+        ..shard.lineage
+    }
+}
+
+/// Returns the same for the current shards of a cluster.
+pub(crate) fn restorable_lineage(world: &World, cluster: &Cluster) -> impl Iterator<Item = Lineage> {
+    world.shards_of(cluster.id).map(|shard| lineage_of(world, shard))
+}
+
+/// Returns the earliest time that can be restored from the shards that reshardings have replaced. `None` if there is none.
+pub(crate) fn inherited_from(world: &World, cluster: &Cluster, now: WallTime) -> Option<WallTime> {
+    let ancestors = world.ancestors(cluster.id, restorable_lineage(world, cluster), now);
+    Some(ancestors.last()?.first.1.restorable.from)
+}
+
+/// Returns the earliest time that can be restored from these shards of a cluster. One that began empty within its restore window has all
+/// its records, unless its archive was full. Without a report of a snapshotter the creation time is assumed.
+pub(crate) fn first_moment<'a>(
+    world: &World,
+    cluster: &Cluster,
+    shards: impl Iterator<Item = &'a Shard> + Clone,
+    now: WallTime,
+) -> WallTime {
+    let shards = || shards.clone();
     let has_all_records = |shard: &Shard| {
         shard.beginning == Beginning::Empty && world.saved_of(shard.stream).is_none_or(|saved| !saved.is_truncated)
     };

@@ -146,6 +146,7 @@ pub async fn a_write_with_an_outdated_revision_is_refused(under_test: &mut impl 
             Write::DeleteReplica(other.id, node(9).id, Revision::FIRST),
             "replica of shd_",
         ),
+        (Write::DeleteShard(shard.id, Revision::FIRST), "shard shd_"),
         (Write::DeleteTenant(tenant(9).id, Revision::FIRST), "tenant ten_"),
         (Write::PutTenant(tenant(9), first), "tenant tenant-9"),
         (Write::RevokeApiKey(api_key(9).id, at(1)), "API key key_"),

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use tenure_control_model::{
     ApiKey, ApiKeyId, Attachment, AuditId, AuditRow, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState,
     Event, EventId, Expect, FailoverAttempt, FailoverId, FailoverOutcome, FailoverReason, FinalSnapshot, Gateway,
-    GatewayNode, Loading, Lock, Lowered, Moments, Name, Node, NodePolicy, NodeReport, Operation, OperationError,
-    OperationId, OperationState, Origin, Plugin, PluginId, PluginSeen, PluginVersion, PortRange, Refusal, Remembered,
-    Removal, Replica, ReplicaSeen, ReplicaState, Revision, Role, SavedPoint, SavedStream, Shard, ShardId, SlotRange,
-    Snapshot, SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant, TenantKey, Write,
+    GatewayNode, Lineage, Loading, Lock, Lowered, Moment, Moments, Name, Node, NodePolicy, NodeReport, Operation,
+    OperationError, OperationId, OperationState, Origin, Phase, Plugin, PluginId, PluginSeen, PluginVersion, PortRange,
+    Refusal, Remembered, Removal, Replica, ReplicaSeen, ReplicaState, Resharding, Revision, Role, SavedPoint,
+    SavedStream, Shard, ShardId, SlotRange, Snapshot, SnapshotFailure, Snapshotter, Standing, Step, StepState, Tenant,
+    TenantKey, Write,
 };
 use tenure_types::{
     ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User, WallTime,
@@ -100,6 +101,10 @@ pub(super) fn cluster(number: u64) -> Cluster {
         }),
         window_from: Some(at(1_700_000_000_003)),
         held_memory_bytes: None,
+        resharding: Some(Resharding {
+            phase: Phase::Saving { from: at(17) },
+            other: ClusterSpec::default(),
+        }),
     }
 }
 
@@ -155,11 +160,17 @@ pub(super) fn shard(cluster: &Cluster, number: u32) -> Shard {
         preferred: NodeId::new(1),
         give_up: Some(Epoch::new(3)),
         owned: Some((Epoch::new(u64::MAX), owner())),
-        beginning: Beginning::Restoring(Origin::Moment {
+        beginning: Beginning::Restoring(Origin::Moments(vec![Moment {
             stream: StreamId::from_bits(u64::MAX),
             at: at(19),
             upto: Lsn::new(u64::MAX),
-        }),
+            slots: vec![SlotRange { first: 3, last: 5 }],
+        }])),
+        lineage: Lineage {
+            depth: 2,
+            began_at: Some(at(18)),
+            ..Lineage::default()
+        },
         revision: Revision::FIRST,
     }
 }
@@ -347,6 +358,7 @@ pub(super) fn removal(stream: u64) -> Removal {
             engine_min: 3,
             lsn: u64::MAX,
             restorable: Moments { from: at(1), to: at(2) },
+            lineage: Lineage::default(),
         }),
     }
 }

@@ -78,6 +78,10 @@ impl Image {
                 self.select(*database);
                 Applied::default()
             }
+            Effect::Seal { plan } => {
+                self.seal = Some(*plan);
+                Applied::default()
+            }
             Effect::Tick => Applied::default(),
         })
     }
@@ -283,7 +287,7 @@ impl Image {
         }
     }
 
-    fn clear(&mut self) -> Applied {
+    pub(super) fn clear(&mut self) -> Applied {
         self.note_replaced(DatabaseNumber::all());
         let removed = self.keyspace.take();
         let count = removed.len();
@@ -291,7 +295,7 @@ impl Image {
         Applied::removed(count)
     }
 
-    fn clear_database(&mut self) -> Applied {
+    pub(super) fn clear_database(&mut self) -> Applied {
         self.note_flushed();
         let database = self.keyspace.selected();
         let count = database.len();

@@ -56,6 +56,11 @@ impl Image {
         self.event_classes = classes;
     }
 
+    /// Sets the seal of a snapshot, without an effect.
+    pub fn load_seal(&mut self, plan: Option<u64>) {
+        self.seal = plan;
+    }
+
     /// Adds a library of a snapshot, without an effect.
     pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<(), LibraryError> {
         self.libraries.load(code)

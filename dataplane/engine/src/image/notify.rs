@@ -163,6 +163,7 @@ fn events_of<'e>(effect: &Effect<'e>, selected: DatabaseNumber) -> Vec<(Event, D
         | Effect::StoreScript { .. }
         | Effect::ClearScripts
         | Effect::Notify { .. }
+        | Effect::Seal { .. }
         | Effect::Tick => Vec::new(),
     }
 }

@@ -86,9 +86,17 @@ impl Image {
         Ok(())
     }
 
-    /// Writes a tick: an effect without changes, whose record carries the time.
+    /// Writes a tick: an effect without changes, whose record carries the time. Writes nothing after a seal.
     pub fn tick(&mut self) {
-        self.encode(&Effect::Tick);
+        if self.seal.is_none() {
+            self.encode(&Effect::Tick);
+        }
+    }
+
+    /// Writes the seal of a resharding. All earlier effects must have been taken, and no command may run afterwards.
+    pub fn write_seal(&mut self, plan: u64) {
+        self.encode(&Effect::Seal { plan });
+        self.seal = Some(plan);
     }
 
     /// Writes the removal of an expired or evicted key, or of expired fields.
@@ -267,6 +275,7 @@ impl Image {
             | Effect::SwapDatabases { .. }
             | Effect::Select { .. }
             | Effect::Notify { .. }
+            | Effect::Seal { .. }
             | Effect::Tick => return None,
         })
     }

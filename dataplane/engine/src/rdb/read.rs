@@ -56,6 +56,25 @@ impl Limits {
     };
 }
 
+/// Part of a snapshot that a reader needs.
+#[derive(Debug, Clone)]
+pub struct Subset {
+    /// Slots whose keys are needed.
+    pub slots: crate::Slots,
+    /// Memory that these keys may take, in bytes.
+    pub memory_bytes_max: usize,
+}
+
+impl Subset {
+    /// Returns the whole snapshot, without a limit.
+    pub fn all() -> Self {
+        Self {
+            slots: crate::Slots::all(),
+            memory_bytes_max: usize::MAX,
+        }
+    }
+}
+
 /// Reads a whole RDB file of Redis or Valkey into an image, without effects. `wanted` returns whether to add a key, given its expiry: all
 /// keys of Tenure's own snapshots are needed, but only those keys of other files that are not expired. Libraries of functions are always
 /// added.
@@ -255,6 +274,9 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
             && let Some(classes) = EventClasses::parse(&value)
         {
             self.image.load_event_classes(classes);
+        }
+        if name == super::SEAL_FACT.as_bytes() {
+            self.image.load_seal(String::from_utf8_lossy(&value).parse().ok());
         }
         // An empty fact takes memory too.
         let bytes = size_of::<(String, String)>() + name.len() + value.len();

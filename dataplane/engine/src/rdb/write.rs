@@ -2,8 +2,8 @@
 
 use std::io::{Result, Write};
 
-use super::section;
 use super::sink::Sink;
+use super::{SEAL_FACT, section};
 use crate::dump::{Dialect, Output, Target, put_length, put_libraries, put_string, version_of};
 use crate::{Cursor, Database, DatabaseNumber, Entry, EventClasses, Image, Libraries, StoredScripts};
 
@@ -42,6 +42,9 @@ pub fn write_for<W: Write>(target: Target, image: &Image, facts: &[(&str, &str)]
     sink.put(header(version).as_bytes());
     put_metadata(&mut sink, facts, image.libraries(), image.event_classes());
     put_scripts(&mut sink, image.scripts());
+    if let Some(plan) = image.seal() {
+        put_fact(&mut sink, SEAL_FACT.as_bytes(), plan.to_string().as_bytes());
+    }
     for database in keyspace.databases() {
         put_database(&mut sink, database.number());
         put_sizes(&mut sink, database);

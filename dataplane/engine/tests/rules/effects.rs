@@ -323,6 +323,7 @@ fn stored_bytes_of_every_effect_stay() {
             "5a02746f017603",
         ),
         (Effect::ClearScripts, "5b"),
+        (Effect::Seal { plan: 300 }, "5cac02"),
     ];
     for (effect, bytes) in cases {
         assert_eq!(hex(&encoded(&effect)), bytes, "{effect:?}");

@@ -33,6 +33,8 @@ mod hash_type;
 #[cfg(test)]
 mod hyperloglog;
 #[cfg(test)]
+mod inherit;
+#[cfg(test)]
 mod keys;
 #[cfg(test)]
 mod keys_all;

@@ -58,6 +58,8 @@ pub(crate) fn layout() -> ClusterLayout {
             shard("0002", 2, &[(16383, 16383), (8192, 16000), (16001, 16382)], 3),
         ],
         plugins: Vec::new(),
+        resharding: None,
+        retired: Vec::new(),
     }
 }
 

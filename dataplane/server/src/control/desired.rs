@@ -12,8 +12,8 @@ use tenure_wire::control_v1::{self as wire, Desired};
 use crate::access::Users;
 use crate::cluster_name::ClusterName;
 use crate::layout::{
-    ClusterLayout, GatewayLayout, Layout, PluginLayout, ReplicaLayout, RouteLayout, ServerCertificate, ShardLayout,
-    SlotRange,
+    ClusterLayout, GatewayLayout, Layout, PluginLayout, ReplicaLayout, Resharding, RouteLayout, ServerCertificate,
+    ShardLayout, SlotRange,
 };
 use crate::replica::Refused;
 
@@ -159,6 +159,7 @@ fn route(wire: &wire::Route) -> Result<RouteLayout, Invalid> {
         server_name,
         stream,
         replicas: replicas(&stream.to_string(), &wire.replicas)?,
+        any_replica: wire.any_replica,
     })
 }
 
@@ -168,8 +169,15 @@ fn port(what: &'static str, value: u32) -> Result<Option<u16>, Invalid> {
 }
 
 fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -> Result<ClusterLayout, Invalid> {
-    let shards: Vec<ShardLayout> = wire.shards.iter().map(shard).collect::<Result<_, Invalid>>()?;
-    if shards.is_empty() {
+    let shards = |wire: &[wire::Shard]| wire.iter().map(shard).collect::<Result<Vec<_>, Invalid>>();
+    let resharding = |wire: &wire::Resharding| {
+        Ok(Resharding {
+            children: shards(&wire.children)?,
+            spec: serde_json::from_str(&wire.spec).map_err(Invalid::Spec)?,
+            is_sealing: wire.is_sealing,
+        })
+    };
+    if wire.shards.is_empty() {
         return Err(Invalid::Missing { what: "shards" });
     }
     let users: Vec<User> = serde_json::from_str(&wire.users).map_err(|error| Invalid::Users { at: error.column() })?;
@@ -179,9 +187,7 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
     check_unique("users", users.iter().map(|user| &user.name))?;
     let certificates = Some(&wire.client_certificates).filter(|json| !json.is_empty());
     let certificates = certificates.map(|json| serde_json::from_str(json)).transpose();
-    check_unique("shards", shards.iter().map(|shard| &shard.name))?;
-    check_unique("shards with", shards.iter().map(|shard| shard.stream))?;
-    Ok(ClusterLayout {
+    let cluster = ClusterLayout {
         name: name("the cluster", &wire.name)?,
         tenant: TenantId::new(wire.tenant),
         tenant_name: wire.tenant_name.clone(),
@@ -196,9 +202,15 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
             certificate_pem: shown.certificate_pem.clone(),
             key_pem: shown.key_pem.clone(),
         }),
-        shards,
-        plugins: plugins(wire, of, refused),
-    })
+        shards: shards(&wire.shards)?,
+        resharding: wire.resharding.as_ref().map(resharding).transpose()?,
+        retired: shards(&wire.retired)?,
+        plugins: Vec::new(),
+    };
+    check_unique("shards", cluster.all_shards().map(|shard| &shard.name))?;
+    check_unique("shards with", cluster.all_shards().map(|shard| shard.stream))?;
+    let plugins = plugins(wire, of, refused);
+    Ok(ClusterLayout { plugins, ..cluster })
 }
 
 /// Converts the plugins of a cluster, without their modules. An invalid plugin is refused on its own.
@@ -347,6 +359,8 @@ pub(super) fn valid_cluster() -> wire::Cluster {
             give_up_epoch: None,
             begins_with_snapshot: false,
         }],
+        resharding: None,
+        retired: Vec::new(),
         plugins: Vec::new(),
     }
 }
@@ -413,6 +427,8 @@ mod tests {
                 sha256: [3; 32],
                 module: None,
             }],
+            resharding: None,
+            retired: Vec::new(),
         };
         assert_eq!(layout.clusters, [expected]);
     }
@@ -530,6 +546,7 @@ mod tests {
             server_name: format!("{number}.test"),
             stream: u64::from(number),
             replicas: valid_cluster().shards[0].replicas.clone(),
+            any_replica: false,
         };
         for (change, reason) in cases {
             let mut bad = route(2);

@@ -310,5 +310,6 @@ fn standing(standing: Standing) -> wire::Standing {
         Standing::Replica => wire::Standing::Replica,
         Standing::Lapsed => wire::Standing::Lapsed,
         Standing::Broken => wire::Standing::Broken,
+        Standing::Sealed => wire::Standing::Sealed,
     }
 }

@@ -248,12 +248,15 @@ impl Blocked {
         request.is_some()
     }
 
-    /// Ends all waits with an error.
-    pub(super) fn fail_all(&self, error: &'static str) {
+    /// Ends all waits with an error. `error` gets a key of the request.
+    pub(super) fn fail_all(&self, error: impl Fn(&[u8]) -> Cow<'static, str>) {
         let queues = self.queues.take();
         self.queues.borrow_mut().next_number = queues.next_number;
         for request in queues.requests.into_values() {
-            request.outcome.replace(Some(Outcome::Failed(error.into())));
+            let key = request.keys.values().find_map(|at| request.args.as_args().get(*at));
+            request
+                .outcome
+                .replace(Some(Outcome::Failed(error(key.unwrap_or_default()))));
             request.client.wake();
         }
     }

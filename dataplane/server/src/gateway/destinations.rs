@@ -40,8 +40,8 @@ struct Table {
     shared_port: Option<u16>,
     ports: BTreeMap<u16, StreamId>,
     server_names: BTreeMap<String, StreamId>,
-    /// Tenant and replicas of each stream.
-    shards: BTreeMap<StreamId, (TenantId, Arc<[ReplicaLayout]>)>,
+    /// Tenant and replicas of each stream, and whether any of these may get clients.
+    shards: BTreeMap<StreamId, (TenantId, Arc<[ReplicaLayout]>, bool)>,
     used: BTreeMap<StreamId, Used>,
 }
 
@@ -72,6 +72,8 @@ pub(super) struct Destination {
 pub(super) struct Location {
     /// Replicas of the shard. `None`: the stable address was removed, or the node stops.
     replicas: Option<Arc<[ReplicaLayout]>>,
+    /// Whether any of them may get clients if the primary can't be reached.
+    any_replica: bool,
     primary: Primary,
 }
 
@@ -105,11 +107,15 @@ impl Destinations {
             table
                 .server_names
                 .extend(route.server_name.map(|name| (name, route.stream)));
-            table.shards.insert(route.stream, (route.tenant, route.replicas.into()));
+            let shard = (route.tenant, route.replicas.into(), route.any_replica);
+            table.shards.insert(route.stream, shard);
         }
         for (stream, used) in &table.used {
-            let replicas = table.shards.get(stream).map(|(_, replicas)| Arc::clone(replicas));
-            used.destination.update(|location| location.replicas = replicas);
+            let shard = table.shards.get(stream);
+            used.destination.update(|location| {
+                location.replicas = shard.map(|(_, replicas, _)| Arc::clone(replicas));
+                location.any_replica = shard.is_some_and(|(.., any_replica)| *any_replica);
+            });
         }
         table
             .used
@@ -130,11 +136,12 @@ impl Destinations {
             table.ports.get(&port)
         };
         let stream = *stream.ok_or(Refusal::UnknownName)?;
-        let (tenant, replicas) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
+        let (tenant, replicas, any_replica) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
             let location = Location {
                 replicas: Some(replicas),
+                any_replica,
                 primary: Primary::Unknown,
             };
             let destination = Destination {
@@ -249,12 +256,14 @@ impl Location {
 
     /// Whether a connection to this node can stay.
     pub(super) fn may_be_on(&self, node: NodeId) -> bool {
-        self.exists() && !matches!(self.primary, Primary::On(other) if other != node)
+        self.exists() && (self.any_replica || !matches!(self.primary, Primary::On(other) if other != node))
     }
 
-    /// Returns the replicas to try, in this order. Without an answer of the log these are all, if `may_guess`.
+    /// Returns the replicas to try, in this order. Without an answer of the log these are all, if `may_guess`. So they are in a
+    /// resharding.
     pub(super) fn candidates(&self, may_guess: bool) -> Vec<ReplicaLayout> {
         let is_candidate = |replica: &&ReplicaLayout| match self.primary {
+            _ if self.any_replica && may_guess => true,
             Primary::Unknown => may_guess,
             Primary::None => false,
             Primary::On(node) => replica.node == node,
@@ -282,6 +291,7 @@ mod tests {
             server_name: None,
             stream: StreamId::new(GroupId::new(1), port.into()),
             replicas: Vec::new(),
+            any_replica: false,
         };
         destinations.replace(GatewayLayout {
             routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),

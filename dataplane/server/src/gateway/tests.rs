@@ -55,6 +55,7 @@ impl World {
             server_name: None,
             stream: STREAM,
             replicas: replicas.iter().zip(1..).map(replica).collect(),
+            any_replica: false,
         };
         gateway
             .apply(GatewayLayout {

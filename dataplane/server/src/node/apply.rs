@@ -75,7 +75,7 @@ impl DataNode {
     ) -> BTreeMap<StreamId, Wanted> {
         let mut wanted: BTreeMap<StreamId, Wanted> = BTreeMap::new();
         for cluster in clusters.values() {
-            for shard in &cluster.layout.shards {
+            for shard in cluster.layout.all_shards() {
                 let Some(identity) = Identity::of(&cluster.layout, shard, self.shared.node) else {
                     continue;
                 };

@@ -109,6 +109,7 @@ impl Snapshots for Origins {
     fn newest(
         &self,
         stream: StreamId,
+        _subset: tenure_engine::rdb::Subset,
         options: ImageOptions,
         _reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {

@@ -49,6 +49,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
                 // The log node that answers `describe` may lag behind the one that reported the trim.
                 tokio::time::sleep(DESCRIBE_RETRY_AFTER).await;
             }
+            Halted::Sealed => replica.redirect_clients(),
             Halted::Newer { .. } => {
                 error!(?replica, %halted, "the shard stops before a record of a newer engine version");
                 replica.reporting.note_trouble(Some(halted.to_string()));
@@ -57,7 +58,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
             }
             Halted::Broken(mismatch @ (Broken::Mismatch { .. } | Broken::OtherHistory { .. })) => {
                 replica.change_role(Role::Loading);
-                let log = describe(replica).await;
+                let log = describe(replica, replica.stream()).await;
                 if log.losses() == 0 {
                     return Err(mismatch);
                 }
@@ -71,9 +72,13 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
 }
 
 async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
+    if replica.is_sealed.get() {
+        return std::future::pending().await;
+    }
     if !replica.has_initial_data() {
         load_initial_data(replica).await?;
     }
+    replica.check_unsealed()?;
     if replica.is_loading() {
         let now = describe_up_to_date(replica).await;
         catch_up(
@@ -94,12 +99,13 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
     std::future::pending().await
 }
 
-/// Applies all records up to `end`, and checks that the history matches there.
+/// Applies all records up to `end`, and checks that the history matches there. Fails at a seal, so a sealed image is never served.
 pub(super) async fn catch_up(replica: &Replica, end: LogPosition) -> Result<(), Halted> {
     let is_behind = |position: LogPosition| position.tail < end.tail;
     if is_behind(replica.position()) {
         read_while(replica, is_behind).await?;
     }
+    replica.check_unsealed()?;
     let position = replica.position();
     if position == end {
         Ok(())
@@ -112,7 +118,7 @@ pub(super) async fn catch_up(replica: &Replica, end: LogPosition) -> Result<(), 
 /// Doesn't wait for lost records.
 async fn describe_up_to_date(replica: &Replica) -> Description {
     loop {
-        let now = describe(replica).await;
+        let now = describe(replica, replica.stream()).await;
         if now.tail >= replica.state.borrow().highest_held() || now.losses() > 0 {
             return now;
         }
@@ -225,8 +231,14 @@ impl Replica {
             }
             self.replay(lsn, record)
                 .map_err(|source| Broken::Unreadable { at: lsn, source })?;
+            self.check_unsealed()?;
         }
         Ok(())
+    }
+
+    fn check_unsealed(&self) -> Result<(), Halted> {
+        let seal = self.state.borrow().image.seal();
+        seal.map_or(Ok(()), |_| Err(Halted::Sealed))
     }
 
     fn replay(&self, lsn: Lsn, record: &Record) -> Result<(), EffectError> {

@@ -1,4 +1,4 @@
-//! Initial data of an image: the newest snapshot, or an empty image if the log has all records.
+//! Initial data of an image: the newest snapshot, an empty image if the log has all records, or the data of its parents.
 //! Guarantees that a snapshot is used only if the log continues it, with the same history and without a gap. A shard that must start
 //! with a snapshot does so even if the log has all records. Without usable initial data the replica retries forever, and reports the
 //! reason. An owner never waits here: if it lacks data, it gives up its epoch (see `own`).
@@ -8,13 +8,16 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
+use tenure_engine::Slots;
+use tenure_engine::rdb::Subset;
 use tenure_log::{Description, EngineVersion, TailError};
 use tenure_ownership::LogPosition;
-use tenure_types::{Lsn, TenantId};
+use tenure_types::{Lsn, StreamId, TenantId};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Replica;
+use super::inherit::{Heritage, inherit, room_bytes};
 use super::loss::note_losses;
 use super::report::error_chain;
 use super::role::{Broken, Role};
@@ -37,9 +40,18 @@ pub(super) const SILENCE_MIN: Duration = Duration::from_secs(1);
 /// is for longer outages, and for streams that don't exist yet.
 pub(super) const DESCRIBE_RETRY_AFTER: Duration = Duration::from_millis(100);
 
+/// Shard whose data is loaded: that of the replica, or a parent.
+pub(super) struct Source {
+    pub(super) name: String,
+    pub(super) stream: StreamId,
+    pub(super) begins_with_snapshot: bool,
+    /// Slots whose keys are needed.
+    pub(super) slots: Slots,
+}
+
 /// Reason why no snapshot can be used.
 #[derive(Debug, thiserror::Error)]
-enum NoSnapshot {
+pub(super) enum NoSnapshot {
     /// The node was started without a snapshot store.
     #[error("this node has no snapshot store")]
     NoStore,
@@ -100,33 +112,32 @@ enum NoSnapshot {
 
 /// Loads the initial data. Returns once the image has some.
 pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
+    let own = Source {
+        name: replica.config.shard_name.clone(),
+        stream: replica.stream(),
+        begins_with_snapshot: replica.config.begins_with_snapshot,
+        slots: Slots::all(),
+    };
     let mut pause = PAUSE_MIN;
     loop {
-        let log = describe(replica).await;
+        let log = describe(replica, own.stream).await;
         note_losses(replica, &log);
-        let is_whole = log.trim.is_none() && !replica.config.begins_with_snapshot;
-        // An empty stream has no snapshot.
-        if is_whole && log.tail.is_none() {
-            replica.start_empty(&log);
-            return Ok(());
-        }
-        let loading = load_newest(replica, &log);
-        let loaded = if is_whole {
-            let late = |late| Err(NoSnapshot::NoAnswer(Box::new(late)));
-            timeout(OPTIONAL_SNAPSHOT_TIMEOUT, loading).await.unwrap_or_else(late)
-        } else {
-            loading.await
-        };
-        let Err(reason) = loaded else {
-            return Ok(());
-        };
-        if is_whole {
-            if !matches!(reason, NoSnapshot::NoStore | NoSnapshot::Missing) {
-                let why = error_chain(&reason);
-                warn!(?replica, why, "loading all records from the log instead of a snapshot");
+        let reason = match load(replica, &own, &log).await {
+            Ok(snapshot) => {
+                replica.start_with(snapshot);
+                return Ok(());
             }
-            replica.start_empty(&log);
-            return Ok(());
+            Err(reason) => reason,
+        };
+        if let Some(heritage) = Heritage::of(replica) {
+            // Boxed, so that the task of every other replica stays small.
+            match Box::pin(inherit(replica, heritage)).await {
+                Ok(()) => return Ok(()),
+                Err(reason) => replica.note_waiting(Role::Loading, &reason),
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+            continue;
         }
         let role = match reason {
             NoSnapshot::NoStore => return Err(Broken::NoSnapshots),
@@ -150,8 +161,37 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
     }
 }
 
-/// Loads the newest snapshot, if the log continues it. `log` is a description from before the call.
-async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnapshot> {
+/// Loads the data with which a stream is read. Returns `None` if it is read from its first record. `log` is a description from before the
+/// call.
+pub(super) async fn load(
+    replica: &Replica,
+    source: &Source,
+    log: &Description,
+) -> Result<Option<Snapshot>, NoSnapshot> {
+    if log.trim.is_some() || source.begins_with_snapshot {
+        return load_newest(replica, source, log).await.map(Some);
+    }
+    // An empty stream has no snapshot.
+    if log.tail.is_some() {
+        let late = |late| Err(NoSnapshot::NoAnswer(Box::new(late)));
+        let loading = timeout(OPTIONAL_SNAPSHOT_TIMEOUT, load_newest(replica, source, log));
+        match loading.await.unwrap_or_else(late) {
+            Ok(snapshot) => return Ok(Some(snapshot)),
+            Err(NoSnapshot::NoStore | NoSnapshot::Missing) => {}
+            Err(reason) => {
+                let why = error_chain(&reason);
+                warn!(?replica, why, "loading all records from the log instead of a snapshot");
+            }
+        }
+    }
+    // No snapshot is read.
+    let reading = replica.state.borrow_mut().start_loading(log.appended_bytes);
+    reading.send_replace(Some(Reading::default()));
+    Ok(None)
+}
+
+/// Loads the newest snapshot, if the log continues it.
+async fn load_newest(replica: &Replica, source: &Source, log: &Description) -> Result<Snapshot, NoSnapshot> {
     let snapshots = replica.services.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
     // The semaphore is never closed.
     let permit = replica.services.budget.loads.acquire().await;
@@ -159,15 +199,21 @@ async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnaps
     let asked_at = replica.clock().boot();
     let options = image_options(&replica.cluster());
     let reading = replica.state.borrow_mut().start_loading(log.appended_bytes);
-    let newest = snapshots.newest(replica.stream(), options, reading);
+    let subset = Subset {
+        slots: source.slots.clone(),
+        memory_bytes_max: room_bytes(replica)
+            .filter(|_| source.stream != replica.stream())
+            .unwrap_or(usize::MAX),
+    };
+    let newest = snapshots.newest(source.stream, subset, options, reading);
     let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
     drop(permit);
     let position = LogPosition {
         tail: snapshot.lsn,
         chain: snapshot.chain,
     };
-    let checked = match check_origin(replica, &snapshot) {
-        Ok(()) => check(replica, position, log.trim).await,
+    let checked = match check_origin(replica, source, &snapshot) {
+        Ok(()) => check(replica, source.stream, position, log.trim).await,
         refused => refused,
     };
     if let Err(reason) = checked {
@@ -185,18 +231,18 @@ async fn load_newest(replica: &Replica, log: &Description) -> Result<(), NoSnaps
         ?took,
         "loaded a snapshot"
     );
-    replica.start_with(snapshot);
-    Ok(())
+    replica.tallies.snapshots.update(|count| count + 1);
+    Ok(snapshot)
 }
 
 /// Checks that the snapshot belongs to this shard and has a supported engine version. The history can't prove the former: at
 /// position 0 it is the same for all streams with this id.
-fn check_origin(replica: &Replica, snapshot: &Snapshot) -> Result<(), NoSnapshot> {
+fn check_origin(replica: &Replica, source: &Source, snapshot: &Snapshot) -> Result<(), NoSnapshot> {
     let Snapshot {
         tenant, cluster, shard, ..
     } = snapshot;
     let own = replica.cluster();
-    if (*tenant, cluster, shard) != (own.tenant, &own.name, &replica.config.shard_name) {
+    if (*tenant, cluster, shard) != (own.tenant, &own.name, &source.name) {
         return Err(NoSnapshot::Foreign {
             tenant: *tenant,
             cluster: cluster.clone(),
@@ -211,9 +257,9 @@ fn check_origin(replica: &Replica, snapshot: &Snapshot) -> Result<(), NoSnapshot
 }
 
 /// Returns the description of the stream, once the stream exists and the log answers.
-pub(super) async fn describe(replica: &Replica) -> Description {
+pub(super) async fn describe(replica: &Replica, stream: StreamId) -> Description {
     loop {
-        let answer = replica.services.log.describe(vec![replica.stream()]).next().await;
+        let answer = replica.services.log.describe(vec![stream]).next().await;
         match answer.map(|answer| answer.outcome) {
             Some(Ok(Some(status))) => return status.description,
             Some(Ok(None) | Err(_)) | None => tokio::time::sleep(DESCRIBE_RETRY_AFTER).await,
@@ -222,15 +268,20 @@ pub(super) async fn describe(replica: &Replica) -> Description {
 }
 
 /// Checks that the log continues this position.
-async fn check(replica: &Replica, position: LogPosition, trim: Option<Lsn>) -> Result<(), NoSnapshot> {
+async fn check(
+    replica: &Replica,
+    stream: StreamId,
+    position: LogPosition,
+    trim: Option<Lsn>,
+) -> Result<(), NoSnapshot> {
     let held = position.tail;
     if let Some(trim) = trim.filter(|trim| held < Some(*trim)) {
         return Err(NoSnapshot::TooOld { held, trim });
     }
     // Describe the stream again: the log must have at least the records of the snapshot.
-    let log = describe(replica).await;
+    let log = describe(replica, stream).await;
     let is_its_own = match held.cmp(&log.tail) {
-        Ordering::Less => is_followed(replica, position).await?,
+        Ordering::Less => is_followed(replica, stream, position).await?,
         Ordering::Equal => position.chain == log.chain,
         Ordering::Greater => false,
     };
@@ -238,12 +289,12 @@ async fn check(replica: &Replica, position: LogPosition, trim: Option<Lsn>) -> R
 }
 
 /// Whether the next record, which must exist, follows this position. The record is read again when it is applied.
-async fn is_followed(replica: &Replica, position: LogPosition) -> Result<bool, NoSnapshot> {
+async fn is_followed(replica: &Replica, stream: StreamId, position: LogPosition) -> Result<bool, NoSnapshot> {
     let Some(next) = Lsn::after(position.tail) else {
         return Ok(false);
     };
     loop {
-        let mut batches = replica.services.log.tail(replica.stream(), next);
+        let mut batches = replica.services.log.tail(stream, next);
         // A log node that is cut off from the others has nothing new. The next attempt reaches another one.
         match timeout(SILENCE_MIN, batches.next()).await {
             Ok(Some(Ok(batch))) => {
@@ -264,40 +315,29 @@ impl Replica {
         self.state.borrow().has_initial_data
     }
 
-    fn start_empty(&self, log: &Description) {
-        // No snapshot is read.
-        let reading = self.state.borrow_mut().start_loading(log.appended_bytes);
-        reading.send_replace(Some(Reading::default()));
-        self.state.borrow_mut().has_initial_data = true;
-        self.note_loaded();
-    }
-
-    fn start_with(&self, snapshot: Snapshot) {
-        let Snapshot {
-            mut image,
-            lsn,
-            chain,
-            written_at,
-            engine_version,
-            ..
-        } = snapshot;
-        image.discard_by(drop_in_background);
-        {
+    /// Starts with a snapshot, or else with the image as it is.
+    pub(super) fn start_with(&self, snapshot: Option<Snapshot>) {
+        if let Some(mut snapshot) = snapshot {
+            snapshot.image.discard_by(drop_in_background);
             let mut state = self.state.borrow_mut();
-            state.position = LogPosition { tail: lsn, chain };
-            state.written_at = written_at;
-            state.written_by = state.written_by.max(engine_version);
-            state.image = image;
-            state.has_initial_data = true;
+            state.position = LogPosition {
+                tail: snapshot.lsn,
+                chain: snapshot.chain,
+            };
+            state.written_at = snapshot.written_at;
+            state.written_by = state.written_by.max(snapshot.engine_version);
+            state.image = snapshot.image;
         }
+        self.state.borrow_mut().has_initial_data = true;
+        self.reporting.needed_bytes.set(0);
         // The limits may have changed since the snapshot was requested.
         self.apply_limits();
-        self.tallies.snapshots.update(|count| count + 1);
-        self.note_loaded();
+        self.reporting.note_trouble(None);
+        self.set_waiting_role(Role::Loading);
     }
 
     /// Notes that the replica has no data to show because no snapshot can be used.
-    fn note_waiting(&self, role: Role, reason: &NoSnapshot) {
+    fn note_waiting(&self, role: Role, reason: &dyn std::error::Error) {
         let why = error_chain(reason);
         if self.reporting.note_trouble(Some(why.clone())) {
             warn!(replica = ?self, why, "the shard has no initial data, retrying");
@@ -305,11 +345,6 @@ impl Replica {
         // The progress was that of an unusable snapshot.
         self.state.borrow_mut().loading = None;
         self.set_waiting_role(role);
-    }
-
-    fn note_loaded(&self) {
-        self.reporting.note_trouble(None);
-        self.set_waiting_role(Role::Loading);
     }
 
     fn set_waiting_role(&self, role: Role) {

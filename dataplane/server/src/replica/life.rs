@@ -16,11 +16,11 @@ use super::role::{Broken, Role};
 use super::take_over::{create, take_over};
 
 /// Runs the replica until `stop` is set.
-pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool>) {
+pub(crate) async fn run_replica(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
     // Clients that reconnect right after a restart of the node can wait: the shard soon has an owner, here or elsewhere.
     replica.expect_owner_change();
     let lived = tokio::select! {
-        lived = run_until_broken(&replica, stop) => lived,
+        lived = run_until_retired(&replica, stop.clone()) => lived,
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
         never = replica.frontend.blocked.time_out_at_deadlines() => match never {},
@@ -32,7 +32,23 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, stop: watch::Receiver<bool
         error!(?replica, error = why, "the shard can't continue");
         replica.reporting.note_trouble(Some(why));
         replica.change_role(Role::Broken);
+        // A node that was away finds the stream of a retired shard deleted before it gets the new layout.
+        tokio::select! {
+            () = replica.retired() => replica.redirect_clients(),
+            () = stopped(&mut stop) => {}
+        }
     }
+}
+
+async fn run_until_retired(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {
+    tokio::select! {
+        // The stream of a retired shard must not be created again.
+        biased;
+        () = replica.retired() => replica.redirect_clients(),
+        lived = run_until_broken(replica, stop.clone()) => return lived,
+    }
+    stopped(&mut stop).await;
+    Ok(())
 }
 
 async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {

@@ -56,7 +56,7 @@ pub(crate) struct Measured {
 impl Measured {
     pub(crate) fn is_up(&self) -> bool {
         match self.report.standing {
-            Standing::Primary | Standing::Replica => true,
+            Standing::Primary | Standing::Replica | Standing::Sealed => true,
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => false,
         }
     }

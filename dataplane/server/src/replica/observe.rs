@@ -52,8 +52,8 @@ impl StreamObservers {
             topologies: BTreeMap::new(),
         };
         for replica in replicas {
-            // This includes the shard of the replica.
-            for shard in &replica.cluster().shards {
+            // This includes the shard of the replica, unless that is retired.
+            for shard in replica.topology.layout().live_shards() {
                 observers.topologies.insert(shard.stream, Rc::clone(&replica.topology));
             }
             observers.replicas.insert(replica.stream(), Rc::clone(replica));

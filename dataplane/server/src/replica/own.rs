@@ -25,8 +25,9 @@ use super::follow::catch_up;
 use super::maintain::maintain;
 use super::renew::renew_now;
 use super::role::{Broken, Halted, Role};
+use super::seal::seal_due;
 use super::take_over::TakenEpoch;
-use crate::frontend::Change;
+use crate::frontend::{Change, Vacated};
 use crate::layout::ShardLayout;
 
 /// Maximum time that a stopping owner waits for verdicts. After that it stops without a release.
@@ -38,17 +39,28 @@ pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before an owner retries a failed handover.
 pub(super) const HANDOVER_RETRY_AFTER: Duration = Duration::from_secs(10);
 
+/// Pause before an owner tries to seal again. Other shards may be waiting for it.
+const SEAL_RETRY_AFTER: Duration = Duration::from_secs(1);
+
 /// Reason for the end of an ownership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ended {
     /// The epoch was fenced by another owner.
     Fenced,
-    /// The layout ordered a handover.
+    /// The layout ordered a handover, or the slots have passed to new shards.
     HandedOver,
     /// The replica gave the shard up for one that can serve it.
     Abandoned,
     /// The replica stops.
     Stopped,
+}
+
+/// Event that interrupts the service of an owner.
+enum Next<'r> {
+    End(EpochEnd),
+    Change(Change, Vacated<'r>),
+    /// The stream has to be sealed for the resharding with this plan.
+    Seal(u64),
 }
 
 /// Serves in an epoch that was granted to this replica, until another owner fences it, a handover succeeds or the replica stops.
@@ -61,7 +73,7 @@ pub(super) async fn own(
     info!(?replica, epoch = %granted.epoch, wait_out = ?granted.wait_out, "owning an epoch");
     // The lease is renewed from here on, even while the owner is loading.
     replica.begin_epoch(&granted, granted_at);
-    let mut handover_from = Instant::now();
+    let (mut handover_from, mut seal_from) = (Instant::now(), Instant::now());
     loop {
         let planned = async {
             let change = tokio::select! {
@@ -71,13 +83,22 @@ pub(super) async fn own(
             (change, replica.vacate(change).await)
         };
         let next = tokio::select! {
-            end = serve(replica, &granted) => Err(end),
-            planned = planned => Ok(planned),
+            end = serve(replica, &granted) => Next::End(end),
+            (change, vacated) = planned => Next::Change(change, vacated),
+            plan = seal_due(replica, seal_from) => Next::Seal(plan),
         };
         let end = match next {
-            Err(end) => end,
-            Ok((Change::Stop, _vacated)) => return Ok(stop_owning(replica, granted.epoch).await),
-            Ok((Change::Handover, _vacated)) => match hand_over(replica, granted.epoch, &mut stop).await {
+            Next::End(end) => end,
+            Next::Seal(plan) => match seal(replica, plan, &mut stop).await {
+                Some(end) => end,
+                None if *stop.borrow() => return Ok(stop_owning(replica, granted.epoch).await),
+                None => {
+                    seal_from = Instant::now() + SEAL_RETRY_AFTER;
+                    continue;
+                }
+            },
+            Next::Change(Change::Stop, _vacated) => return Ok(stop_owning(replica, granted.epoch).await),
+            Next::Change(Change::Handover, _vacated) => match hand_over(replica, granted.epoch, &mut stop).await {
                 HandoverResult::Done => return Ok(Ended::HandedOver),
                 HandoverResult::EpochEnded(end) => end,
                 HandoverResult::Aborted => {
@@ -90,6 +111,10 @@ pub(super) async fn own(
             EpochEnd::Fenced(fenced) => {
                 replica.on_fenced(&fenced);
                 Ok(Ended::Fenced)
+            }
+            EpochEnd::Halted(Halted::Sealed) => {
+                replica.redirect_clients();
+                Ok(Ended::HandedOver)
             }
             EpochEnd::Halted(halted) => {
                 warn!(?replica, epoch = %granted.epoch, %halted, "can't load the shard, leaving it to another replica");
@@ -142,7 +167,9 @@ async fn load_and_commit(replica: &Replica, granted: &Granted) -> EpochEnd {
             return EpochEnd::Halted(halted);
         }
         Err(Halted::Broken(broken)) => return EpochEnd::Broken(broken),
-        Err(halted @ (Halted::Trimmed { .. } | Halted::Newer { .. })) => return EpochEnd::Halted(halted),
+        Err(halted @ (Halted::Trimmed { .. } | Halted::Newer { .. } | Halted::Sealed)) => {
+            return EpochEnd::Halted(halted);
+        }
     }
     tokio::select! {
         end = commit(replica) => end,
@@ -208,6 +235,32 @@ async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<b
     replica.state.borrow_mut().change_incarnation();
     replica.follow_from_here();
     HandoverResult::Done
+}
+
+/// Ends the stream with a seal. Returns `None` if the replica stops, or if the owner continues because nothing was sent.
+async fn seal(replica: &Replica, plan: u64, stop: &mut watch::Receiver<bool>) -> Option<EpochEnd> {
+    info!(?replica, plan, "sealing the shard");
+    // 1. Stop executing: requests wait. 2. Wait for all verdicts. 3. Append the seal, and never serve again whatever the log answers.
+    // After a crash the next owner either reads the seal, or seals itself.
+    replica.expect_owner_change();
+    replica.end_epoch();
+    match drain(replica, HANDOVER_TIMEOUT).await {
+        Drained::EpochEnded(end) => return Some(end),
+        Drained::Complete if replica.may_release() => {}
+        Drained::Complete | Drained::TimedOut => {
+            warn!(?replica, "the shard could not be sealed, continuing as its owner");
+            replica.resume_epoch();
+            return None;
+        }
+    }
+    // A turn sets the time of the record.
+    drop(replica.begin_turn());
+    replica.state.borrow_mut().image.write_seal(plan);
+    tokio::select! {
+        end = commit(replica) => Some(end),
+        () = replica.drained() => Some(EpochEnd::Halted(Halted::Sealed)),
+        () = stopped(stop) => None,
+    }
 }
 
 /// Ends an epoch whose image holds a write that the log has no space for.

@@ -76,6 +76,13 @@ impl Replica {
         self.owner_change.until.set(Some(until));
     }
 
+    /// Notes that the shard may get its first owner at any moment. Doesn't prolong the wait of requests that are waiting already.
+    pub(super) fn keep_expecting_owner(&self) {
+        if self.owner_change.waiting.borrow().is_empty() {
+            self.expect_owner_change();
+        }
+    }
+
     /// Notes whether a fence of this replica is in flight. Meanwhile requests wait even if another owner is known: a node that learned of
     /// the new epoch first redirects its clients here, and they must not be sent back.
     pub(super) fn set_taking_over(&self, is_taking_over: bool) {
@@ -94,7 +101,7 @@ impl Replica {
                 standing == Standing::Loading || standing == Standing::Lapsed && pipeline.lease().is_to_begin()
             }
             Role::Loading | Role::Replica => true,
-            Role::Stranded | Role::Outdated | Role::Broken => false,
+            Role::Stranded | Role::Outdated | Role::Sealed | Role::Broken => false,
         };
         // After a restart the log names no owner yet, or an earlier incarnation of this node.
         let owner = self.topology.owner_of(self.config.stream);
@@ -112,7 +119,7 @@ impl Replica {
         };
         let is_left = match standing {
             Standing::Primary => false,
-            Standing::Replica | Standing::Lapsed | Standing::Outdated => true,
+            Standing::Replica | Standing::Lapsed | Standing::Outdated | Standing::Sealed => true,
             // The error that others get says what is wrong with the primary.
             Standing::Loading | Standing::Broken => is_elsewhere(),
         };

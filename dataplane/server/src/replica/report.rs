@@ -108,6 +108,8 @@ pub(crate) struct Reporting {
     /// See [`ReplicaReport::slots_crossed_at`].
     pub(super) slots_crossed_at: Cell<Option<WallTime>>,
     pub(super) has_settled: Cell<bool>,
+    /// Memory that a child in a resharding would need at least, if it has refused to load its keys. Otherwise 0.
+    pub(super) needed_bytes: Cell<usize>,
     /// Problem that keeps the replica from serving, described for an operator.
     pub(super) trouble: RefCell<Option<String>>,
 }
@@ -118,6 +120,7 @@ impl Reporting {
             news,
             slots_crossed_at: Cell::new(None),
             has_settled: Cell::new(false),
+            needed_bytes: Cell::new(0),
             trouble: RefCell::default(),
         }
     }

@@ -21,7 +21,9 @@ pub(super) enum Role {
     /// The replica owns an epoch. Its lease and its wait-out determine what it executes. Followed by `Loading` after a fence. The image is
     /// kept unless it holds changes that will never be committed.
     Owner(Box<Pipeline>),
-    /// The stream doesn't match the image. Final until the process is restarted.
+    /// The stream has ended with a seal, or the shard is retired. The replica has no data. Final, unless the log loses the seal.
+    Sealed,
+    /// The stream doesn't match the image. Final until the process is restarted, or the shard is retired.
     Broken,
 }
 
@@ -84,6 +86,9 @@ pub(super) enum Halted {
         /// Newest version that this node supports.
         known: EngineVersion,
     },
+    /// The image has the seal of its stream.
+    #[error("the stream is sealed")]
+    Sealed,
     /// The replica can't continue, unless the log has permanently lost records: then the image may hold some of them, and is replaced.
     #[error(transparent)]
     Broken(#[from] Broken),
@@ -96,6 +101,7 @@ impl Role {
             Self::Stranded | Self::Broken => Standing::Broken,
             Self::Outdated => Standing::Outdated,
             Self::Replica => Standing::Replica,
+            Self::Sealed => Standing::Sealed,
             Self::Owner(pipeline) => pipeline.standing(now),
         }
     }
@@ -103,14 +109,14 @@ impl Role {
     pub(super) fn pipeline(&self) -> Option<&Pipeline> {
         match self {
             Self::Owner(pipeline) => Some(pipeline),
-            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Broken => None,
+            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Sealed | Self::Broken => None,
         }
     }
 
     pub(super) fn pipeline_mut(&mut self) -> Option<&mut Pipeline> {
         match self {
             Self::Owner(pipeline) => Some(pipeline),
-            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Broken => None,
+            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Sealed | Self::Broken => None,
         }
     }
 }

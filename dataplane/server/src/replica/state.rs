@@ -50,6 +50,8 @@ pub(super) struct State {
     /// Newest engine version that may have written to the stream, up to the highest position that an image here ever held. Older
     /// engines can't follow.
     pub(super) written_by: EngineVersion,
+    /// Time at which the image had the seals of all parents. `None` unless its data was inherited.
+    pub(super) inherited_at: Option<BootTime>,
     /// Incarnation of the image.
     pub(super) incarnation: Incarnation,
     pub(super) random: Random,
@@ -77,6 +79,7 @@ impl State {
             losses: 0,
             written_at: BEFORE_ALL_RECORDS,
             written_by: FIRST_ENGINE,
+            inherited_at: None,
             incarnation: random_incarnation(&mut random),
             random,
             role: Role::Loading,

@@ -180,7 +180,8 @@ impl Replica {
             is_first_choice,
             is_given_up,
             outdates_others,
-            uptime: self.clock().boot().elapsed_since(self.started_at),
+            uptime: (self.clock().boot()).elapsed_since(state.inherited_at.unwrap_or(self.started_at)),
+            is_heir: state.inherited_at.is_some(),
             lease: self.config.lease,
         };
         Some(nominate::decide(&candidate, status))
@@ -196,10 +197,10 @@ impl Replica {
             })
         });
         match self.standing() {
-            Standing::Primary => true,
+            Standing::Primary | Standing::Sealed => true,
             Standing::Replica => is_served_elsewhere == Some(true),
             Standing::Outdated | Standing::Broken => is_served_elsewhere == Some(false),
-            Standing::Loading | Standing::Lapsed => false,
+            Standing::Loading | Standing::Lapsed => self.follows_parents.get(),
         }
     }
 }

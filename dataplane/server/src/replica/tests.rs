@@ -11,6 +11,7 @@ mod initial_data;
 mod loss;
 mod observe;
 mod replay;
+mod resharding;
 mod slices;
 mod store;
 mod tokens;

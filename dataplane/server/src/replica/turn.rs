@@ -226,6 +226,7 @@ impl<'r> Turn<'r> {
             Standing::Lapsed => Err(Refusal::Lapsed),
             Standing::Outdated => Err(Refusal::Outdated),
             Standing::Broken => Err(Refusal::Broken),
+            Standing::Sealed => Err(Refusal::Sealed),
         }
     }
 
@@ -233,11 +234,19 @@ impl<'r> Turn<'r> {
     /// returned.
     pub(crate) fn can_answer(&self, flags: Flags) -> Result<(), Refusal> {
         match self.standing {
+            // PING of connection pools. These replicas have no data, but redirect requests or let them wait.
+            Standing::Loading | Standing::Sealed
+                if flags.has(Flags::ALLOW_SUBSCRIBED) && self.replica.shown(self.standing) != Standing::Loading =>
+            {
+                Ok(())
+            }
             Standing::Loading if !flags.has(Flags::LOADING) => Err(Refusal::Loading),
             Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
             Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
             Standing::Broken if !flags.has(Flags::STALE) => Err(Refusal::Broken),
+            Standing::Sealed if !flags.has(Flags::STALE) => Err(Refusal::Sealed),
             Standing::Loading
+            | Standing::Sealed
             | Standing::Lapsed
             | Standing::Outdated
             | Standing::Broken

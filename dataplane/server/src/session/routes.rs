@@ -92,6 +92,8 @@ impl Routes {
         let is_primary_elsewhere = own.primary != self.node;
         match standing {
             Standing::Primary => Ok(()),
+            // The layout doesn't have the new shards yet.
+            Standing::Sealed => Err(Rejection::SlotNotServed),
             // Any replica serves the shard channels of its slots.
             _ if spec.flags.has(Flags::PUBSUB) => Ok(()),
             // The slot is right. Whether the shard can answer now is checked later.
@@ -147,7 +149,8 @@ impl Dispatch<'_, '_> {
     }
 }
 
-fn moved(slot: Slot, to: Option<&ShardLayout>) -> Rejection {
+/// Returns the redirection to the primary of a shard.
+pub(crate) fn moved(slot: Slot, to: Option<&ShardLayout>) -> Rejection {
     match to.and_then(ShardLayout::primary_address) {
         Some(address) => Rejection::Moved { slot, address },
         None => Rejection::SlotNotServed,

@@ -80,10 +80,9 @@ struct ClusterConfig {
 impl ClusterConfig {
     /// Returns a replica with the current configuration, or `None` if the layout no longer has the shard.
     fn hosted(&self, stream: StreamId, listener: Arc<std::net::TcpListener>) -> Option<NewReplica> {
-        let mut shards = self.layout.shards.iter();
         Some(NewReplica {
             listener,
-            shard: shards.find(|shard| shard.stream == stream)?.clone(),
+            shard: self.layout.shard(stream)?.clone(),
             cluster: Arc::clone(&self.layout),
             tls: self.tls.clone(),
             plugins: self.plugins.clone(),
@@ -151,7 +150,8 @@ impl Hosting {
             Order::Remove(stream, removing) => self.remove(stream, removing),
             Order::Cluster(layout, tls, plugins) => self.configure(ClusterConfig { layout, tls, plugins }),
             Order::Measure(done) => {
-                let measured = self.replicas.list().iter().map(|replica| replica.measure()).collect();
+                let replicas = self.replicas.list().into_iter().filter(|replica| replica.has_slots());
+                let measured = replicas.map(|replica| replica.measure()).collect();
                 // The caller may have given up.
                 let _ = done.send(measured);
             }
@@ -268,7 +268,8 @@ impl Hosting {
 
     fn note_reservation(&self) {
         let of_replica = |running: &RunningReplica| running.replica.cluster().spec.reserved_bytes();
-        let bytes = self.running.values().map(of_replica).fold(0, u64::saturating_add);
+        let with_data = self.running.values().filter(|running| !running.replica.is_retired());
+        let bytes = with_data.map(of_replica).fold(0, u64::saturating_add);
         self.watched.heap.set_reserved_bytes(limit(bytes));
     }
 

@@ -3,8 +3,8 @@
 use std::io::{self, Read};
 
 use object_store::path::Path;
-use tenure_engine::rdb::{self, RdbError};
-use tenure_engine::{Image, ImageOptions, Mode};
+use tenure_engine::rdb::{self, Limits, RdbError, Subset};
+use tenure_engine::{Image, ImageOptions, Mode, Slots};
 use tenure_types::StreamId;
 use tokio::task::{JoinError, spawn_blocking};
 use tracing::warn;
@@ -50,6 +50,9 @@ pub enum LoadError {
         /// Number of snapshots.
         snapshots: usize,
     },
+    /// The keys need more memory than the caller allows.
+    #[error("the keys of the snapshot need too much memory")]
+    TooLarge,
     /// A worker thread panicked, or the process is stopping.
     #[error("the loading thread ended unexpectedly")]
     Ended(#[from] JoinError),
@@ -101,10 +104,11 @@ impl Store {
     /// Loads the newest intact snapshot. Returns `None` if there are no snapshots. Damaged ones are logged and skipped. If the object store
     /// does not answer, an error is returned, since it may have snapshots.
     ///
-    /// Calls `on_progress` on another thread with the snapshot that is being read, and the number of bytes that were read from its file.
+    /// Loads only the keys of `subset`. Calls `on_progress` on another thread with the snapshot that is being read, and the number of bytes that were read from its file.
     pub async fn load_newest(
         &self,
         stream: StreamId,
+        subset: &Subset,
         options: ImageOptions,
         on_progress: impl Fn(&Manifest, u64) + Clone + Send + 'static,
     ) -> Result<Option<Loaded>, LoadError> {
@@ -121,7 +125,10 @@ impl Store {
                     Err(all_damaged)
                 };
             };
-            match self.load_named(stream, name, options, on_progress.clone()).await {
+            match self
+                .load_named(stream, name, subset, options, on_progress.clone())
+                .await
+            {
                 Ok(loaded) => return Ok(Some(loaded)),
                 Err(error @ LoadError::Damaged { .. }) => {
                     warn!(%stream, error = crate::error_chain(&error), "skipping a damaged snapshot, trying the previous one");
@@ -136,6 +143,7 @@ impl Store {
         &self,
         stream: StreamId,
         name: SnapshotName,
+        subset: &Subset,
         options: ImageOptions,
         on_progress: impl Fn(&Manifest, u64) + Send + 'static,
     ) -> Result<Loaded, LoadError> {
@@ -144,14 +152,15 @@ impl Store {
             .await?
             .unwrap_or(Err(ManifestError::Removed));
         let manifest = found.map_err(|error| self.damaged(name.manifest(stream).as_ref(), error.into()))?;
-        let image = self.load(&manifest, options, on_progress).await?;
+        let image = self.load(&manifest, subset.clone(), options, on_progress).await?;
         Ok(Loaded { manifest, image })
     }
 
-    /// Loads and verifies the data of a snapshot.
+    /// Loads and verifies the data of a snapshot. The digest is verified only if all of its keys are in `subset`.
     pub(crate) async fn load(
         &self,
         manifest: &Manifest,
+        subset: Subset,
         options: ImageOptions,
         on_progress: impl Fn(&Manifest, u64) + Send + 'static,
     ) -> Result<Image, LoadError> {
@@ -167,13 +176,18 @@ impl Store {
         let _permits = self.load_permits.acquire_many(pieces.clamp(1, PIECES_OF_ONE_MAX)).await;
         let (to, from) = pipe::to_thread();
         let expected = manifest.clone();
-        let reading = spawn_blocking(move || read(&expected, options, from, on_progress));
+        let reading = spawn_blocking(move || read(&expected, &subset, options, from, on_progress));
         let (given, read) = tokio::join!(self.objects.read(&file, stored, to), reading);
         match given {
             Err(ObjectError::Missing { .. }) => return Err(self.damaged(&manifest.file, Damage::Missing)),
             given => given?,
         }
-        read?.map_err(|damage| self.damaged(&manifest.file, damage))
+        read?.map_err(
+            |damage| match matches!(damage, Damage::Rdb(RdbError::TooLarge { .. })) {
+                true => LoadError::TooLarge,
+                false => self.damaged(&manifest.file, damage),
+            },
+        )
     }
 
     fn damaged(&self, file: &str, source: Damage) -> LoadError {
@@ -185,6 +199,7 @@ impl Store {
 
 fn read(
     manifest: &Manifest,
+    subset: &Subset,
     options: ImageOptions,
     mut from: PieceReader,
     on_progress: impl Fn(&Manifest, u64),
@@ -198,7 +213,17 @@ fn read(
         read_bytes: 0,
         on_progress,
     };
-    let found_keys = rdb::read(counted, &mut image, |_, _| true)?.keys;
+    let (is_whole, mut others) = (subset.slots == Slots::all(), 0);
+    let wanted = |key: &[u8], _| {
+        let is_wanted = is_whole || subset.slots.has_key(key);
+        others += u64::from(!is_wanted);
+        is_wanted
+    };
+    let limits = Limits {
+        memory_bytes_max: subset.memory_bytes_max,
+        ..Limits::NONE
+    };
+    let found_keys = rdb::read_within(limits, counted, &mut image, wanted)?.keys + others;
     let Checksum { bytes, crc32c } = from.finish();
     if bytes != manifest.bytes {
         let stored = manifest.bytes;
@@ -208,7 +233,7 @@ fn read(
         let stored = manifest.crc32c;
         return Err(Damage::Checksum { stored, found: crc32c });
     }
-    let found = image.digest();
+    let found = if others == 0 { image.digest() } else { manifest.digest };
     if (found_keys, found) != (manifest.keys, manifest.digest) {
         return Err(Damage::Data {
             stored_keys: manifest.keys,

@@ -126,7 +126,7 @@ impl Store {
             appended_bytes: draft.appended_bytes,
             begins_with_data: draft.begins_with_data,
         };
-        let verified = self.load(&manifest, options, |_, _| {}).await?;
+        let verified = self.load(&manifest, rdb::Subset::all(), options, |_, _| {}).await?;
         // Dropped on a worker thread, since large data takes a while to free.
         spawn_blocking(move || drop(verified)).await?;
         Ok(manifest)

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tenure_types::{Clock, GroupId, Lsn, StreamId};
 use tenure_wire::control_v1 as wire;
-use tenure_wire::control_v1::origin::Origin;
 
 use super::STREAM;
 use super::faults::splitmix;
@@ -45,10 +44,11 @@ async fn check_moments(world: &World, writer: &Writer, number: &mut u32) {
             at_millis: at.as_unix_millis(),
             begins_with_snapshot: false,
             upto_lsn: 0,
+            slots: Vec::new(),
         };
         let order = wire::StreamOrder {
             origin: Some(wire::Origin {
-                origin: Some(Origin::Moment(moment)),
+                origin: Some(super::origins::from_one(moment)),
             }),
             ..order_of(stream)
         };
@@ -104,10 +104,11 @@ async fn a_restore_can_be_interrupted_at_any_point() {
             at_millis: world.clock.wall().as_unix_millis(),
             begins_with_snapshot: false,
             upto_lsn: 0,
+            slots: Vec::new(),
         };
         let order = wire::StreamOrder {
             origin: Some(wire::Origin {
-                origin: Some(Origin::Moment(moment)),
+                origin: Some(super::origins::from_one(moment)),
             }),
             ..order_of(stream)
         };

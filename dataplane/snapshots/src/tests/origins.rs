@@ -23,12 +23,20 @@ pub(super) fn beginning(number: u32, origin: Origin) -> (StreamId, wire::StreamO
     (stream, order)
 }
 
+pub(super) fn from_one(moment: wire::Moment) -> Origin {
+    Origin::Moments(wire::Moments {
+        moments: vec![moment],
+        are_parents: false,
+    })
+}
+
 pub(super) fn moment(at: WallTime) -> Origin {
-    Origin::Moment(wire::Moment {
+    from_one(wire::Moment {
         stream: STREAM.to_bits(),
         at_millis: at.as_unix_millis(),
         begins_with_snapshot: false,
         upto_lsn: 0,
+        slots: Vec::new(),
     })
 }
 
@@ -176,11 +184,12 @@ async fn a_copy_contains_no_records_that_the_log_has_lost() {
     assert_eq!(begun.image.digest(), left);
 
     // The log still had all records when the copy was requested.
-    let all = Origin::Moment(wire::Moment {
+    let all = from_one(wire::Moment {
         stream: STREAM.to_bits(),
         at_millis: world.clock.wall().as_unix_millis(),
         begins_with_snapshot: false,
         upto_lsn: 80,
+        slots: Vec::new(),
     });
     let (stream, order) = beginning(3, all);
     world.order(&[order]);
@@ -348,7 +357,12 @@ async fn a_moment_from_before_a_lower_memory_limit_needs_the_memory_of_that_time
     world.order(&[with_window(), order]);
     world.settle().await;
     let reported = world.reported(stream);
-    assert!(reported.failure.unwrap().contains("the cluster had more memory then"));
+    assert!(
+        reported
+            .failure
+            .unwrap()
+            .contains("create the new cluster with as much memory")
+    );
     assert!(reported.failure_is_final && reported.snapshots.is_empty());
 }
 
@@ -451,11 +465,12 @@ async fn a_position_within_a_turn_restores_the_data_before_the_turn() {
     let after = source.digest();
     source.write_some(1).await;
     for (number, upto_lsn, digest) in [(2, 5, before), (3, 6, before), (4, 8, before), (5, 9, after)] {
-        let moment = Origin::Moment(wire::Moment {
+        let moment = from_one(wire::Moment {
             stream: STREAM.to_bits(),
             at_millis: 0,
             begins_with_snapshot: false,
             upto_lsn,
+            slots: Vec::new(),
         });
         let (stream, order) = beginning(number, moment);
         world.order(&[with_window(), order]);
@@ -482,11 +497,12 @@ async fn a_copy_of_now_has_all_acknowledged_writes_despite_clock_skew() {
         source.write_some(later).await;
         world.settle().await;
         for (number, upto_lsn, digest) in [(number, 40, acknowledged), (number + 1, 0, source.moments[9].1)] {
-            let moment = Origin::Moment(wire::Moment {
+            let moment = from_one(wire::Moment {
                 stream: STREAM.to_bits(),
                 at_millis: now.as_unix_millis(),
                 begins_with_snapshot: false,
                 upto_lsn,
+                slots: Vec::new(),
             });
             let (stream, order) = beginning(number, moment);
             world.order(&[with_window(), order]);
@@ -511,4 +527,58 @@ async fn a_copy_has_the_time_of_its_moment_and_not_that_of_the_snapshotter() {
     world.settle().await;
     let begun = world.clean.newest(stream, OPTIONS).await.unwrap().unwrap();
     assert_eq!(begun.manifest.written_at, at);
+}
+
+#[tokio::test]
+async fn a_child_gets_its_slots_of_all_parents_up_to_their_seals_once_it_has_an_owner() {
+    let (world, mut first) = World::ordering(with_window()).await;
+    let other = StreamId::new(GroupId::new(0), 2);
+    let mut second = Writer::of(&world, other, true).await;
+    // The slots are 3300, 7365, 11298 and 15495. The rename crosses the border of the child.
+    first
+        .write(&[
+            Effect::set(b"b", b"1"),
+            Effect::Rename { from: b"b", to: b"c" },
+            Effect::set(b"b", b"2"),
+        ])
+        .await;
+    second.write(&[Effect::set(b"d", b"3"), Effect::set(b"a", b"4")]).await;
+    let parent = |stream: StreamId| wire::Moment {
+        stream: stream.to_bits(),
+        ..wire::Moment::default()
+    };
+    let moments = vec![parent(STREAM), parent(other)];
+    let (child, mut order) = beginning(
+        3,
+        Origin::Moments(wire::Moments {
+            moments,
+            are_parents: true,
+        }),
+    );
+    order.slots = vec![wire::SlotRange {
+        first: 4096,
+        last: 12_287,
+    }];
+    world.order(&[order]);
+    first.write(&[Effect::Seal { plan: 3 }]).await;
+    second.write(&[Effect::Seal { plan: 3 }]).await;
+    world.settle().await;
+    let reported = world.reported(child);
+    assert_eq!((reported.snapshots.len(), reported.failure), (0, None));
+
+    world.clock.advance(Duration::from_secs(60));
+    Writer::of(&world, child, true).await;
+    world.settle().await;
+    let begun = world.clean.newest(child, OPTIONS).await.unwrap().unwrap();
+    let mut expected = Image::new(OPTIONS);
+    expected
+        .write_all([Effect::set(b"c", b"1"), Effect::set(b"d", b"3")].into_iter())
+        .unwrap();
+    assert_eq!(begun.image.digest(), expected.digest());
+    let sealed_at = second.moments[1].0;
+    assert_eq!(begun.manifest.written_at, sealed_at);
+    assert_eq!(
+        world.reported(child).restorable_from_millis,
+        Some(sealed_at.as_unix_millis())
+    );
 }

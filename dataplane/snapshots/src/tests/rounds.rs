@@ -800,7 +800,11 @@ async fn a_damaged_snapshot_of_an_idle_shard_is_replaced() {
         assert!(reported.snapshots.len() <= 3, "{:?}", lsns(&reported));
         let snapshots = world.clean.contents(STREAM).await.unwrap().snapshots;
         let newest = &snapshots.last().unwrap().manifest;
-        world.clean.load(newest, OPTIONS, |_, _| ()).await.unwrap();
+        world
+            .clean
+            .load(newest, tenure_engine::rdb::Subset::all(), OPTIONS, |_, _| ())
+            .await
+            .unwrap();
     }
 }
 

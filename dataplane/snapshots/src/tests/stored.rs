@@ -89,7 +89,7 @@ async fn loading_reports_the_snapshot_and_its_progress() {
     };
     let loaded = world
         .clean
-        .load_newest(STREAM, OPTIONS, on_progress)
+        .load_newest(STREAM, &tenure_engine::rdb::Subset::all(), OPTIONS, on_progress)
         .await
         .unwrap()
         .unwrap();
@@ -123,7 +123,12 @@ async fn snapshots_are_loaded_concurrently() {
                 both.wait();
             }
         };
-        world.clean.load_newest(STREAM, OPTIONS, on_progress)
+        let store = &world.clean;
+        async move {
+            store
+                .load_newest(STREAM, &tenure_engine::rdb::Subset::all(), OPTIONS, on_progress)
+                .await
+        }
     });
     let loaded = futures::future::join_all(loads).await;
     assert!(loaded.iter().all(|loaded| matches!(loaded, Ok(Some(_)))));

@@ -45,7 +45,8 @@ pub(super) const OPTIONS: ImageOptions = ImageOptions {
 impl Store {
     /// Loads the newest intact snapshot without reporting progress.
     pub(super) async fn newest(&self, stream: StreamId, options: ImageOptions) -> Result<Option<Loaded>, LoadError> {
-        self.load_newest(stream, options, |_, _| {}).await
+        self.load_newest(stream, &tenure_engine::rdb::Subset::all(), options, |_, _| {})
+            .await
     }
 }
 

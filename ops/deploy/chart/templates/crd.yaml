@@ -34,8 +34,6 @@ spec:
               type: object
               default: {}
               x-kubernetes-validations:
-                - rule: has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)
-                  message: shards cannot be changed
                 - rule: (!has(self.tls) || self.tls) == (!has(oldSelf.tls) || oldSelf.tls)
                   message: tls cannot be changed
               properties:
@@ -50,7 +48,7 @@ spec:
                   minimum: 0
                   maximum: 5
                 shards:
-                  description: Number of shards. Cannot be changed. Default 1.
+                  description: Number of shards. A change reshards the cluster while it serves, and needs cluster mode before and after. Default 1.
                   type: integer
                   minimum: 1
                   maximum: 500

@@ -104,6 +104,8 @@ pub(super) fn layout(api: &ApiClient, saved: &SavedSettings) -> Result<ClusterLa
         }),
         shards,
         plugins: Vec::new(),
+        resharding: None,
+        retired: Vec::new(),
     })
 }
 

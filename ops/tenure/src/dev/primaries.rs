@@ -192,6 +192,8 @@ mod tests {
             tls: None,
             shards: placement.plan(1, |_| addresses.next()).unwrap(),
             plugins: Vec::new(),
+            resharding: None,
+            retired: Vec::new(),
         };
         Layout::of(vec![cluster])
     }

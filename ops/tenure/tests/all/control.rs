@@ -132,6 +132,7 @@ async fn a_node_restarts_with_its_stored_desired_state_without_a_control_plane()
 }
 
 const SHORT_RESCUE: Shape = Shape {
+    ports_per_node: 6,
     log_nodes: 1,
     log_groups: 1,
     log_cap_bytes: 1 << 30,

@@ -71,6 +71,8 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
             give_up_epoch: None,
             begins_with_snapshot: false,
         }],
+        resharding: None,
+        retired: Vec::new(),
     };
     Desired {
         generation,

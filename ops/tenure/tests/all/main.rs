@@ -45,6 +45,7 @@ mod plugin_projects;
 mod plugins;
 mod processes;
 mod quotas;
+mod resharding;
 mod schemathesis;
 mod scripts;
 mod server_data;

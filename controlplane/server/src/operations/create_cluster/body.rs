@@ -5,12 +5,10 @@ use tenure_admin::{CreateCluster, UpdateCluster};
 use tenure_control_model::{Cluster, ClusterId};
 use tenure_types::{ClusterMode, ClusterSpec};
 
-use crate::service::body::{Field, Part, is_whole, read_with_parts};
+use crate::service::body::{Field, Part, read_with_parts};
 use crate::service::{ApiError, Call, rules};
 use crate::settings;
 use crate::show::time_of;
-
-const SHARDS_MAX: u64 = 500;
 
 /// Folder of files to import, with a subfolder for each tenant.
 pub(super) const IMPORTS: &str = "imports/";
@@ -19,12 +17,6 @@ const IMPORT_BYTES_MAX: usize = 255;
 /// Fields of `CreateCluster` besides the settings that can be changed.
 const FIELDS: &[Field] = &[
     rules::NAME_FIELD,
-    Field {
-        name: "shards",
-        optional: true,
-        rule: "a whole number from 1 to 500",
-        is_valid: |value| is_whole(value, 1..=SHARDS_MAX),
-    },
     Field {
         name: "tls",
         optional: true,
@@ -123,11 +115,12 @@ pub(crate) fn described(
         }
     });
     let shards = shards.unwrap_or(default.shards);
+    let inherited = default.mode.filter(|mode| mode.allows(shards.into()));
     let defaults = Cluster {
         spec: ClusterSpec {
             shards,
             // Always stored, so that it stays when the number of shards changes.
-            mode: Some(default.mode.unwrap_or(ClusterMode::default_for(shards.into()))),
+            mode: Some(inherited.unwrap_or(ClusterMode::default_for(shards.into()))),
             tls: tls.unwrap_or(default.tls),
             // Not inherited, or a tenant could multiply a limit that an operator has raised for one cluster.
             archive_bytes_max: None,
@@ -138,6 +131,7 @@ pub(crate) fn described(
         ..cluster.clone()
     };
     let settings = UpdateCluster {
+        shards: None,
         mode,
         replicas,
         memory_bytes,

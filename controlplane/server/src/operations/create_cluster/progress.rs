@@ -113,7 +113,7 @@ mod tests {
     use crate::testing::{SHOP, before, drive, failure, observed, operation, report, seen, stream, world};
     use std::time::Duration;
     use tenure_control_model::{Loading, Standing};
-    use tenure_control_model::{OperationState, Origin, Refusal, World};
+    use tenure_control_model::{OperationState, Refusal, World};
 
     fn creating() -> World {
         let mut world = world();
@@ -196,11 +196,7 @@ mod tests {
         let observed = observed();
         let mut world = creating();
         world.reports[1] = report(2, Vec::new());
-        let origin = Origin::Moment {
-            stream: stream(9),
-            at: before(1000),
-            upto: None,
-        };
+        let origin = crate::testing::moment(stream(9), before(1000), None);
         world.shards[1].beginning = Beginning::Restoring(origin);
         world.shards[0].beginning = Beginning::Restored;
         let restores = "the data of shard 0002 is being restored, 1 of 2 shards are done";

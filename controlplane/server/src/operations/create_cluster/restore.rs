@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tenure_admin::CreateCluster;
 use tenure_control_model::{
-    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Lowered, Origin, Shard, SlotRange, Tenant, size,
-    slots_of,
+    Beginning, Cluster, ClusterState, DeletedCluster, DeletedShard, Lock, Lowered, Moment, Origin, Shard, SlotRange,
+    Tenant, common_slots, size, slots_of,
 };
 use tenure_log::StreamStatus;
 use tenure_types::{ClusterSpec, Lsn, StreamId, WallTime};
@@ -16,7 +16,7 @@ use super::body::IMPORTS;
 use super::streams::ask_log;
 use crate::service::{ApiError, Call};
 use crate::show::{time, time_of};
-use crate::snapshots::first_moment;
+use crate::snapshots::{first_moment, restorable_lineage};
 use crate::view::View;
 
 /// Time that excludes all records, so that only the LSN decides.
@@ -41,6 +41,8 @@ pub(super) struct Source {
     /// Earliest time that can be restored.
     first: WallTime,
     shards: Vec<SourceShard>,
+    /// The cluster before each of its reshardings, newest first.
+    ancestors: Vec<Self>,
 }
 
 struct SourceShard {
@@ -49,6 +51,8 @@ struct SourceShard {
     slots: Vec<SlotRange>,
     /// Last moment and last record, if it was deleted.
     end: Option<(WallTime, Option<Lsn>)>,
+    /// Time before which its slots were in other shards.
+    began_at: Option<WallTime>,
 }
 
 impl Source {
@@ -59,7 +63,9 @@ impl Source {
             stream: shard.stream,
             slots: shard.slots.clone(),
             end: None,
+            began_at: shard.lineage.began_at,
         };
+        let ancestors = view.ancestors(cluster.id, restorable_lineage(view, cluster), view.now);
         Self {
             name: cluster.name.to_string(),
             spec: cluster.spec,
@@ -67,8 +73,19 @@ impl Source {
             lowered: cluster.lowered,
             plugins: view.plugins_of(cluster.id),
             engine_min: shards().map(|shard| view.engine_needed(shard)).max().unwrap_or(0),
-            first: first_moment(view, cluster, view.now),
+            first: first_moment(view, cluster, shards(), view.now),
             shards: shards().map(shard).collect(),
+            ancestors: Vec::new(),
+        }
+        .after(&ancestors)
+    }
+
+    fn after(self, ancestors: &[DeletedCluster<'_>]) -> Self {
+        let ancestors = Vec::from_iter(ancestors.iter().map(Self::deleted));
+        Self {
+            first: ancestors.last().map_or(self.first, |oldest| oldest.first),
+            ancestors,
+            ..self
         }
     }
 
@@ -79,6 +96,7 @@ impl Source {
             stream: removal.stream,
             slots: snapshot.slots.clone(),
             end: Some((snapshot.restorable.to, Lsn::new(snapshot.lsn))),
+            began_at: snapshot.lineage.began_at,
         };
         Self {
             name: removal.cluster.clone(),
@@ -93,6 +111,7 @@ impl Source {
                 .unwrap_or(0),
             first: snapshot.restorable.from,
             shards: shards.iter().map(shard).collect(),
+            ancestors: Vec::new(),
         }
     }
 
@@ -101,7 +120,16 @@ impl Source {
         let id = name.parse().ok();
         let live = id.map_or_else(|| view.cluster_named(tenant.id, name), |id| view.cluster(id));
         match live.filter(|cluster| cluster.tenant == tenant.id) {
-            Some(cluster) if cluster.state == ClusterState::Active => Ok(Self::live(view, cluster)),
+            Some(cluster) if cluster.state == ClusterState::Active => {
+                // From the seal on, acknowledged writes are in shards that have no snapshot yet.
+                let is_switching = cluster
+                    .resharding
+                    .is_some_and(|resharding| resharding.phase.has_sealed());
+                match view.holder_of(&Lock::cluster(cluster.id)).filter(|_| is_switching) {
+                    Some(resharding) => Err(ApiError::in_progress(resharding)),
+                    None => Ok(Self::live(view, cluster)),
+                }
+            }
             Some(cluster) => Err(ApiError::not_active(
                 cluster,
                 "wait until it is, or until its deletion is complete",
@@ -111,8 +139,9 @@ impl Source {
                     cluster.first.0.cluster == name || Some(cluster.first.1.cluster) == id
                 };
                 let deleted = view.deleted_clusters(tenant.number, view.now);
-                let found = deleted.iter().rfind(is_it).map(Self::deleted);
-                found.ok_or_else(|| ApiError::not_found("cluster", name))
+                let found = deleted.iter().rfind(is_it);
+                let found = found.ok_or_else(|| ApiError::not_found("cluster", name))?;
+                Ok(Self::deleted(found).after(&view.ancestors(found.first.1.cluster, found.lineage(), view.now)))
             }
         }
     }
@@ -147,27 +176,40 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
         return Err(ApiError::invalid_field("/restore/lsns", rule));
     }
     let mut source = Source::find(view, tenant, name)?;
-    if let Some(shards) = requested.shards.filter(|shards| *shards != source.spec.shards) {
-        let rule = format!(
-            "{}, as the cluster {name:?} has, or absent: not {shards}",
-            source.spec.shards
-        );
-        return Err(ApiError::invalid_field("/shards", rule));
-    }
     // The data is loaded regardless of the limit, so at least as much memory has to be reserved.
-    let needed = source.spec.memory_bytes;
+    let shards = u64::from(requested.shards.unwrap_or(source.spec.shards));
+    let per_shard = |spec: &ClusterSpec| spec.memory_bytes.saturating_mul(spec.shards.into()).div_ceil(shards);
+    let needed = per_shard(&source.spec);
     if requested.memory_bytes.is_some_and(|bytes| bytes < needed) {
         let rule = format!(
-            "at least {} ({needed} bytes), as the cluster {name:?} has",
+            "at least {} ({needed} bytes), for as much memory as the cluster {name:?} has",
             size(needed)
         );
         return Err(ApiError::invalid_field("/memory_bytes", rule));
     }
     // Only the default: the data may have been smaller. The snapshotter checks that it fits.
     let at = restore.at.as_deref().and_then(time_of);
-    if let Some(lowered) = source.lowered.filter(|lowered| at.is_some_and(|at| at < lowered.at)) {
-        source.spec.memory_bytes = lowered.from_bytes.max(needed);
-    }
+    let is_after = |time: WallTime| at.is_some_and(|at| at < time);
+    let had_it = |ancestor: &&Source| {
+        ancestor
+            .shards
+            .iter()
+            .any(|shard| shard.end.is_some_and(|(last, _)| is_after(last)))
+    };
+    let earlier = source
+        .ancestors
+        .iter()
+        .rfind(had_it)
+        .map(|ancestor| per_shard(&ancestor.spec));
+    let lowered = source
+        .lowered
+        .filter(|lowered| is_after(lowered.at))
+        .map(|lowered| ClusterSpec {
+            memory_bytes: lowered.from_bytes,
+            ..source.spec
+        });
+    let earlier = earlier.max(lowered.as_ref().map(per_shard)).unwrap_or(0);
+    source.spec.memory_bytes = source.spec.memory_bytes.max(needed).max(earlier);
     Ok(Some(source))
 }
 
@@ -202,12 +244,14 @@ pub(super) fn shard_plans(
         return Ok(slots.map(|slots| (slots, beginning.clone())).collect());
     };
     let requested_at = restore.and_then(|restore| restore.at.as_deref());
-    let at = requested_at.map_or(Ok(cluster.created_at), |text| moment(source, text, cluster.created_at))?;
+    let at = requested_at.map_or(Ok(cluster.created_at), |text| {
+        requested_time(source, text, cluster.created_at)
+    })?;
     let lsns = restore.and_then(|restore| restore.lsns.as_ref());
     if let Some(lsns) = lsns {
         check_names(&source.shards, lsns)?;
     }
-    let shard_plan = |shard: &SourceShard| {
+    let moment = |shard: &SourceShard, slots| {
         let stream = shard.stream;
         let tail = shard.end.map(|(_, tail)| tail).or(tails.get(&stream).copied());
         let (at, upto) = match (shard.end, requested_at, tail, lsns) {
@@ -216,13 +260,47 @@ pub(super) fn shard_plans(
             (Some((last, tail)), ..) if requested_at.is_none() || at >= last => (last, tail),
             (_, Some(_), ..) => (at, None),
             (_, None, Some(tail), None) => (at, tail),
-            // The source was replaced by another cluster with the same name since the log was read.
+            // The source was resharded, or replaced by another cluster with the same name, since the log was read.
             (_, None, None, _) => return Err(ApiError::conflict()),
         };
-        let origin = Origin::Moment { stream, at, upto };
-        Ok((shard.slots.clone(), Beginning::Restoring(origin)))
+        Ok(Moment {
+            stream,
+            at,
+            upto,
+            slots,
+        })
     };
-    source.shards.iter().map(shard_plan).collect()
+    let shard_plan = |slots: Vec<SlotRange>| {
+        let holders = source.holders(&slots, requested_at.and(Some(at)));
+        let moments = holders.into_iter().map(|(shard, part)| {
+            let count = |ranges: &[SlotRange]| ranges.iter().map(|range| range.last - range.first + 1).sum::<u16>();
+            let is_all = count(&part) == count(&common_slots(&shard.slots, &slots));
+            moment(shard, if is_all { Vec::new() } else { part })
+        });
+        let origin = Origin::Moments(moments.collect::<Result<_, ApiError>>()?);
+        Ok((slots, Beginning::Restoring(origin)))
+    };
+    slots_of(cluster.spec.shards).into_iter().map(shard_plan).collect()
+}
+
+impl Source {
+    /// Returns the shards that had these slots at a time, each with its part, in the order of the slots. `None`: the newest shards.
+    fn holders(&self, slots: &[SlotRange], at: Option<WallTime>) -> Vec<(&SourceShard, Vec<SlotRange>)> {
+        let (mut open, mut holders) = (slots.to_vec(), Vec::new());
+        for (depth, source) in [self].into_iter().chain(&self.ancestors).enumerate() {
+            let wanted = std::mem::take(&mut open);
+            for shard in &source.shards {
+                let part = common_slots(&shard.slots, &wanted);
+                if depth < self.ancestors.len() && at.is_some_and(|at| Some(at) < shard.began_at) {
+                    open.extend(part);
+                } else if !part.is_empty() {
+                    holders.push((shard, part));
+                }
+            }
+        }
+        holders.sort_by_key(|(_, part)| part.first().copied());
+        holders
+    }
 }
 
 /// Checks that each shard has an LSN, and that there are no others. A mix of old and current shards would be a state that never existed.
@@ -247,7 +325,7 @@ fn record_of(shard: &SourceShard, lsns: &BTreeMap<String, u64>, tail: Option<Lsn
 }
 
 /// Returns the requested time, unless it certainly cannot be restored.
-fn moment(source: &Source, text: &str, now: WallTime) -> Result<WallTime, ApiError> {
+fn requested_time(source: &Source, text: &str, now: WallTime) -> Result<WallTime, ApiError> {
     let refused = |rule: String| ApiError::invalid_field("/restore/at", rule);
     let at = time_of(text).ok_or_else(|| refused("an RFC 3339 time".to_owned()))?;
     if at > now {

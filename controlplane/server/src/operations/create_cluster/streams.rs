@@ -20,7 +20,7 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_ATTEMPTS_MAX: u32 = 100;
 
 /// Returns streams for a preview. No real stream has the number 0.
-pub(super) fn placeholders(shards: u16) -> Vec<StreamId> {
+pub(crate) fn placeholders(shards: u16) -> Vec<StreamId> {
     numbered(&vec![GroupId::new(0); shards.into()], 0)
 }
 
@@ -32,7 +32,7 @@ fn numbered(groups: &[GroupId], first: u32) -> Vec<StreamId> {
 
 /// Allocates new streams. Unused numbers are lost, which is harmless. A number that the log already knows belongs to
 /// another shard, which the database does not know because it is an older copy.
-pub(super) async fn allocate(call: &Call, shards: u16) -> Result<Vec<StreamId>, ApiError> {
+pub(crate) async fn allocate(call: &Call, shards: u16) -> Result<Vec<StreamId>, ApiError> {
     let groups = log_groups(call).await?;
     for _ in 0..STREAM_ATTEMPTS_MAX {
         let first = first_number(call, shards).await?;

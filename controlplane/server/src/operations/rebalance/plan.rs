@@ -68,16 +68,18 @@ impl<'v> Plan<'v> {
         for (shard, cluster) in view
             .shards
             .iter()
+            .filter(|shard| !shard.has_ended())
             .filter_map(|shard| Some((shard, view.cluster(shard.cluster)?)))
         {
             let members = Vec::from_iter(view.future_members_of(shard.id).map(|replica| replica.node));
             let primary = view.owned(shard).map_or(shard.preferred, |(_, owner)| owner.node);
             for node in &members {
-                reserved.add(cluster, *node, cluster.spec.reserved_bytes());
+                reserved.add(cluster, *node, view.reserved_bytes(shard));
             }
             primaries.add(cluster, primary, 1);
             let is_healthy = view.is_served(shard) && members.iter().all(|node| follows(view, shard, *node));
-            if cluster.state == ClusterState::Active && is_healthy && busy(view, shard).is_none() {
+            let is_settled = cluster.state == ClusterState::Active && cluster.resharding.is_none();
+            if is_settled && is_healthy && busy(view, shard).is_none() {
                 shards.push(Placement {
                     shard,
                     cluster,

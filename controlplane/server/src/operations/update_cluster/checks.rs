@@ -6,6 +6,7 @@ use tenure_control_model::{Cluster, Shard, size};
 use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy};
 
 use crate::observed::since;
+use crate::operations::reshard::child_bytes_max;
 use crate::service::{ApiError, Code};
 use crate::show::time;
 use crate::view::View;
@@ -13,19 +14,61 @@ use crate::view::View;
 /// Time for which keys of different slots must not have met before a switch to cluster mode. Covers weekly jobs.
 const SLOTS_CROSSED_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Returns the shard of a cluster that uses most memory, and how much, as its primary or else its replicas last reported.
+/// Returns the shard of a cluster that uses most memory, and how much.
 pub(super) fn fullest<'v>(view: &'v View, cluster: &Cluster) -> Option<(&'v Shard, u64)> {
-    let used = |shard: &'v Shard| {
-        let of_primary = view.owned(shard).and_then(|(_, owner)| view.seen(shard, owner.node));
-        let of_others = view
-            .members_of(shard.id)
-            .filter_map(|replica| view.last_seen(shard, replica.node));
-        let seen = of_primary.or_else(|| of_others.max_by_key(|seen| seen.memory_bytes))?;
-        Some((shard, seen.memory_bytes))
-    };
-    view.shards_of(cluster.id)
-        .filter_map(used)
-        .max_by_key(|(_, used)| *used)
+    let used = view
+        .shards_of(cluster.id)
+        .filter_map(|shard| Some((shard, used_bytes(view, shard)?)));
+    used.max_by_key(|(_, used)| *used)
+}
+
+/// Returns the memory that a shard uses, as its primary or else its replicas last reported.
+fn used_bytes(view: &View, shard: &Shard) -> Option<u64> {
+    let of_primary = view.owned(shard).and_then(|(_, owner)| view.seen(shard, owner.node));
+    let of_others = view
+        .members_of(shard.id)
+        .filter_map(|replica| view.last_seen(shard, replica.node));
+    let seen = of_primary.or_else(|| of_others.max_by_key(|seen| seen.memory_bytes))?;
+    Some(seen.memory_bytes)
+}
+
+/// Checks that a cluster can get new shards with these settings, except that the nodes have room for them.
+pub(super) fn check_resharding(view: &View, cluster: &Cluster, new: &ClusterSpec) -> Result<(), ApiError> {
+    if cluster.spec.mode() == ClusterMode::Standalone {
+        let crossed = match cluster.slots_crossed_at.map(time) {
+            Some(at) => format!(
+                "It has used keys of different slots together, last at {at}, which fails with CROSSSLOT in cluster mode: give such keys \
+                 a common hash tag"
+            ),
+            None => "It has not used keys of different slots together so far".to_owned(),
+        };
+        let detail = format!(
+            "the cluster is standalone, so it has one shard. First switch it to cluster mode (`tenure cluster update {} --mode cluster`) \
+             and give the application a cluster client, then change the shards. {crossed}",
+            cluster.name
+        );
+        return Err(ApiError::new(Code::NeedsClusterMode, detail));
+    }
+    if new.mode() == ClusterMode::Standalone {
+        let detail = "the clients of the old shards are redirected, which needs cluster mode: keep that mode now, and switch to \
+                      standalone when the cluster has one shard";
+        return Err(ApiError::new(Code::NeedsClusterMode, detail));
+    }
+    let used = view.shards_of(cluster.id).filter_map(|shard| used_bytes(view, shard));
+    let used = used.fold(0, u64::saturating_add);
+    let each = used / u64::from(new.shards);
+    if each > child_bytes_max(new) {
+        let detail = format!(
+            "the keys use {}, which is {} for each of {} shards, but a shard would have {}: ask for more memory in the same request, or \
+             delete keys first",
+            size(used),
+            size(each),
+            new.shards,
+            size(new.memory_bytes)
+        );
+        return Err(ApiError::new(Code::MemoryInUse, detail));
+    }
+    Ok(())
 }
 
 /// Checks that the keys fit into less memory, or can be evicted. Returns whether some may have to be.

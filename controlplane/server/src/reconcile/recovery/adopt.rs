@@ -5,20 +5,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_control_model::{
-    Attachment, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState, Expect, Lock, Node, NodePolicy,
-    Operation, Recovery, Removal, Replica, ReplicaState, Revision, Shard, ShardId, SlotRange, Tenant, TenantKey, Write,
+    Attachment, Beginning, Certificate, Change, Cluster, ClusterId, ClusterState, Expect, Lineage, Lock, Node,
+    NodePolicy, Operation, Phase, Recovery, Removal, Replica, ReplicaState, Resharding, Revision, Shard, ShardId,
+    SlotRange, Stage, Tenant, TenantKey, Write,
 };
 use tenure_control_store::{Store, StoreError};
 use tenure_types::{Address, Epoch, NodeId, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::States;
+use crate::operations::reshard::{self, Reshard};
 use crate::show::data_node;
 use crate::view::{View, new_id};
-use crate::workflow::Progress;
+use crate::workflow::{self, Progress};
 
 /// Time for which the files of a cluster are kept whose deletion the database has missed: the longest that its tenant can have chosen.
 const KEEP_MILLIS: u64 = 365 * 24 * 3600 * 1000;
+
+/// Replica that holds each port of each node.
+type Holders<'a> = BTreeMap<(NodeId, u16), Option<&'a Replica>>;
 
 /// Comparison of the database with the states of the nodes.
 pub(super) struct Adoption<'a> {
@@ -37,7 +42,7 @@ impl<'a> Adoption<'a> {
         let mut ports = BTreeMap::from_iter(states.routes().map(|route| (route.stream, route.port)));
         let clusters = states.newer(recovery).flat_map(|(_, desired)| &desired.clusters);
         let clusters = clusters.filter_map(|cluster| {
-            let port = ports.remove(&cluster.shards.first()?.stream)?;
+            let port = live_shards(cluster).find_map(|shard| ports.remove(&shard.stream))?;
             Some((cluster, u16::try_from(port).ok().filter(|port| *port != 0)))
         });
         Self {
@@ -54,6 +59,14 @@ impl<'a> Adoption<'a> {
         let view = self.view;
         let is_given_up = |cluster: &&Cluster| match view.shards_of(cluster.id).next() {
             _ if cluster.state == ClusterState::Deleting => true,
+            // It may have other shards by now.
+            _ if self
+                .clusters
+                .iter()
+                .any(|(stored, _)| self.known(stored).is_some_and(|known| known.id == cluster.id)) =>
+            {
+                false
+            }
             // Nodes learn of it only when its data is there.
             Some(first) if matches!(first.beginning, Beginning::Restoring(_)) => {
                 self.is_replaced(cluster, first.stream)
@@ -75,6 +88,13 @@ impl<'a> Adoption<'a> {
             }
         }
         changes
+    }
+
+    /// Returns the row of a cluster. Its seed tells it from another one with the same name.
+    fn known(&self, stored: &wire::Cluster) -> Option<&'a Cluster> {
+        let tenant = self.view.tenant_named(&stored.tenant_name)?;
+        let named = self.view.cluster_named(tenant.id, &stored.name);
+        named.filter(|known| (tenant.number.get(), known.seed) == (stored.tenant, stored.seed))
     }
 
     /// Whether a newer cluster has the port or the name of this one, or a newer tenant that of its tenant.
@@ -100,9 +120,8 @@ impl<'a> Adoption<'a> {
             if tenants.insert(cluster.tenant) {
                 changes.extend(self.tenant(cluster));
             }
-            let unknown = cluster
-                .shards
-                .iter()
+            let unknown = live_shards(cluster)
+                .chain(&cluster.retired)
                 .flat_map(replicas_of)
                 .filter(|(node, _)| view.node(*node).is_none());
             let unknown = unknown.filter(|(node, _)| nodes.insert(*node));
@@ -197,11 +216,7 @@ impl<'a> Adoption<'a> {
         let mut freed = BTreeMap::new();
         let mut holders = BTreeMap::from_iter(view.replicas.iter().map(|row| ((row.node, row.port), Some(row))));
         for (stored, port) in self.clusters.clone() {
-            let first = stored
-                .shards
-                .first()
-                .and_then(|first| view.shard_of(StreamId::from_bits(first.stream)));
-            let known = first.and_then(|first| view.cluster(first.cluster));
+            let known = self.known(stored);
             let Some(row) = self.cluster(stored, port, known) else {
                 self.missing.push(format!(
                     "the settings of {}/{} cannot be read",
@@ -215,15 +230,8 @@ impl<'a> Adoption<'a> {
                     "settings or users",
                     Vec::from_iter((known != Some(&row)).then_some(put)),
                 ),
-                (
-                    "replicas",
-                    Vec::from_iter(
-                        stored
-                            .shards
-                            .iter()
-                            .flat_map(|shard| self.shard(row.id, shard, &mut holders)),
-                    ),
-                ),
+                ("replicas", self.shards(&row, stored, &mut holders)),
+                ("operations", resumed(view, &row)),
                 ("plugins", self.attachments(store, &row, stored).await?),
             ];
             let differing = Vec::from_iter(
@@ -285,6 +293,18 @@ impl<'a> Adoption<'a> {
                 key_pem: tls.key_pem.clone(),
             })
         });
+        // A resharding that has switched does so again.
+        let resharding = match &stored.resharding {
+            Some(stored) => Some(Resharding {
+                phase: if stored.is_sealing {
+                    Phase::Sealing
+                } else {
+                    Phase::Loading
+                },
+                other: serde_json::from_str(&stored.spec).ok()?,
+            }),
+            None => None,
+        };
         if let Some(known) = known {
             // An update that waits for moves goes on, unless the nodes have other settings by now.
             let (spec, held_memory_bytes) = if known.spec_of_nodes() == spec {
@@ -296,6 +316,7 @@ impl<'a> Adoption<'a> {
             return Some(Cluster {
                 spec,
                 held_memory_bytes,
+                resharding,
                 users,
                 client_certificates,
                 certificate,
@@ -314,6 +335,7 @@ impl<'a> Adoption<'a> {
             window_from: None,
             lowered: None,
             held_memory_bytes: None,
+            resharding,
             seed: stored.seed,
             users,
             client_certificates,
@@ -325,12 +347,68 @@ impl<'a> Adoption<'a> {
         })
     }
 
+    /// Plans the shards of a cluster in all stages, and the end of those that it no longer has.
+    fn shards(&self, cluster: &Cluster, stored: &wire::Cluster, holders: &mut Holders<'a>) -> Vec<Write> {
+        let (view, mut writes) = (self.view, Vec::new());
+        let has = |row: &Shard| {
+            live_shards(stored)
+                .chain(&stored.retired)
+                .any(|shard| shard.stream == row.stream.to_bits())
+        };
+        for gone in view.all_shards_of(cluster.id).filter(|row| !has(row)) {
+            let replicas = view.replicas_of(gone.id);
+            writes.extend(replicas.map(|row| Write::DeleteReplica(row.shard, row.node, row.revision)));
+            writes.extend(removal(view, cluster, gone));
+            writes.push(Write::DeleteShard(gone.id, gone.revision));
+        }
+        // Moments before a resharding that the database has missed cannot be restored, so any depth that is not in use will do.
+        let unused = view
+            .all_shards_of(cluster.id)
+            .map(|row| row.lineage.depth + 1)
+            .max()
+            .unwrap_or(0);
+        let depth_of = |shards: &[wire::Shard]| {
+            let known = shards
+                .iter()
+                .find_map(|shard| view.shard_of(StreamId::from_bits(shard.stream)));
+            known.map(|known| known.lineage.depth)
+        };
+        let depth = depth_of(&stored.shards).unwrap_or(unused);
+        let children = stored
+            .resharding
+            .as_ref()
+            .map_or(&[][..], |resharding| &resharding.children);
+        let stages = [
+            (&stored.shards[..], Stage::Current, depth),
+            (children, Stage::Next, depth + 1),
+            (
+                &stored.retired,
+                Stage::Retired { at: view.now },
+                depth.saturating_sub(1),
+            ),
+        ];
+        for (shards, stage, depth) in stages {
+            let lineage = Lineage {
+                stage,
+                depth,
+                began_at: None,
+            };
+            writes.extend(
+                shards
+                    .iter()
+                    .flat_map(|shard| self.shard(cluster, shard, lineage, holders)),
+            );
+        }
+        writes
+    }
+
     /// Plans a shard with its replicas. `holders` has the row that holds each port, or `None` once a newer state has claimed it.
     fn shard(
         &self,
-        cluster: ClusterId,
+        cluster: &Cluster,
         stored: &wire::Shard,
-        holders: &mut BTreeMap<(NodeId, u16), Option<&'a Replica>>,
+        lineage: Lineage,
+        holders: &mut Holders<'a>,
     ) -> Vec<Write> {
         let (view, stream) = (self.view, StreamId::from_bits(stored.stream));
         let known = view.shard_of(stream);
@@ -342,7 +420,7 @@ impl<'a> Adoption<'a> {
         };
         let row = Shard {
             id: known.map_or_else(|| ShardId::new(new_id()), |known| known.id),
-            cluster,
+            cluster: cluster.id,
             name: stored.name.clone(),
             slots: stored.slots.iter().filter_map(slots).collect(),
             stream,
@@ -354,12 +432,21 @@ impl<'a> Adoption<'a> {
             } else {
                 Beginning::Empty
             },
+            lineage: match known {
+                Some(known) if known.is_retired() => known.lineage,
+                Some(known) => known.in_stage(lineage.stage).lineage,
+                None => lineage,
+            },
             revision: known.map_or(Revision::FIRST, |known| known.revision),
         };
         let (shard, expected) = (row.id, expect(known.map(|known| known.revision)));
+        let files = match row.is_retired() {
+            true => removal(view, cluster, &row).filter(|_| known.is_none_or(|known| !known.is_retired())),
+            // The snapshotter would remove the files of a live shard.
+            false => view.removal_of(stream).map(|_| Write::DeleteRemoval(stream)),
+        };
         let mut writes = Vec::from_iter((known != Some(&row)).then_some(Write::PutShard(row, expected)));
-        // The snapshotter would remove the files of a live shard.
-        writes.extend(view.removal_of(stream).map(|_| Write::DeleteRemoval(stream)));
+        writes.extend(files);
         let delete = |row: &Replica| Write::DeleteReplica(row.shard, row.node, row.revision);
         let mut wanted = BTreeMap::new();
         for (node, Address { port, .. }) in replicas_of(stored) {
@@ -447,21 +534,24 @@ impl<'a> Adoption<'a> {
     }
 }
 
+/// Returns the writes that start the operation for a resharding, if the database lacks it.
+fn resumed(view: &View, cluster: &Cluster) -> Vec<Write> {
+    let holder = view.holder_of(&Lock::cluster(cluster.id));
+    if cluster.resharding.is_none() || holder.and_then(workflow::of::<Reshard>).is_some() {
+        return Vec::new();
+    }
+    let ended = holder.map(|holder| superseded(view, holder, "a resharding began after the backup"));
+    let started = Write::PutOperation(reshard::operation(view, cluster), Expect::Absent);
+    ended.into_iter().chain([started]).collect()
+}
+
 fn deletion(view: &View, cluster: &Cluster) -> Change {
     let ended = |operation| superseded(view, operation, "the cluster is gone");
     let mut writes = Vec::from_iter(view.operations_of(cluster.id).map(ended));
-    let removal = |shard: &Shard| {
-        Some(Write::AddRemoval(Removal {
-            stream: shard.stream,
-            tenant: view.tenant(cluster.tenant)?.number,
-            cluster: cluster.name.to_string(),
-            shard: shard.name.clone(),
-            keep_until: WallTime::from_unix_millis(view.now.as_unix_millis().saturating_add(KEEP_MILLIS)),
-            stored_bytes: view.saved_of(shard.stream).map_or(0, |saved| saved.stored_bytes),
-            final_snapshot: None,
-        }))
-    };
-    writes.extend(view.shards_of(cluster.id).filter_map(removal));
+    writes.extend(
+        view.shards_of(cluster.id)
+            .filter_map(|shard| removal(view, cluster, shard)),
+    );
     let first = view
         .shards_of(cluster.id)
         .next()
@@ -475,6 +565,28 @@ fn deletion(view: &View, cluster: &Cluster) -> Change {
         Write::DeleteCluster(cluster.id, cluster.revision),
     ]);
     Change { writes }
+}
+
+/// Returns the order to remove the files of a shard whose end the database has missed, unless there is one.
+fn removal(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Write> {
+    let removal = Removal {
+        stream: shard.stream,
+        tenant: view.tenant(cluster.tenant)?.number,
+        cluster: cluster.name.to_string(),
+        shard: shard.name.clone(),
+        keep_until: WallTime::from_unix_millis(view.now.as_unix_millis().saturating_add(KEEP_MILLIS)),
+        stored_bytes: view.saved_of(shard.stream).map_or(0, |saved| saved.stored_bytes),
+        final_snapshot: None,
+    };
+    view.removal_of(shard.stream)
+        .is_none()
+        .then_some(Write::AddRemoval(removal))
+}
+
+/// Returns the shards of a cluster that have streams. One of them has its stable address.
+pub(super) fn live_shards(cluster: &wire::Cluster) -> impl Iterator<Item = &wire::Shard> {
+    let children = cluster.resharding.iter().flat_map(|resharding| &resharding.children);
+    cluster.shards.iter().chain(children)
 }
 
 fn superseded(view: &View, operation: &Operation, why: &str) -> Write {

@@ -166,6 +166,12 @@ async fn every_operation_ends_right_if_the_control_plane_dies_at_each_step() {
         "12 12"
     );
 
+    make_snapshots(&dying.fleet).await;
+    finish!("PATCH", SHOP, {"shards": 3});
+    assert_eq!(
+        dying.fleet.get(&format!("{SHOP}/shards")).await.body["items"][2]["name"],
+        "0005"
+    );
     finish!("POST", CLUSTERS, {"name": "copy", "password": PASSWORD, "restore": {"cluster": "shop"}});
     finish!("DELETE", SHOP, null);
     let world = dying.fleet.world().await;

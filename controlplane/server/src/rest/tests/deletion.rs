@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Beginning, Origin};
+use tenure_control_model::Beginning;
 use tenure_types::{Clock, Lsn, NodeId};
 
 use super::platform::{PASSWORD, Reply, TestPlatform};
@@ -153,11 +153,7 @@ async fn a_deleted_cluster_is_restored_by_its_tenant_until_it_expires() {
         (&again.body["cluster"]["url"], &again.body["cluster"]["spec"]),
         (&before["url"], &before["spec"])
     );
-    let origin = Origin::Moment {
-        stream: shard.stream,
-        at: deleted_at,
-        upto: Lsn::new(9),
-    };
+    let origin = crate::testing::moment(shard.stream, deleted_at, Lsn::new(9));
     assert_eq!(platform.world().await.shards[0].beginning, Beginning::Restoring(origin));
     // The name now stands for the new cluster.
     assert_eq!(

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_control_model::{
-    Change, NodePolicy, NodeReport, Replica, ReplicaSeen, ReplicaState, Shard, ShardId, Standing, StreamSeen, World,
-    Write,
+    Change, NodePolicy, NodeReport, Phase, Replica, ReplicaSeen, ReplicaState, Shard, ShardId, Stage, Standing,
+    StreamSeen, World, Write,
 };
 use tenure_control_store::{Store, StoreError};
 use tenure_types::{Clock, Epoch, NodeId};
@@ -35,6 +35,10 @@ pub(super) struct Fleet {
     pub(super) slow: BTreeSet<u64>,
     /// Number of clients that each node forwards. A drained node loses one a second.
     pub(super) clients: BTreeMap<u64, u64>,
+    /// Memory that the keys of shards take, by name.
+    pub(super) used: BTreeMap<String, u64>,
+    /// Nodes whose replicas have a client each.
+    pub(super) in_use: BTreeSet<u64>,
     owners: BTreeMap<ShardId, (Epoch, NodeId)>,
     /// Replicas that nodes host, and whether they have loaded their data.
     hosted: BTreeMap<(ShardId, NodeId), bool>,
@@ -63,6 +67,8 @@ impl Fleet {
             cut_off: BTreeSet::new(),
             slow: BTreeSet::new(),
             clients: BTreeMap::new(),
+            used: BTreeMap::new(),
+            in_use: BTreeSet::new(),
             owners: BTreeMap::new(),
             hosted: BTreeMap::new(),
             handovers: 0,
@@ -196,6 +202,9 @@ impl Fleet {
     fn own(&mut self, world: &World, shard: &Shard) -> Option<StreamSeen> {
         let follows = |node: &NodeId| self.hosted.get(&(shard.id, *node)) == Some(&true);
         let owned = self.owners.get(&shard.id).copied();
+        if shard.is_retired() || shard.lineage.stage == Stage::Next && !is_sealing(world, shard) {
+            return None;
+        }
         let is_told = owned.is_some_and(|(epoch, owner)| shard.give_up == Some(epoch) && self.is_connected(owner));
         if is_told || owned.is_none_or(|(_, owner)| !follows(&owner)) {
             let members = world.members_of(shard.id).map(|replica| replica.node);
@@ -218,14 +227,24 @@ impl Fleet {
             let (epoch, owner) = self.owners.get(&shard.id).copied().unzip();
             let standing = match *self.hosted.get(&(shard.id, node))? {
                 false => Standing::Loading,
+                true if shard.has_ended() || shard.lineage.stage == Stage::Current && is_sealing(world, shard) => {
+                    Standing::Sealed
+                }
                 true if owner == Some(node) => Standing::Primary,
                 true => Standing::Replica,
             };
+            let standing_seen = crate::testing::seen(node.get(), 1, standing);
             Some(ReplicaSeen {
                 stream: shard.stream,
                 incarnation: owner_of(node).incarnation,
                 epoch: epoch.unwrap_or(Epoch::new(0)),
-                ..crate::testing::seen(node.get(), 1, standing)
+                memory_bytes: self
+                    .used
+                    .get(&shard.name)
+                    .copied()
+                    .unwrap_or(standing_seen.memory_bytes),
+                clients: u64::from(self.in_use.contains(&node.get())),
+                ..standing_seen
             })
         };
         NodeReport {
@@ -241,7 +260,8 @@ impl Fleet {
 
     fn check(&self, world: &World) {
         for shard in &world.shards {
-            let (cluster, path) = (world.cluster(shard.cluster).unwrap(), world.path_of(shard));
+            let Some(spec) = world.spec_of(shard) else { continue };
+            let path = world.path_of(shard);
             let members = Vec::from_iter(world.members_of(shard.id).map(|replica| replica.node));
             // Otherwise the cluster is being deleted.
             if !members.is_empty() {
@@ -253,7 +273,7 @@ impl Fleet {
                 );
                 assert!(members.contains(&shard.preferred), "{path}");
                 assert!(
-                    world.settled_members_of(shard.id).count() > cluster.spec.replicas.into(),
+                    world.settled_members_of(shard.id).count() > spec.replicas.into(),
                     "{path}"
                 );
                 let mut moves = world.members_of(shard.id).filter_map(|new| new.replaces);
@@ -265,8 +285,14 @@ impl Fleet {
                 replica.state == ReplicaState::Wanted || self.hosted.contains_key(&(replica.shard, node.id))
             };
             let hosted = world.replicas_on(node.id).filter(is_hosted);
-            let hosted = hosted.filter_map(|replica| world.cluster(world.shard(replica.shard)?.cluster));
-            let bytes: u64 = hosted.map(|cluster| cluster.spec_of_nodes().reserved_bytes()).sum();
+            let reserved = |shard: &Shard| match shard.lineage.stage {
+                Stage::Current => world.cluster(shard.cluster).unwrap().spec_of_nodes().reserved_bytes(),
+                Stage::Next | Stage::Sealed | Stage::Retired { .. } => world.reserved_bytes(shard),
+            };
+            let bytes: u64 = hosted
+                .filter_map(|replica| world.shard(replica.shard))
+                .map(reserved)
+                .sum();
             assert!(
                 bytes <= node.memory_bytes,
                 "{} may use more memory than it has",
@@ -274,6 +300,11 @@ impl Fleet {
             );
         }
     }
+}
+
+fn is_sealing(world: &World, shard: &Shard) -> bool {
+    let resharding = world.cluster(shard.cluster).unwrap().resharding;
+    resharding.is_some_and(|resharding| resharding.phase == Phase::Sealing)
 }
 
 pub(super) fn reconcilers(shared: &crate::Shared) -> Reconcilers {

@@ -100,7 +100,7 @@ async fn all_invalid_fields_are_reported_at_once() {
     let platform = TestPlatform::new().await;
     platform.tenant("demo").await;
     let refused = platform.post(CLUSTERS, &json!({"nam": "shop", "shards": 0})).await;
-    assert_eq!(fields(&refused), ["/nam", "/name", "/shards", "/password"]);
+    assert_eq!(fields(&refused), ["/nam", "/name", "/password", "/shards"]);
     assert_eq!(refused.body["errors"][0]["rule"], "unknown: did you mean name?");
 }
 

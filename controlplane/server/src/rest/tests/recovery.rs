@@ -450,3 +450,30 @@ async fn any_backup_leads_to_the_states_that_the_nodes_have() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_resharding_is_adopted_from_any_backup_in_any_later_state() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let mut backups = vec![fleet.world().await];
+    for shards in [3, 1] {
+        fleet.begin_resharding(shards).await;
+        let mut phase = None;
+        while fleet.phase().await.is_some() {
+            fleet.step(true).await;
+            let now = fleet.phase().await;
+            if std::mem::replace(&mut phase, now) == now {
+                continue;
+            }
+            for backup in &backups {
+                let mut recovered = Recovered::new(backup, &fleet).await;
+                recovered.answer_all().await;
+                let world = recovered.run().await.unwrap();
+                let [adopted, lost] = [&world, &recovered.lost].map(|world| hosted(world, NodeId::new(1)).0);
+                assert_eq!(adopted, lost, "{now:?}");
+                assert_eq!(world.clusters[0].id, backup.clusters[0].id);
+                assert!(now.is_none() || world.operations.iter().any(|operation| operation.kind == "reshard"));
+            }
+            backups.push(fleet.world().await);
+        }
+    }
+}

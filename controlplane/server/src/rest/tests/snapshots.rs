@@ -185,11 +185,7 @@ async fn a_restored_cluster_has_the_state_of_its_source_at_the_request() {
         of_it.cloned().collect()
     };
     for (source, shard) in shards(shop).iter().zip(&shards(copy)) {
-        let origin = Origin::Moment {
-            stream: source.stream,
-            at: platform.clock.wall(),
-            upto: None,
-        };
+        let origin = crate::testing::moment(source.stream, platform.clock.wall(), None);
         assert_eq!(
             (&shard.slots, &shard.beginning),
             (&source.slots, &Beginning::Restoring(origin))
@@ -228,10 +224,7 @@ async fn a_restored_cluster_has_the_state_of_its_source_at_the_request() {
         .iter()
         .rfind(|shard| shard.cluster == world.clusters[2].id)
         .unwrap();
-    let Beginning::Restoring(Origin::Moment { at, .. }) = last.beginning else {
-        panic!("{last:?}");
-    };
-    assert_eq!(at, platform.ago(60));
+    assert_eq!(last.beginning.moments()[0].at, platform.ago(60));
     let waits = platform
         .post(
             CLUSTERS,
@@ -255,10 +248,7 @@ async fn a_restore_to_the_current_state_includes_the_newest_record() {
         let body = restore(json!({"cluster": "shop", "at": at}));
         let made = platform.post(CLUSTERS, &body).await;
         assert_eq!(made.status, 202, "{}", made.text);
-        let upto = |shard: Shard| match shard.beginning {
-            Beginning::Restoring(Origin::Moment { upto, .. }) => Some(upto),
-            Beginning::Restoring(Origin::RdbFile(_)) | Beginning::Empty | Beginning::Restored => None,
-        };
+        let upto = |shard: Shard| Some(shard.beginning.moments().first()?.upto);
         let upto: Vec<_> = platform.world().await.shards.into_iter().filter_map(upto).collect();
         assert_eq!(platform.delete(&format!("{CLUSTERS}/copy")).await.status, 202);
         let world = platform.world().await;
@@ -360,10 +350,10 @@ async fn an_impossible_restore_is_refused_with_the_field() {
     assert!(rule.starts_with("must not be in the future"), "{rule}");
 
     let mut body = restore(json!({"cluster": "shop"}));
-    body["shards"] = json!(3);
+    (body["shards"], body["memory_bytes"]) = (json!(1), json!(1 << 21));
     assert_eq!(
         platform.post(CLUSTERS, &body).await.body["errors"][0]["field"],
-        "/shards"
+        "/memory_bytes"
     );
     let missing = restore(json!({"cluster": "none"}));
     assert_eq!(platform.post(CLUSTERS, &missing).await.is(), (404, "not-found"));
@@ -437,11 +427,7 @@ async fn a_cluster_can_be_restored_to_existing_lsns() {
     let world = platform.world().await;
     let copies = world.shards.iter().filter(|shard| shard.beginning != Beginning::Empty);
     for (copy, source) in copies.zip(&world.shards) {
-        let origin = Origin::Moment {
-            stream: source.stream,
-            at: WallTime::from_unix_millis(0),
-            upto: None,
-        };
+        let origin = crate::testing::moment(source.stream, WallTime::from_unix_millis(0), None);
         assert_eq!(copy.beginning, Beginning::Restoring(origin));
     }
 }

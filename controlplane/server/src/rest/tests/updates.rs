@@ -126,7 +126,6 @@ async fn a_change_that_cannot_work_is_refused_with_its_figures_and_changes_nothi
             "not-found",
             "none@1.0.0",
         ),
-        (json!({"shards": 2}), "invalid", "/shards: cannot be changed"),
         (json!({"tls": false}), "invalid", "/tls: cannot be changed"),
     ];
     let before = platform.world().await;
@@ -453,7 +452,7 @@ async fn a_put_can_be_repeated_and_converges() {
 #[tokio::test]
 async fn a_put_refuses_what_cannot_be_changed_and_keeps_what_a_source_gave() {
     let platform = TestPlatform::with_shop().await;
-    for (field, value) in [("shards", json!(2)), ("tls", json!(false)), ("name", json!("other"))] {
+    for (field, value) in [("tls", json!(false)), ("name", json!("other"))] {
         let mut body = json!({"name": "shop", "password": PASSWORD});
         body[field] = value;
         let reply = platform.send("PUT", SHOP, &platform.owner, &[], Some(&body)).await;

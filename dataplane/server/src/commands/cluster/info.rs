@@ -18,8 +18,8 @@ pub(super) const INFO: SessionCommand = SessionCommand::new(
 
 fn info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
-    let state = match call.turn.standing() {
-        Standing::Primary | Standing::Replica => "ok",
+    let state = match call.replica.shown(call.turn.standing()) {
+        Standing::Primary | Standing::Replica | Standing::Sealed => "ok",
         Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => "fail",
     };
     let size = view

@@ -38,7 +38,7 @@ fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
         Some(_) => "tls-port",
         None => "port",
     };
-    let health = match call.turn.standing() {
+    let health = match call.replica.shown(call.turn.standing()) {
         Standing::Loading if member.is_own => "loading",
         Standing::Outdated | Standing::Broken if member.is_own => "fail",
         _ if member.is_silent => "fail",
@@ -46,6 +46,7 @@ fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
         | Standing::Primary
         | Standing::Replica
         | Standing::Lapsed
+        | Standing::Sealed
         | Standing::Outdated
         | Standing::Broken => "online",
     };

@@ -23,6 +23,8 @@ pub(crate) struct View {
     cluster: Arc<ClusterLayout>,
     shard: String,
     node: NodeId,
+    /// Shard of this node if it was replaced, without slots and other replicas. Clients expect each node to list itself.
+    retired: Option<ShardLayout>,
 }
 
 /// Node of a cluster. Hosts one shard.
@@ -41,10 +43,19 @@ pub(crate) struct Member<'v> {
 
 impl View {
     pub(crate) fn of(replica: &Replica) -> Self {
+        let (cluster, node) = (replica.cluster(), replica.config.node);
+        let retired = cluster.retired.iter().find(|shard| shard.stream == replica.stream());
+        let alone = |shard: &ShardLayout| ShardLayout {
+            slots: Vec::new(),
+            primary: node,
+            replicas: Vec::from_iter(shard.replicas.iter().filter(|replica| replica.node == node).cloned()),
+            ..shard.clone()
+        };
         Self {
             topology: Rc::clone(replica.topology()),
             engines: replica.services.engines.clone(),
-            cluster: replica.cluster(),
+            retired: retired.map(alone),
+            cluster,
             shard: replica.config.shard_name.clone(),
             node: replica.config.node,
         }
@@ -79,7 +90,7 @@ impl View {
 
     /// Returns the nodes of all shards.
     pub(crate) fn all_members(&self) -> Vec<Member<'_>> {
-        let shards = self.cluster.shards.iter();
+        let shards = self.cluster.shards.iter().chain(&self.retired);
         shards.flat_map(|shard| self.members(shard)).collect()
     }
 
@@ -124,7 +135,8 @@ impl View {
 
     /// Returns this node's shard. `None` if the layout no longer has it.
     pub(crate) fn own_shard(&self) -> Option<&ShardLayout> {
-        self.cluster.shards.iter().find(|shard| shard.name == self.shard)
+        let mut shards = self.cluster.shards.iter().chain(&self.retired);
+        shards.find(|shard| shard.name == self.shard)
     }
 
     /// Returns the address at which clients reach this node.
@@ -149,7 +161,7 @@ impl View {
     /// Whether this node is the primary of its shard. If it is neither primary nor replica now, the layout decides.
     pub(crate) fn is_primary(&self, standing: Standing) -> bool {
         match standing {
-            Standing::Primary => true,
+            Standing::Primary | Standing::Sealed => true,
             Standing::Replica => false,
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => {
                 self.own_shard().is_some_and(|shard| shard.primary == self.node)

@@ -245,7 +245,7 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
 }
 
 fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    let standing = call.turn.standing();
+    let standing = call.replica.shown(call.turn.standing());
     line(text, "loading", u8::from(standing == Standing::Loading));
     line(text, "async_loading", 0);
     line(
@@ -269,7 +269,7 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "aof_last_bgrewrite_status", "ok");
     let status = match standing {
         Standing::Lapsed | Standing::Outdated | Standing::Broken => "err",
-        Standing::Loading | Standing::Primary | Standing::Replica => "ok",
+        Standing::Loading | Standing::Primary | Standing::Replica | Standing::Sealed => "ok",
     };
     line(text, "aof_last_write_status", status);
     if standing == Standing::Loading {
@@ -414,7 +414,7 @@ fn cluster(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {
     match call.turn.standing() {
         Standing::Primary | Standing::Replica => {}
-        Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => return,
+        Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Sealed => return,
     }
     call.turn.look_at_all();
     let image = call.turn.image();

@@ -16,6 +16,7 @@ pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout)
         server_name: Some(format!("{}.test", cluster.name)),
         stream: cluster.shards[0].stream,
         replicas: cluster.shards[0].replicas.clone(),
+        any_replica: false,
     };
     let gateway = GatewayLayout {
         host: None,

@@ -261,10 +261,13 @@ impl Snapshots for Store {
     fn newest(
         &self,
         stream: StreamId,
+        _subset: tenure_engine::rdb::Subset,
         options: ImageOptions,
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {
-        assert_eq!(stream, STREAM);
+        if stream != STREAM {
+            return async { Ok(None) }.boxed();
+        }
         let (newest, hangs) = {
             let mut state = self.lock();
             reading.send_replace(state.reading);

@@ -9,7 +9,7 @@ use crate::plugin::testing::FakePlugin;
 use crate::plugin::{Attached, FoundPlugin};
 
 /// Takes a token by a command that writes nothing, and waits until its reply may leave.
-async fn token(world: &World) -> u64 {
+pub(super) async fn token(world: &World) -> u64 {
     let mut cluster = cluster();
     cluster.plugins.push(FakePlugin::new("t", "1.0.0").layout());
     world.replica.plugins().replace(&Attached::all(&cluster, &[]));

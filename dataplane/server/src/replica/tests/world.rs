@@ -89,6 +89,8 @@ pub(super) struct Setup {
     pub(super) restore_window: bool,
     pub(super) engines: Engines,
     pub(super) spec: ClusterSpec,
+    /// Another layout than that of [`cluster`], and the stream of the replica in it.
+    pub(super) shard: Option<(ClusterLayout, StreamId)>,
 }
 
 impl Default for Setup {
@@ -101,6 +103,7 @@ impl Default for Setup {
             restore_window: false,
             engines: Engines::default(),
             spec: ClusterSpec::default(),
+            shard: None,
         }
     }
 }
@@ -249,13 +252,14 @@ impl World {
         self.other(THIRD, 4, setup)
     }
 
-    fn other(&self, node: NodeId, seed: u64, setup: Setup) -> Self {
+    pub(super) fn other(&self, node: NodeId, seed: u64, setup: Setup) -> Self {
         Self::begin(self.log.clone(), Arc::clone(&self.clock), node, seed, setup)
     }
 
     fn begin(log: MemoryLog, clock: Arc<ManualClock>, node: NodeId, seed: u64, setup: Setup) -> Self {
-        let mut cluster = cluster();
+        let (mut cluster, stream) = setup.shard.clone().unwrap_or((cluster(), STREAM));
         cluster.shards[0].begins_with_snapshot = setup.begins_with_snapshot;
+        let shard = cluster.shard(stream).unwrap().clone();
         cluster.spec = setup.spec;
         cluster.spec.restore_window_seconds = setup.restore_window.into();
         let link = FaultyLog::new(log.clone());
@@ -268,6 +272,8 @@ impl World {
         parts.config.slice_bytes_max = setup.slice_bytes_max;
         parts.services.engines = setup.engines.clone();
         parts.config.lease = LEASE_LENGTH;
+        (parts.config.stream, parts.config.shard_name) = (stream, shard.name);
+        parts.config.begins_with_snapshot = shard.begins_with_snapshot;
         parts.seed = seed;
         let replica = Replica::new(parts);
         let (stop, stopped) = watch::channel(false);
@@ -577,7 +583,7 @@ impl World {
     }
 
     pub(super) async fn status(&self) -> StreamStatus {
-        let answer = self.log.describe(vec![STREAM]).next().await.unwrap();
+        let answer = self.log.describe(vec![self.replica.stream()]).next().await.unwrap();
         answer.outcome.unwrap().unwrap()
     }
 }
@@ -609,6 +615,8 @@ pub(super) fn cluster() -> ClusterLayout {
             begins_with_snapshot: false,
         }],
         plugins: Vec::new(),
+        resharding: None,
+        retired: Vec::new(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Descriptions of a cluster: all of it for `show`, and a few lines for the commands that change it.
 //! The JSON output is always a [`ClusterChange`].
 
-use tenure_admin::{Cluster, ClusterChange, ClusterState, ConditionStatus, Operation, Shard, calls};
+use tenure_admin::{Cluster, ClusterChange, ClusterState, ConditionStatus, Operation, Resharding, Shard, calls};
 use tenure_types::ClusterMode;
 
 use crate::cli::api_client::ApiClient;
@@ -225,6 +225,10 @@ fn head(cluster: &Cluster) -> Table {
     if let Some(operation) = &cluster.operation {
         table.push(&["operation", operation]);
     }
+    if let Some(Resharding { phase, spec }) = &cluster.resharding {
+        let (phase, memory) = (word(phase), size::text(spec.memory_bytes));
+        table.push(&["resharding", &format!("to {} of {memory} each: {phase}", spec.shards)]);
+    }
     table.push(&["created", &cluster.created_at]);
     for (name, value) in settings(cluster) {
         table.push(&[name, &value]);
@@ -348,6 +352,7 @@ pub(super) mod samples {
             operation: None,
             created_at: "2026-11-28T21:00:00.000Z".to_owned(),
             etag: "\"1\"".to_owned(),
+            resharding: None,
         }
     }
 

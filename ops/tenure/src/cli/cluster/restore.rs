@@ -15,8 +15,7 @@ pub(crate) struct Arguments {
     /// Name of the new cluster. Default: the name of the source followed by the point in time.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Name or id of the cluster to restore from, which may be a deleted one: see `cluster list --deleted`. The new one has
-    /// the same number of shards.
+    /// Name or id of the cluster to restore from, which may be a deleted one: see `cluster list --deleted`.
     #[arg(long, value_name = "CLUSTER", required_unless_present = "rdb_file")]
     from: Option<String>,
     /// Point in time to restore, such as "5m ago" or 2026-11-22T10:15:00Z. The new cluster has every write that was
@@ -30,8 +29,8 @@ pub(crate) struct Arguments {
     /// RDB file of Redis or Valkey to restore instead of a cluster: its name in the object store, below `imports/<tenant>/`.
     #[arg(long, value_name = "FILE", conflicts_with = "from")]
     rdb_file: Option<String>,
-    /// Number of shards, for an RDB file: 1 to 500. Default 1.
-    #[arg(long, value_name = "NUMBER", requires = "rdb_file")]
+    /// Number of shards, 1 to 500. Default: as many as the other cluster has now, or 1 for an RDB file.
+    #[arg(long, value_name = "NUMBER")]
     shards: Option<u16>,
     /// Leave out the plugins of the other cluster.
     #[arg(long, requires = "from")]

@@ -18,6 +18,10 @@ pub(crate) struct Arguments {
     /// Name of the cluster.
     #[arg(value_name = "NAME")]
     name: String,
+    /// Number of shards, 1 to 500. New shards replace all old ones while the cluster serves, and get the other settings.
+    /// Needs cluster mode, and room for the old and the new shards together.
+    #[arg(long, group = "settings", value_name = "NUMBER")]
+    shards: Option<u16>,
     /// Memory for the keys of one shard. Less than a shard uses needs an allkeys- policy, which evicts the rest.
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
     memory: Option<u64>,
@@ -73,6 +77,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
     let removed = arguments.removed_tags.into_iter().map(|key| (key, None));
     let tags = removed.chain(arguments.tags.into_iter().map(|(key, value)| (key, Some(value))));
     let body = UpdateCluster {
+        shards: arguments.shards,
         mode: arguments.mode,
         replicas: arguments.replicas,
         memory_bytes: arguments.memory,
@@ -100,13 +105,19 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
 /// Formats the settings that differ, and their consequences for the shards.
 fn differences(before: &Cluster, ClusterChange { cluster, shards, .. }: &ClusterChange) -> String {
     let (mut settings, mut consequences) = (Table::bare(), Table::bare());
+    // A cluster that is resharded has its new settings only from the switch on.
+    let requested = |cluster: &Cluster| Cluster {
+        spec: cluster.resharding.map_or(cluster.spec, |resharding| resharding.spec),
+        ..cluster.clone()
+    };
+    let (before, cluster) = (&requested(before), &requested(cluster));
     for ((name, old), (_, new)) in details::settings(before).into_iter().zip(details::settings(cluster)) {
         if old != new {
             settings.push(&[name, &old, "->", &new]);
         }
     }
     let limit = cluster.spec.memory_bytes;
-    for shard in shards {
+    for shard in shards.iter().filter(|_| cluster.resharding.is_none()) {
         let mut note = |text| consequences.push(&[format!("shard {} {text}", shard.name)]);
         for replica in &shard.replicas {
             let (node, excess) = (&replica.node, replica.memory_bytes.saturating_sub(limit));

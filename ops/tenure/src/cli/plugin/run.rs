@@ -124,6 +124,8 @@ fn cluster(wasm: &[u8], memory_bytes: u64) -> Result<ClusterLayout, Failure> {
             sha256: Sha256::digest(wasm).into(),
             module: Some(module),
         }],
+        resharding: None,
+        retired: Vec::new(),
     })
 }
 

@@ -2,8 +2,9 @@
 
 use futures::future::BoxFuture;
 use tenure_engine::ImageOptions;
-use tenure_server::{Reading, Snapshot, Snapshots, SnapshotsError};
-use tenure_snapshots::{Loaded, Manifest, Store};
+use tenure_engine::rdb::Subset;
+use tenure_server::{Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
+use tenure_snapshots::{LoadError, Loaded, Manifest, Store};
 use tenure_types::StreamId;
 use tokio::sync::watch;
 
@@ -14,6 +15,7 @@ impl Snapshots for StoredSnapshots {
     fn newest(
         &self,
         stream: StreamId,
+        subset: Subset,
         options: ImageOptions,
         reading: watch::Sender<Option<Reading>>,
     ) -> BoxFuture<'static, Result<Option<Snapshot>, SnapshotsError>> {
@@ -26,7 +28,10 @@ impl Snapshots for StoredSnapshots {
             }));
         };
         Box::pin(async move {
-            let loaded = store.load_newest(stream, options, tell).await?;
+            let loaded = match store.load_newest(stream, &subset, options, tell).await {
+                Err(LoadError::TooLarge) => return Err(TooLarge.into()),
+                loaded => loaded?,
+            };
             Ok(loaded.map(|Loaded { manifest, image }| Snapshot {
                 tenant: manifest.tenant,
                 cluster: manifest.cluster,

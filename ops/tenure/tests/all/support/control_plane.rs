@@ -37,6 +37,7 @@ pub(crate) struct Shape {
     /// Limit on the log's disk usage. Credit ends below it.
     pub(crate) log_cap_bytes: u64,
     pub(crate) data_nodes: u16,
+    pub(crate) ports_per_node: u16,
     pub(crate) rescue_after_seconds: Option<u64>,
     pub(crate) replace_after_seconds: Option<u64>,
     pub(crate) certificate_seconds: Option<u64>,
@@ -52,6 +53,7 @@ impl Default for Shape {
             log_groups: 1,
             log_cap_bytes: 1 << 30,
             data_nodes: 3,
+            ports_per_node: 6,
             rescue_after_seconds: None,
             replace_after_seconds: None,
             certificate_seconds: None,
@@ -100,6 +102,7 @@ impl Plane {
         options.control.replace_after_seconds = shape.replace_after_seconds;
         options.control.certificate_seconds = shape.certificate_seconds;
         (options.data.count, options.data.profile) = (shape.data_nodes, shape.profile);
+        options.data.ports_per_node = shape.ports_per_node;
         options.snapshot.after_bytes = shape.snapshot_after_bytes;
         let mut platform = Platform::prepare(options).await.unwrap();
         platform.start_control().await.unwrap();
@@ -130,6 +133,11 @@ impl Plane {
             snapshotter.launch_all().unwrap();
             snapshotter.wait_all_ready().await.unwrap();
         }
+        self.start_data().await;
+    }
+
+    /// Starts the data nodes.
+    pub(crate) async fn start_data(&mut self) {
         self.data.launch_all().unwrap();
         self.data.wait_all_ready().await.unwrap();
     }
@@ -321,7 +329,7 @@ impl Plane {
         tail.get()
     }
 
-    fn log_client(&self) -> QuorumLog {
+    pub(crate) fn log_client(&self) -> QuorumLog {
         log_client(self.log.authority(), self.log.addresses(), true)
     }
 }

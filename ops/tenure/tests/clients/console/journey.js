@@ -111,6 +111,17 @@ main(async () => {
   await button(page, "Search").click();
   await page.getByText("3 keys", { exact: true }).waitFor();
 
+  // And after a resharding.
+  await follow(page, "Settings");
+  await button(page, "Change Shards").click();
+  await dialog.getByLabel("Shards").fill("2");
+  await button(dialog, "Save").click();
+  await done("Reshard");
+  await page.getByText("2 shards of 64 MiB").waitFor();
+  await follow(page, "Data");
+  await page.getByText("3 keys", { exact: true }).waitFor();
+  assert.equal(await prompt(page, "GET a"), '"1"');
+
   // All of that is in the audit log, and no password is stored.
   const audited = (await rest("GET", "/audit-log")).items.map(({ method, path }) => `${method} ${path.split("/").at(-1)}`);
   for (const request of ["POST sign-in-links", "POST session", "POST clusters", "POST commands", "PATCH journey", "POST failover"]) assert.ok(audited.includes(request), request);

@@ -126,7 +126,7 @@ impl CommandLine {
     }
 
     /// Chooses cluster mode unless the command has a mode, because [`Cluster::client`] is a cluster client.
-    fn make(&self, command: &[&str]) -> Cluster {
+    pub(crate) fn make(&self, command: &[&str]) -> Cluster {
         let mode: &[_] = if command.contains(&"--mode") {
             &[]
         } else {

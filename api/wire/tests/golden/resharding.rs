@@ -1,0 +1,42 @@
+//! Golden rows for the messages about resharding.
+
+use tenure_wire::control_v1::*;
+
+use super::Row;
+
+pub(super) fn rows() -> Vec<Row> {
+    let shard = |name: &str| Shard {
+        name: name.to_owned(),
+        ..Shard::default()
+    };
+    let cluster = Cluster {
+        resharding: Some(Resharding {
+            children: vec![shard("b")],
+            spec: "{}".to_owned(),
+            is_sealing: true,
+        }),
+        retired: vec![shard("a")],
+        ..Cluster::default()
+    };
+    let route = Route {
+        any_replica: true,
+        ..Route::default()
+    };
+    let report = ReplicaReport {
+        standing: Standing::Sealed.into(),
+        ..ReplicaReport::default()
+    };
+    let moments = Moments {
+        moments: vec![Moment {
+            slots: vec![SlotRange { first: 1, last: 2 }],
+            ..Moment::default()
+        }],
+        are_parents: true,
+    };
+    vec![
+        Row::of(cluster, "62 0b  0a 03 0a0162  12 02 7b7d  18 01  6a 03 0a0161"),
+        Row::of(route, "30 01"),
+        Row::of(report, "10 06"),
+        Row::of(moments, "0a 06  2a 04 08011002  10 01"),
+    ]
+}

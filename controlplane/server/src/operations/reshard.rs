@@ -1,0 +1,387 @@
+//! Operation that replaces all shards of a cluster (the parents) by another number of new ones (the children), while it serves.
+//! Guarantees that the parents get the order to seal only when the rest needs no control plane, that nothing is cancelled after that, and
+//! that no parent is retired before all children have snapshots. The rules are those of `log-quorum/model/src/resharding`.
+//!
+//! 1. The request places the children. The parents get new snapshots: the children's are made in the same way, and old ones may be larger.
+//! 2. The children load and follow their parents.
+//! 3. When all are close behind, and all nodes have stored the plan, the parents get the order to seal. The nodes switch by themselves.
+//! 4. When every child has an owner, the children become the current shards. The snapshotter saves them, and the parents a last time.
+//! 5. The parents are retired. `reconcile/retired` deletes their streams, and later their replicas.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use tenure_control_model::{
+    Beginning, Change, Cluster, ClusterId, Inventory, Lineage, Operation, Phase, PlacementRequest, Resharding, Shard,
+    Stage, Standing, Write, place, size, slots_of,
+};
+use tenure_types::{ClusterSpec, EvictionPolicy, StreamId, WallTime};
+
+use super::create_cluster::added_shards;
+use super::delete_cluster::{removals, restoring_from};
+use super::waits::{follows, loaded, not_started, without_generation};
+use crate::service::{ApiError, Call, Code, Decision};
+use crate::show::data_node;
+use crate::snapshots::{idle, lacking, next_begin, obstacle};
+use crate::view::View;
+use crate::workflow::{self, Progress, Run, Workflow};
+
+const PREPARE: &str = "save old shards";
+const LOAD: &str = "load new shards";
+const SWITCH: &str = "switch";
+const SAVE: &str = "save new shards";
+
+/// Highest number in the name of a shard. Names have four digits, so that they sort like their slots.
+const NUMBER_MAX: u16 = 9999;
+
+/// Returns the resharding to shards with these settings, in its first phase.
+pub(super) fn begun(view: &View, cluster: ClusterId, children: ClusterSpec) -> Resharding {
+    let from = next_begin(view, cluster, view.now);
+    Resharding {
+        phase: Phase::Preparing { from },
+        other: children,
+    }
+}
+
+/// Returns the memory that the keys of a child may take before the switch, in bytes. One that can evict any key soon reaches its limit.
+pub(super) fn child_bytes_max(spec: &ClusterSpec) -> u64 {
+    let evicts = spec.eviction_policy != EvictionPolicy::NoEviction && !spec.eviction_policy.is_volatile();
+    spec.memory_bytes + if evicts { spec.memory_bytes / 4 } else { 0 }
+}
+
+/// Adds the children and the operation to the change that begins a resharding. `after`: the cluster with the settings of the children.
+pub(super) fn plan(
+    call: &Call,
+    view: &View,
+    mut change: Change,
+    after: &Cluster,
+    streams: &[StreamId],
+) -> Result<Decision, ApiError> {
+    let (id, spec) = (after.id, after.spec);
+    // Another request has changed the number of shards since the streams were allocated.
+    if streams.len() != usize::from(spec.shards) {
+        return Err(ApiError::conflict());
+    }
+    if idle(view, view.now).is_some() {
+        let detail = "new shards need snapshots, but no snapshotter is active: ask the operator to start one";
+        return Err(ApiError::new(Code::NoCapacity, detail));
+    }
+    let request = PlacementRequest {
+        engine_min: view
+            .shards_of(id)
+            .map(|shard| view.engine_needed(shard))
+            .max()
+            .unwrap_or(0),
+        ..PlacementRequest::of(after)
+    };
+    let inventory = Inventory::of(&view.after(&change), |node| view.is_alive(node.id));
+    let placed = place(&inventory, &request).map_err(|no_capacity| {
+        let members = u64::from(spec.shards) * (u64::from(spec.replicas) + 1);
+        let open = inventory.memory().filter(|memory| view.is_open(memory.node));
+        let free = open.map(|memory| memory.bytes.saturating_sub(memory.promised_bytes));
+        let detail = format!(
+            "the new shards need {} while the old ones still run, and the nodes have {} free: {no_capacity}",
+            size(members.saturating_mul(spec.reserved_bytes())),
+            size(free.fold(0, u64::saturating_add)),
+        );
+        ApiError::new(Code::NoCapacity, detail)
+    })?;
+    let lineage = Lineage {
+        stage: Stage::Next,
+        depth: view
+            .shards_of(id)
+            .map(|shard| shard.lineage.depth + 1)
+            .max()
+            .unwrap_or(0),
+        began_at: None,
+    };
+    let children = (first_number(view, id, spec.shards)..)
+        .zip(slots_of(spec.shards))
+        .zip(streams);
+    let children = children.map(|((number, slots), stream)| (number, slots, Beginning::Restored, *stream));
+    change.writes.extend(added_shards(view, id, lineage, children, placed));
+    if call.is_dry_run() {
+        return Decision::of_cluster(view, change, id, None);
+    }
+    Decision::start(view, change, &operation(view, after))
+}
+
+/// Returns the operation that completes the resharding of a cluster, whatever its phase.
+pub(crate) fn operation(view: &View, cluster: &Cluster) -> Operation {
+    let reshard = Reshard {
+        cluster: cluster.id,
+        generation: None,
+    };
+    workflow::new(view, Some(cluster), &reshard)
+}
+
+/// Returns the number of the first child. Numbers go on from those of earlier shards, because clients derive the IDs of nodes from them.
+fn first_number(view: &View, cluster: ClusterId, count: u16) -> u16 {
+    let numbers = |shards: &mut dyn Iterator<Item = &Shard>| {
+        BTreeSet::from_iter(shards.filter_map(|shard| shard.name.parse().ok()))
+    };
+    let (current, taken): (BTreeSet<u16>, _) = (
+        numbers(&mut view.shards_of(cluster)),
+        numbers(&mut view.all_shards_of(cluster)),
+    );
+    let next = current.last().map_or(1, |last| last + 1);
+    let is_free = |first: &u16| first + count - 1 <= NUMBER_MAX && taken.range(*first..first + count).next().is_none();
+    (next..=NUMBER_MAX).chain(1..next).find(is_free).unwrap_or(1)
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Reshard {
+    cluster: ClusterId,
+    /// Generation of the desired states at the time when the children were ready. `None` while they are not.
+    generation: Option<u64>,
+}
+
+impl Workflow for Reshard {
+    const KIND: &'static str = "reshard";
+    const STEPS: &'static [&'static str] = &[PREPARE, LOAD, SWITCH, SAVE];
+
+    fn advance(&self, run: &mut Run<'_>) -> Progress {
+        let Some((cluster, resharding)) = run.cluster().and_then(|cluster| Some((cluster, cluster.resharding?))) else {
+            return Progress::failed(
+                "superseded",
+                "the resharding ended after the backup of the control plane",
+            );
+        };
+        match resharding.phase {
+            Phase::Preparing { from } => prepare(run, cluster, resharding, from),
+            Phase::Loading => self.load(run, cluster, resharding),
+            Phase::Sealing => switch(run, cluster, resharding),
+            Phase::Saving { from } => save(run, cluster, resharding, from),
+        }
+    }
+
+    /// The cluster keeps its shards and their settings.
+    fn cancel(&self, view: &View) -> Result<Change, &'static str> {
+        let Some(cluster) = view.cluster(self.cluster) else {
+            return Ok(Change::default());
+        };
+        if cluster
+            .resharding
+            .is_some_and(|resharding| resharding.phase.has_sealed())
+            || has_seal(view, cluster)
+        {
+            return Err("the switch has begun: wait until it is complete, and then change the shards again");
+        }
+        let writes = discard(view, cluster);
+        Ok(Change { writes })
+    }
+}
+
+impl Reshard {
+    fn load(&self, run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding) -> Progress {
+        let view = run.view;
+        if !has_seal(view, cluster) {
+            if let Some(detail) = overflow(view, cluster, &resharding.other) {
+                discard(view, cluster).into_iter().for_each(|write| run.write(write));
+                return Progress::failed("memory-in-use", detail);
+            }
+            let waiting = not_ready(view, cluster);
+            let generation = self.generation.or(Some(view.generation)).filter(|_| waiting.is_none());
+            run.remember(&Self { generation, ..*self });
+            // They also get the certificate with the hosts of the children.
+            let behind = generation.and_then(|generation| without_generation(view, generation));
+            let behind = behind.map(|node| format!("{} does not know the new shards yet", data_node(node)));
+            if let Some(waiting) = waiting.or(behind) {
+                return Progress::At(LOAD, waiting);
+            }
+            // The node of a preferred replica may have been drained meanwhile.
+            for child in view
+                .shards_in(cluster.id, Stage::Next)
+                .filter(|child| !view.is_open(child.preferred))
+            {
+                if let Some(open) = view.members_of(child.id).find(|replica| view.is_open(replica.node)) {
+                    run.write(Write::shard(Shard {
+                        preferred: open.node,
+                        ..child.clone()
+                    }));
+                }
+            }
+        }
+        run.write(in_phase(cluster.clone(), Phase::Sealing, resharding.other));
+        Progress::At(SWITCH, "the old shards are being sealed".to_owned())
+    }
+}
+
+/// Waits until the parents have snapshots that were begun at `from` or later.
+fn prepare(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: WallTime) -> Progress {
+    let mut lacking = lacking(run.view, cluster.id, from);
+    if let Some(parent) = lacking.next() {
+        let waiting = || format!("snapshots left to make: {}", lacking.count() + 1);
+        return Progress::At(
+            PREPARE,
+            obstacle(run.view, parent, run.view.now).unwrap_or_else(waiting),
+        );
+    }
+    run.write(in_phase(cluster.clone(), Phase::Loading, resharding.other));
+    Progress::At(LOAD, "starting".to_owned())
+}
+
+/// Whether a parent is known to be sealed. Only after a recovery can that happen without the order in the database.
+fn has_seal(view: &View, cluster: &Cluster) -> bool {
+    let is_sealed = |parent: &Shard| {
+        let mut seen = view
+            .members_of(parent.id)
+            .filter_map(|replica| view.last_seen(parent, replica.node));
+        seen.any(|seen| seen.standing == Standing::Sealed)
+    };
+    let mut children = view.shards_in(cluster.id, Stage::Next);
+    view.shards_of(cluster.id).any(is_sealed) || children.any(|child| view.owned(child).is_some())
+}
+
+/// Returns a child whose keys don't fit into its memory, as a message.
+fn overflow(view: &View, cluster: &Cluster, spec: &ClusterSpec) -> Option<String> {
+    view.shards_in(cluster.id, Stage::Next).find_map(|child| {
+        let seen = view.members_of(child.id).filter_map(|replica| view.seen(child, replica.node));
+        let used = seen.map(|seen| seen.memory_bytes).max().filter(|used| *used > child_bytes_max(spec))?;
+        Some(format!(
+            "the new shard {} would use at least {}, but has {}, so the cluster keeps its shards: ask for more memory. Keys with the same hash tag are \
+             always in one shard",
+            child.name,
+            size(used),
+            size(spec.memory_bytes)
+        ))
+    })
+}
+
+/// Returns why the switch can't begin, as a message.
+fn not_ready(view: &View, cluster: &Cluster) -> Option<String> {
+    let members = |stage| {
+        let shards = view.shards_in(cluster.id, stage);
+        shards.flat_map(|shard| view.members_of(shard.id).map(move |replica| (shard, replica)))
+    };
+    let (all, ready) = (
+        members(Stage::Next).count(),
+        members(Stage::Next)
+            .filter(|(child, replica)| follows(view, child, replica.node))
+            .count(),
+    );
+    if let Some((child, replica)) = members(Stage::Next).find(|(child, replica)| !follows(view, child, replica.node)) {
+        let (node, name) = (data_node(replica.node), &child.name);
+        let loading = || match view.last_refusal(cluster, child, replica.node) {
+            Some(reason) => format!("{node}, shard {name}: {reason}"),
+            None => format!("{node} is loading shard {name}{}", loaded(view, child, [replica.node])),
+        };
+        let waiting = not_started(view, cluster, replica).unwrap_or_else(loading);
+        return Some(format!("{ready} of {all} replicas have caught up; {waiting}"));
+    }
+    // Any replica of a parent may have to seal it without the control plane.
+    if let Some(waiting) = members(Stage::Current).find_map(|(_, replica)| not_started(view, cluster, replica)) {
+        return Some(waiting);
+    }
+    if let Some(parent) = view.shards_of(cluster.id).find(|parent| !view.is_served(parent)) {
+        return Some(format!("shard {} has no primary", parent.name));
+    }
+    let engines = BTreeSet::from_iter(
+        members(Stage::Current)
+            .chain(members(Stage::Next))
+            .map(|(_, replica)| view.engine_of(replica.node)),
+    );
+    if engines.len() > 1 {
+        return Some("the nodes have different versions: waiting for the end of the upgrade".to_owned());
+    }
+    idle(view, view.now).map(|_| "no snapshotter is active".to_owned())
+}
+
+/// Returns the writes that end a resharding before its switch.
+fn discard(view: &View, cluster: &Cluster) -> Vec<Write> {
+    let mut writes = vec![Write::cluster(Cluster {
+        resharding: None,
+        ..cluster.clone()
+    })];
+    for child in view.shards_in(cluster.id, Stage::Next) {
+        writes.push(Write::shard(child.in_stage(Stage::Retired { at: view.now })));
+        writes.extend(view.members_of(child.id).map(|replica| replica.removed(view.now)));
+    }
+    writes
+}
+
+/// Makes the children the current shards, once each has an owner.
+fn switch(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding) -> Progress {
+    let view = run.view;
+    let children = view.shards_in(cluster.id, Stage::Next);
+    if let Some(child) = children.clone().find(|child| view.owned(child).is_none()) {
+        return Progress::At(SWITCH, format!("the new shard {} has no primary yet", child.name));
+    }
+    let parents = view.shards_of(cluster.id).map(|parent| parent.in_stage(Stage::Sealed));
+    let shards = parents.chain(children.map(|child| child.in_stage(Stage::Current)));
+    shards.for_each(|shard| run.write(Write::shard(shard)));
+    let (old, spec) = (cluster.spec, resharding.other);
+    let from = next_begin(view, cluster.id, view.now);
+    run.write(in_phase(
+        Cluster {
+            spec,
+            ..cluster.clone()
+        },
+        Phase::Saving { from },
+        old,
+    ));
+    let message = format!(
+        "cluster {} has switched from {} to {} shards",
+        cluster.name, old.shards, spec.shards
+    );
+    run.event("cluster-resharded", message);
+    Progress::At(SAVE, "starting".to_owned())
+}
+
+/// Retires the parents, once nothing needs their streams. `from`: the earliest start time of their final snapshots.
+fn save(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: WallTime) -> Progress {
+    let view = run.view;
+    let (parents, children) = (view.shards_in(cluster.id, Stage::Sealed), view.shards_of(cluster.id));
+    let window_seconds = resharding.other.restore_window_seconds;
+    let begun_at = |shard: &Shard| Some(view.saved_of(shard.stream)?.newest?.begun_at);
+    let unsaved = children.clone().filter(|child| begun_at(child).is_none());
+    let mut unsaved = unsaved.chain(
+        parents
+            .clone()
+            .filter(|parent| window_seconds > 0 && begun_at(parent) < Some(from)),
+    );
+    if let Some(shard) = unsaved.next() {
+        let waiting = || format!("the new shards serve; snapshots left to make: {}", unsaved.count() + 1);
+        return Progress::At(SAVE, obstacle(view, shard, view.now).unwrap_or_else(waiting));
+    }
+    if let Some(fork) = restoring_from(view, cluster) {
+        return Progress::At(
+            SAVE,
+            format!("the cluster {} is being restored from the old shards", fork.name),
+        );
+    }
+    if let Some(child) = children.clone().find(|child| !view.is_served(child)) {
+        return Progress::At(SAVE, format!("shard {} has no primary", child.name));
+    }
+    let window_seconds = window_seconds.min(cluster.spec.restore_window_seconds);
+    for removal in removals(view, cluster, parents.clone(), window_seconds, window_seconds > 0) {
+        run.write(Write::AddRemoval(removal));
+    }
+    parents.for_each(|parent| run.write(Write::shard(parent.in_stage(Stage::Retired { at: view.now }))));
+    for child in children {
+        // The first snapshot of a child has the time of the last seal.
+        let saved = view.saved_of(child.stream).filter(|saved| !saved.is_truncated);
+        let began_at = saved.and_then(|saved| Some(saved.restorable?.from));
+        let lineage = Lineage {
+            began_at,
+            ..child.lineage
+        };
+        run.write(Write::shard(Shard {
+            lineage,
+            ..child.clone()
+        }));
+    }
+    run.write(Write::cluster(Cluster {
+        resharding: None,
+        ..cluster.clone()
+    }));
+    run.event("cluster-updated", format!("cluster {} was changed", cluster.name));
+    Progress::Done("the old shards are retired".to_owned())
+}
+
+fn in_phase(cluster: Cluster, phase: Phase, other: ClusterSpec) -> Write {
+    Write::cluster(Cluster {
+        resharding: Some(Resharding { phase, other }),
+        ..cluster
+    })
+}

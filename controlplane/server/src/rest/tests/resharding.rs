@@ -1,0 +1,386 @@
+//! Resharding: its refusals, its phases, what is left of the old shards, and restores across it.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tenure_control_model::{Phase, Shard, SlotRange, Write};
+use tenure_log::{Create, Log};
+use tenure_types::{Clock, StreamId, TenantId, WallTime};
+
+use super::fleet::{CLUSTERS, Fleet};
+use super::platform::{PASSWORD, Reply};
+use crate::desired::desired;
+use crate::show::time;
+
+const SHOP: &str = "/v1/tenants/demo/clusters/shop";
+const MIB: u64 = 1 << 20;
+
+impl Fleet {
+    /// Starts with the cluster `shop`, which has two shards of 256 MiB with a replica each.
+    pub(super) async fn with_two_shards() -> Self {
+        let mut fleet = Self::new().await;
+        fleet.create("shop", 2, 1, 256).await;
+        fleet.report_snapshotter().await;
+        fleet
+    }
+
+    pub(super) async fn phase(&self) -> Option<Phase> {
+        Some(self.world().await.clusters[0].resharding?.phase)
+    }
+
+    /// Lets a second pass, in which the snapshotter saves the shards that have an owner, if it `saves`.
+    pub(super) async fn step(&mut self, saves: bool) {
+        self.report_snapshotter().await;
+        let world = self.world().await;
+        let served = world
+            .shards
+            .iter()
+            .filter(|shard| shard.owned.is_some() && !shard.is_retired());
+        let is_preparing = matches!(self.phase().await, Some(Phase::Preparing { .. }));
+        for shard in served.filter(|_| saves || is_preparing) {
+            let from = world
+                .saved_of(shard.stream)
+                .and_then(|saved| saved.restorable)
+                .map(|moments| moments.from);
+            let age = from.map_or(0, |from| crate::observed::since(from, self.clock.wall()).as_secs());
+            self.save(shard, &[(0, age), (5, 0)]).await;
+        }
+        self.second().await;
+    }
+
+    pub(super) async fn begin_resharding(&self, shards: u16) -> Reply {
+        self.report_snapshotter().await;
+        let reply = self.patch(SHOP, &json!({"shards": shards})).await;
+        assert_eq!(reply.is(), (202, ""), "{}", reply.text);
+        reply
+    }
+
+    pub(super) async fn reshard(&mut self, shards: u16) {
+        let reply = self.begin_resharding(shards).await;
+        while self.phase().await.is_some() {
+            self.step(true).await;
+        }
+        assert_eq!(self.operation(&reply).await["state"], "SUCCEEDED");
+    }
+
+    async fn until_saving(&mut self) {
+        while !matches!(self.phase().await, Some(Phase::Saving { .. })) {
+            self.step(false).await;
+        }
+    }
+
+    /// Returns the names of all shards. Those that are retired have the number of their replicas.
+    async fn names(&self) -> String {
+        let world = self.world().await;
+        let name = |shard: &Shard| match shard.is_retired() {
+            true => format!("{}:{}", shard.name, world.members_of(shard.id).count()),
+            false => shard.name.clone(),
+        };
+        Vec::from_iter(world.shards.iter().map(name)).join(" ")
+    }
+
+    async fn pass(&mut self, time: Duration) {
+        self.advance(time, &[1, 2, 3]).await;
+        for _ in 0..5 {
+            self.step(false).await;
+        }
+    }
+
+    /// Returns the sources of each shard of a cluster that is restored from `shop`: their names, and slots if they are only a part.
+    async fn sources(&self, name: &str, mut body: Value) -> Vec<String> {
+        (body["name"], body["password"], body["replicas"]) = (name.into(), PASSWORD.into(), 0.into());
+        let reply = self.post(CLUSTERS, &body).await;
+        assert_eq!(reply.is(), (202, ""), "{}", reply.text);
+        let world = self.world().await;
+        let name_of = |stream: StreamId| match world.removal_of(stream) {
+            Some(removal) => removal.shard.clone(),
+            None => world.shard_of(stream).unwrap().name.clone(),
+        };
+        let part = |range: &SlotRange| format!("[{}-{}]", range.first, range.last);
+        let sources = |shard: &Shard| {
+            let moments = shard.beginning.moments().iter();
+            let moments =
+                moments.map(|moment| name_of(moment.stream) + &String::from_iter(moment.slots.iter().map(part)));
+            Vec::from_iter(moments).join("+")
+        };
+        world
+            .shards_of(reply.body["cluster"]["id"].as_str().unwrap().parse().unwrap())
+            .map(sources)
+            .collect()
+    }
+}
+
+#[tokio::test]
+async fn a_resharding_that_cannot_work_is_refused_with_what_to_do() {
+    let mut fleet = Fleet::with_two_shards().await;
+    fleet.create("plain", 1, 0, 256).await;
+    fleet.used = [("0001".to_owned(), 200 * MIB), ("0002".to_owned(), 100 * MIB)].into();
+    fleet.step(false).await;
+    let (plain, before) = (format!("{CLUSTERS}/plain"), fleet.names().await);
+    let refused = async |path: &str, body: Value, code: &str, part: &str| {
+        let reply = fleet.patch(path, &body).await;
+        assert!(
+            reply.code() == code && reply.text.contains(part),
+            "{body}: {}",
+            reply.text
+        );
+    };
+    refused(
+        &plain,
+        json!({"shards": 2}),
+        "needs-cluster-mode",
+        "--mode cluster`) and give the application",
+    )
+    .await;
+    refused(
+        &plain,
+        json!({"shards": 2, "mode": "cluster"}),
+        "needs-cluster-mode",
+        "has not used keys",
+    )
+    .await;
+    let id = fleet.world().await.clusters[1].id;
+    fleet.put(Write::PutSlotsCrossed(id, fleet.clock.wall())).await;
+    refused(
+        &plain,
+        json!({"shards": 2}),
+        "needs-cluster-mode",
+        "together, last at 20",
+    )
+    .await;
+    refused(
+        SHOP,
+        json!({"shards": 1, "mode": "standalone"}),
+        "needs-cluster-mode",
+        "keep that mode now",
+    )
+    .await;
+    refused(
+        SHOP,
+        json!({"shards": 1}),
+        "memory-in-use",
+        "300 MiB for each of 1 shards, but a shard would have 256 MiB",
+    )
+    .await;
+    let figures = "need 11 GiB while the old ones still run, and the nodes have 10.7 GiB free";
+    refused(SHOP, json!({"shards": 22}), "no-capacity", figures).await;
+    refused(SHOP, json!({"shards": 200}), "quota-exceeded", "").await;
+    fleet.advance(Duration::from_secs(60), &[1, 2, 3]).await;
+    refused(SHOP, json!({"shards": 3}), "no-capacity", "no snapshotter is active").await;
+    assert_eq!(fleet.names().await, before);
+}
+
+#[tokio::test]
+async fn the_switch_waits_for_every_node_and_the_new_shards_get_the_new_settings() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let body = json!({"shards": 3, "memory_bytes": 128 * MIB, "replicas": 0});
+    fleet.slow.insert(2);
+    let reply = fleet.patch(SHOP, &body).await;
+    let cluster = &reply.body["cluster"];
+    assert_eq!(
+        (&cluster["spec"]["shards"], &cluster["resharding"]["spec"]["shards"]),
+        (&json!(2), &json!(3))
+    );
+    let again = fleet.patch(SHOP, &body).await;
+    assert_eq!(
+        again.body["operation"]["id"], reply.body["operation"]["id"],
+        "{}",
+        again.text
+    );
+    assert_eq!(fleet.detail_after(1, &reply).await, "snapshots left to make: 2");
+    assert_eq!(
+        desired(&fleet.world().await, tenure_types::NodeId::new(1)).clusters[0].resharding,
+        None
+    );
+    fleet.step(true).await;
+    let detail = fleet.detail_after(5, &reply).await;
+    assert!(
+        detail.starts_with("2 of 3 replicas have caught up; data-2 is loading"),
+        "{detail}"
+    );
+
+    // A node without a replica may have to forward clients to a sealed shard.
+    fleet.add_node(4, "d").await;
+    fleet.cut_off.insert(4);
+    fleet.slow.clear();
+    assert_eq!(
+        fleet.detail_after(3, &reply).await,
+        "data-4 does not know the new shards yet"
+    );
+    fleet.cut_off.clear();
+    fleet.until_saving().await;
+    let spec = fleet.get(SHOP).await.body["spec"].clone();
+    assert!(
+        body.as_object()
+            .unwrap()
+            .iter()
+            .all(|(name, value)| spec[name] == *value),
+        "{spec}"
+    );
+}
+
+#[tokio::test]
+async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let old = fleet.world().await.shards[0].clone();
+    fleet
+        .log
+        .create(Create::new(old.stream, TenantId::new(1)))
+        .await
+        .unwrap();
+    fleet.begin_resharding(4).await;
+    fleet.until_saving().await;
+    fleet.restart_control();
+    fleet.step(false).await;
+    let world = fleet.world().await;
+    for shard in &world.shards[..5] {
+        fleet.save(shard, &[(0, 0)]).await;
+    }
+    fleet.pass(Duration::ZERO).await;
+    assert_eq!(fleet.names().await, "0001 0002 0003 0004 0005 0006");
+    let orders = crate::snapshots::orders(&world, fleet.clock.wall());
+    assert_eq!(
+        Vec::from_iter(orders.iter().map(|order| order.origin.is_some())),
+        [false, false, true, true, true, true]
+    );
+    let fork = json!({"name": "twin", "password": PASSWORD, "restore": {"cluster": "shop"}});
+    assert_eq!(fleet.post(CLUSTERS, &fork).await.code(), "operation-in-progress");
+
+    fleet.step(true).await;
+    fleet.step(false).await;
+    assert_eq!(fleet.names().await, "0001:2 0002:2 0003 0004 0005 0006");
+    assert!(
+        fleet
+            .log
+            .create(Create::new(old.stream, TenantId::new(1)))
+            .await
+            .is_err(),
+        "the stream is deleted"
+    );
+    let hosted = desired(&fleet.world().await, old.preferred).clusters.remove(0);
+    assert_eq!(
+        (hosted.shards.len(), hosted.retired.len(), hosted.resharding),
+        (4, 2, None)
+    );
+}
+
+#[tokio::test]
+async fn a_resharding_can_be_cancelled_until_the_order_to_seal() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let before = fleet.get(SHOP).await.body["spec"].clone();
+    let reply = fleet.begin_resharding(3).await;
+    while fleet.phase().await != Some(Phase::Loading) {
+        fleet.step(false).await;
+    }
+    fleet.cancel(&reply).await;
+    fleet.pass(Duration::ZERO).await;
+    assert_eq!(
+        (fleet.names().await, &fleet.get(SHOP).await.body["spec"]),
+        ("0001 0002".to_owned(), &before)
+    );
+
+    let reply = fleet.begin_resharding(3).await;
+    while fleet.phase().await != Some(Phase::Sealing) {
+        fleet.step(false).await;
+    }
+    let cancel = format!(
+        "/v1/operations/{}/cancel",
+        reply.body["operation"]["id"].as_str().unwrap()
+    );
+    assert_eq!(fleet.post(&cancel, &json!({})).await.code(), "not-cancellable");
+}
+
+#[tokio::test]
+async fn a_child_whose_keys_do_not_fit_ends_the_resharding() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let reply = fleet.begin_resharding(3).await;
+    fleet.step(true).await;
+    fleet.used.insert("0004".to_owned(), 300 * MIB);
+    let error = fleet.finish(&reply).await["error"].to_string();
+    assert!(
+        error.contains("shard 0004 would use at least 300 MiB, but has 256 MiB"),
+        "{error}"
+    );
+    fleet.pass(Duration::ZERO).await;
+    assert_eq!(fleet.names().await, "0001 0002");
+}
+
+#[tokio::test]
+async fn old_replicas_redirect_while_they_have_clients_but_not_for_ever() {
+    let mut fleet = Fleet::with_two_shards().await;
+    fleet.in_use.insert(1);
+    fleet.reshard(1).await;
+    fleet.pass(Duration::from_secs(9 * 60)).await;
+    assert_eq!(fleet.names().await, "0001:2 0002:2 0003");
+    fleet.pass(Duration::from_secs(60)).await;
+    let world = fleet.world().await;
+    let retired = world
+        .replicas
+        .iter()
+        .filter(|replica| world.shard(replica.shard).unwrap().is_retired());
+    assert!(retired.clone().count() > 0 && retired.clone().all(|replica| replica.node.get() == 1));
+    fleet.pass(Duration::from_secs(7 * 24 * 3600)).await;
+    assert_eq!(fleet.names().await, "0003");
+
+    for shards in [2, 1, 2] {
+        fleet.reshard(shards).await;
+    }
+    fleet.pass(Duration::ZERO).await;
+    assert_eq!(fleet.names().await, "0004:2 0005:2 0006:2 0007 0008");
+    let drain = fleet.post("/v1/admin/nodes/data-1/drain", &json!({})).await;
+    assert_eq!(fleet.finish(&drain).await["state"], "SUCCEEDED");
+    let deletion = fleet.delete(&format!("{SHOP}?final_snapshot=false")).await;
+    assert_eq!(fleet.finish(&deletion).await["state"], "SUCCEEDED");
+}
+
+#[tokio::test]
+async fn a_moment_is_restored_from_the_shards_that_had_its_slots() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let mut moments: Vec<WallTime> = Vec::new();
+    for shards in [3, 1] {
+        moments.push(fleet.clock.wall());
+        fleet.reshard(shards).await;
+        fleet.pass(Duration::from_secs(60)).await;
+    }
+    let at = |at: WallTime| json!({"restore": {"cluster": "shop", "at": time(at)}});
+    assert_eq!(fleet.sources("a", at(moments[0])).await, ["0001+0002"]);
+    assert_eq!(fleet.sources("b", at(moments[1])).await, ["0003+0004+0005"]);
+    assert_eq!(fleet.sources("c", at(fleet.clock.wall())).await, ["0006"]);
+    let halves = json!({"shards": 2, "restore": {"cluster": "shop", "at": time(moments[1])}});
+    assert_eq!(fleet.sources("d", halves).await, ["0003+0004", "0004+0005"]);
+    let cluster = fleet.get(SHOP).await.body;
+    assert_eq!(cluster["restorable"]["from"], cluster["created_at"]);
+    assert_eq!(
+        fleet.get(&format!("{CLUSTERS}/b")).await.body["spec"]["memory_bytes"],
+        768 * MIB
+    );
+    assert_eq!(
+        fleet.get("/v1/tenants/demo/deleted-clusters").await.body["items"],
+        json!([])
+    );
+
+    fleet.pass(Duration::from_secs(25 * 3600)).await;
+    let late = json!({"name": "e", "password": PASSWORD, "restore": {"cluster": "shop", "at": time(moments[1])}});
+    assert!(
+        fleet
+            .post(CLUSTERS, &late)
+            .await
+            .text
+            .contains("can be restored to any time from")
+    );
+}
+
+#[tokio::test]
+async fn between_the_seals_a_moment_is_restored_from_old_and_new_shards() {
+    let mut fleet = Fleet::with_two_shards().await;
+    fleet.begin_resharding(3).await;
+    fleet.until_saving().await;
+    fleet.step(false).await;
+    for (shard, age) in fleet.world().await.shards.iter().zip([0, 0, 3, 1, 1]) {
+        fleet.save(shard, &[(0, age)]).await;
+    }
+    let at = WallTime::from_unix_millis(fleet.clock.wall().as_unix_millis() - 2000);
+    fleet.step(false).await;
+    let body = json!({"shards": 1, "restore": {"cluster": "shop", "at": time(at)}});
+    assert_eq!(fleet.sources("a", body).await, ["0003+0001[5461-8191]+0002"]);
+}

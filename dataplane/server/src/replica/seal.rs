@@ -1,0 +1,114 @@
+//! End of a shard in a resharding: when its owner seals it, and what its replicas do afterwards.
+//! Guarantees that the seal of the first parent decides. Only that one waits for the control plane. The other owners seal when they have
+//! read it in the log, so either all slots pass to the children or none. Leaves to `own` how the seal is written.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use tenure_engine::EventClasses;
+use tenure_engine::slices::seal_in;
+use tenure_ownership::Standing;
+use tenure_types::StreamId;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::info;
+
+use super::Replica;
+use super::initial_data::{SILENCE_MIN, describe};
+use super::role::Role;
+
+/// Pause between two looks at the first parent while its seal is expected. Grows with the time that it takes.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// Maximum time that a seal waits for a moment without a running script, which would be rolled back.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Resolves when the owner has to seal its stream and can, with the plan of the resharding. Not before `from`.
+pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
+    sleep_until(from).await;
+    let mut orders = replica.topology.layout_changes();
+    let (mut expected_at, mut decided_at) = (None, None);
+    loop {
+        let layout = replica.topology.layout();
+        let is_parent = layout.shards.iter().any(|shard| shard.stream == replica.stream());
+        let resharding = layout.resharding.as_ref().filter(|_| is_parent);
+        let Some((resharding, first)) = resharding.zip(layout.shards.first()) else {
+            // The sender lives as long as the replica.
+            let _ = orders.changed().await;
+            continue;
+        };
+        let plan = resharding.plan();
+        let is_decided = match first.stream == replica.stream() {
+            true => resharding.is_sealing,
+            false => seal_of(replica, first.stream).await == Some(plan),
+        };
+        if is_decided && replica.can_seal(decided_at.get_or_insert_with(Instant::now).elapsed()) {
+            return plan;
+        }
+        let pause = match is_decided || resharding.is_sealing {
+            true => (expected_at.get_or_insert_with(Instant::now).elapsed() / 50).clamp(PAUSE_MIN, PAUSE_MAX),
+            false => PAUSE_MAX,
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = orders.changed() => {}
+        }
+    }
+}
+
+/// Returns the plan of a stream's seal, if its last record is one and the log returns it.
+async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
+    let last = describe(replica, stream).await.tail?;
+    let mut batches = replica.services.log.tail(stream, last);
+    let batch = timeout(SILENCE_MIN, batches.next()).await.ok()??.ok()?;
+    seal_in(&batch.records.last()?.payload)
+}
+
+impl Replica {
+    /// Whether the owner can seal now: all earlier leases have expired, and the log has space. `waited`: time since it had to.
+    fn can_seal(&self, waited: Duration) -> bool {
+        let state = self.state.borrow();
+        let is_quiet = state.script.is_none() || waited > SCRIPT_TIMEOUT;
+        state.standing(self.clock().boot()) == Standing::Primary && state.may_write() && is_quiet
+    }
+
+    /// Whether the layout has the shard only for redirections.
+    pub(crate) fn is_retired(&self) -> bool {
+        let layout = self.topology.layout();
+        layout.retired.iter().any(|shard| shard.stream == self.stream())
+    }
+
+    /// Whether the shard has slots now. Others have no metrics: they would look like shards without a primary, and their keys would count
+    /// twice.
+    pub(crate) fn has_slots(&self) -> bool {
+        let layout = self.topology.layout();
+        let pending = layout.resharding.iter().filter(|resharding| !resharding.is_sealing);
+        let is_pending = pending
+            .flat_map(|resharding| &resharding.children)
+            .any(|child| child.stream == self.stream());
+        !self.is_sealed.get() && (!is_pending || self.has_initial_data())
+    }
+
+    /// Resolves when the shard is retired.
+    pub(super) async fn retired(&self) {
+        let mut orders = self.topology.layout_changes();
+        while !self.is_retired() {
+            // The sender lives as long as the replica.
+            let _ = orders.changed().await;
+        }
+    }
+
+    /// Drops the data, and sends all clients to the new shards from now on.
+    pub(super) fn redirect_clients(&self) {
+        if self.is_sealed.get() {
+            return;
+        }
+        info!(replica = ?self, "new shards have replaced the shard");
+        let has_events = self.state.borrow().image.event_classes() != EventClasses::default();
+        let after = self.topology.layout_for(self.stream(), true);
+        self.frontend.note_seal(&after, has_events);
+        self.change_role(Role::Sealed);
+        self.discard_image();
+        self.reporting.note_trouble(None);
+    }
+}
