@@ -709,7 +709,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "move-known",
-        file: "controlplane/server/src/moves/progress.rs",
+        file: "controlplane/server/src/operations/waits.rs",
         text: "!has_it(*node) && !is_lost(view, *node)",
         without: "!has_it(*node) && is_lost(view, *node)",
         target: "--package tenure-control-server --lib",
@@ -718,8 +718,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "held-memory",
         file: "controlplane/server/src/desired.rs",
-        text: "json(&self.row.spec_of_nodes())",
-        without: "json(&self.row.spec)",
+        text: "self.row.spec_of_nodes()",
+        without: "self.row.spec",
         target: "--package tenure-control-server --lib",
         test: "rest::tests::moves::memory_that_does_not_fit_applies_when_the_replica_has_moved",
     },
@@ -782,8 +782,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "earlier-timeline",
         file: "controlplane/server/src/operations/delete_cluster.rs",
-        text: ".filter(|is_superseded| !is_superseded)",
-        without: "",
+        text: "is_superseded(log, timeline).await == Some(false)",
+        without: "is_superseded(log, timeline).await.is_some()",
         target: "--package tenure-control-server --lib",
         test: "rest::tests::recovery::a_control_plane_from_before_a_recovery_deletes_no_stream",
     },
