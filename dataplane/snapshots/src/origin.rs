@@ -145,7 +145,7 @@ pub(crate) enum OriginError {
         memory_bytes_max: u64,
     },
     /// The other cluster had a higher memory limit at that moment, or its keys are unevenly distributed over the new shards.
-    #[error("the data of that moment takes {bytes} bytes in this shard: create the new cluster with as much memory")]
+    #[error("the data of that moment takes at least {} in this shard: create the new cluster with as much memory", tenure_types::size(*bytes))]
     Larger {
         /// Memory of the keys.
         bytes: u64,

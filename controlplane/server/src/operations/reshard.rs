@@ -76,6 +76,15 @@ pub(super) fn plan(
     };
     let inventory = Inventory::of(&view.after(&change), |node| view.is_alive(node.id));
     let placed = place(&inventory, &request).map_err(|no_capacity| {
+        if no_capacity.without_port > 0 {
+            let retired = view.shards.iter().filter(|shard| shard.is_retired());
+            let count = retired.flat_map(|shard| view.members_of(shard.id)).count();
+            let detail = format!(
+                "the new shards need ports while the old ones still run: {no_capacity}. Replicas from earlier reshardings hold {count} ports, \
+                 for ten minutes and then until their clients have left"
+            );
+            return ApiError::new(Code::NoCapacity, detail);
+        }
         let members = u64::from(spec.shards) * (u64::from(spec.replicas) + 1);
         let open = inventory.memory().filter(|memory| view.is_open(memory.node));
         let free = open.map(|memory| memory.bytes.saturating_sub(memory.promised_bytes));

@@ -278,6 +278,14 @@ impl Dispatch<'_, '_> {
         // 3. Check the request.
         let slots = match self.admit(&command, args, Context::Client) {
             Ok(slots) => slots,
+            Err(moved @ Rejection::Moved { .. })
+                if self.turn.standing() == Standing::Sealed && command.spec().flags.has(Flags::ALLOW_SUBSCRIBED) =>
+            {
+                // A subscriber of go-redis ignores errors, and would wait here for messages. It tries again if the connection ends.
+                let moved = self.reject(Some(&command), moved);
+                self.write_error(&moved.text());
+                return Ok(Next::Close);
+            }
             Err(rejection) => return Err(self.reject(Some(&command), rejection)),
         };
         // 4. Wait for the end of a pause. After the checks, so that errors don't wait, as in Redis.
@@ -560,7 +568,11 @@ impl Dispatch<'_, '_> {
         let next = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
             self.write_error(&rejection.text());
-            Next::Continue
+            // Lettuce looks for another node for requests without keys only when it connects again.
+            match matches!(rejection, Rejection::Refused(Refusal::Sealed)) {
+                true => Next::Close,
+                false => Next::Continue,
+            }
         });
         let runs_again = next.retries() || matches!(next, Next::Block | Next::Pause);
         match self.session.replies {

@@ -22,7 +22,7 @@ pub(crate) enum Operation {
     Show(show::Arguments),
     /// Wait until an operation has ended. The exit code is 1 if it fails, and 6 if the timeout is over before.
     Wait(wait::Arguments),
-    /// Cancel a failover, snapshots or a verification. What it has done so far stays.
+    /// Cancel a failover, snapshots, a verification or a resharding. Only a resharding is undone.
     Cancel(cancel::Arguments),
 }
 

@@ -331,11 +331,11 @@ async fn restores_forks_locks_and_waiting_clients_work_across_a_resharding() {
             .unwrap()
     };
     let token = acquire(&mut client).await;
-    let old: std::net::SocketAddr = plane.primary("shop").await.1.address.parse().unwrap();
-    let mut waiting = cluster.connection_to(old).await.unwrap();
+    let address: std::net::SocketAddr = plane.primary("shop").await.1.address.parse().unwrap();
+    let mut waiting = cluster.connection_to(address).await.unwrap();
     waiting.set_response_timeout(TIMEOUT);
     let blocked = tokio::spawn(async move { cmd("BLPOP").arg("jobs").arg(0).query_async::<()>(&mut waiting).await });
-    let mut old = read_only(&cluster, old).await;
+    let mut old = read_only(&cluster, address).await;
     until_true("a client is blocked", async || {
         let info: String = cmd("INFO").arg("clients").query_async(&mut old).await.unwrap();
         info.contains("blocked_clients:1")
@@ -345,12 +345,17 @@ async fn restores_forks_locks_and_waiting_clients_work_across_a_resharding() {
 
     reshard(&plane, 3);
     assert_eq!(blocked.await.unwrap().unwrap_err().code(), Some("MOVED"));
-    let scan = cmd("SCAN").arg(0).query_async::<()>(&mut old).await.unwrap_err();
-    assert_eq!(scan.code(), Some("CLUSTERDOWN"), "an empty end would hide keys");
+    // An empty end of SCAN would hide keys. After both errors, some clients leave only if their connection ends.
+    for (name, code) in [("SCAN", "CLUSTERDOWN"), ("SSUBSCRIBE", "MOVED")] {
+        let mut stale = cluster.connection_to(address).await.unwrap();
+        let error = cmd(name).arg(0).query_async::<()>(&mut stale).await.unwrap_err();
+        assert_eq!(error.code(), Some(code));
+        cmd("PING").query_async::<()>(&mut stale).await.unwrap_err();
+    }
     let nodes: String = cmd("CLUSTER").arg("NODES").query_async(&mut old).await.unwrap();
     assert_eq!(
         (nodes.lines().count(), nodes.matches("myself").count()),
-        (7, 1),
+        (6, 1),
         "{nodes}"
     );
     assert!(acquire(&mut client).await > token);

@@ -59,11 +59,10 @@ pub(super) fn check_resharding(view: &View, cluster: &Cluster, new: &ClusterSpec
     let each = used / u64::from(new.shards);
     if each > child_bytes_max(new) {
         let detail = format!(
-            "the keys use {}, which is {} for each of {} shards, but a shard would have {}: ask for more memory in the same request, or \
+            "the keys use {}, which is {} for each new shard, but a shard would have {}: ask for more memory in the same request, or \
              delete keys first",
             size(used),
             size(each),
-            new.shards,
             size(new.memory_bytes)
         );
         return Err(ApiError::new(Code::MemoryInUse, detail));

@@ -159,7 +159,7 @@ async fn a_resharding_that_cannot_work_is_refused_with_what_to_do() {
         SHOP,
         json!({"shards": 1}),
         "memory-in-use",
-        "300 MiB for each of 1 shards, but a shard would have 256 MiB",
+        "300 MiB for each new shard, but a shard would have 256 MiB",
     )
     .await;
     let figures = "need 11 GiB while the old ones still run, and the nodes have 10.7 GiB free";

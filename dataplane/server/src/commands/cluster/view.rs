@@ -23,7 +23,7 @@ pub(crate) struct View {
     cluster: Arc<ClusterLayout>,
     shard: String,
     node: NodeId,
-    /// Shard of this node if it was replaced, without slots and other replicas. Clients expect each node to list itself.
+    /// Shard of this node if it was replaced, without slots and other replicas.
     retired: Option<ShardLayout>,
 }
 
@@ -88,10 +88,14 @@ impl View {
         self.topology.epoch_of(shard.stream)
     }
 
-    /// Returns the nodes of all shards.
+    /// Returns the nodes of all shards. A node whose shard was replaced poses as the first one, like the URL. Lettuce needs a node that is
+    /// marked as the own one, and would keep the old node for ever if that listed itself.
     pub(crate) fn all_members(&self) -> Vec<Member<'_>> {
-        let shards = self.cluster.shards.iter().chain(&self.retired);
-        shards.flat_map(|shard| self.members(shard)).collect()
+        let mut members = Vec::from_iter(self.cluster.shards.iter().flat_map(|shard| self.members(shard)));
+        if let Some(first) = members.first_mut() {
+            first.is_own |= self.retired.is_some();
+        }
+        members
     }
 
     /// Finds a node by its ID.

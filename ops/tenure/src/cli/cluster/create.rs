@@ -43,7 +43,7 @@ pub(super) struct ClusterSettings {
     /// has only one data node.
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u8>,
-    /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is also the minimum then.
+    /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is the minimum for as many shards.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     memory: Option<u64>,
     /// Maximum size of a request, and of a value, up to 512MiB. Default 32MiB, an eighth of the memory if that is

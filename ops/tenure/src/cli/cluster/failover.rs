@@ -63,7 +63,11 @@ fn only_shard(client: &ApiClient, tenant: &str, cluster: &str) -> Result<String,
         [shard] => Ok(shard.name.clone()),
         several => {
             let error = anyhow!("the cluster {tenant}/{cluster} has {} shards", several.len());
-            Err(Failure::usage(error, "choose one with --shard, such as --shard 0001"))
+            let first = printable(several.first().map_or("", |shard| &shard.name));
+            Err(Failure::usage(
+                error,
+                format!("choose one with --shard, such as --shard {first}"),
+            ))
         }
     }
 }

@@ -56,11 +56,17 @@ fn table(clusters: &[Cluster]) -> Table {
         "NAME", "STATE", "PROBLEMS", "SHARDS", "REPLICAS", "MEMORY", "TLS", "CREATED",
     ]);
     for cluster in clusters {
+        let shards = match &cluster.resharding {
+            Some(next) if next.spec.shards != cluster.spec.shards => {
+                format!("{} -> {}", cluster.spec.shards, next.spec.shards)
+            }
+            Some(_) | None => cluster.spec.shards.to_string(),
+        };
         table.push(&[
             cluster.name.as_str(),
             &word(&cluster.state),
             &problems(cluster),
-            &cluster.spec.shards.to_string(),
+            &shards,
             &cluster.spec.replicas.to_string(),
             &size::text(cluster.spec.memory_bytes),
             if cluster.spec.tls { "yes" } else { "NO" },
