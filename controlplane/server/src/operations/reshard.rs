@@ -192,7 +192,7 @@ impl Reshard {
             let waiting = not_ready(view, cluster);
             let generation = self.generation.or(Some(view.generation)).filter(|_| waiting.is_none());
             run.remember(&Self { generation, ..*self });
-            // They also get the certificate with the hosts of the children.
+            // Every node needs the plan, and the certificate that names the children's hosts.
             let behind = generation.and_then(|generation| without_generation(view, generation));
             let behind = behind.map(|node| format!("{} does not know the new shards yet", data_node(node)));
             if let Some(waiting) = waiting.or(behind) {

@@ -224,15 +224,18 @@ enum Victim {
     Snapshotter,
 }
 
-/// Reshards three times, and kills a process while the new shards load, while the old ones are sealed, and while the new ones are saved.
+/// Reshards four times, and kills a process while the old shards are saved, the new ones load, the old ones are sealed, and the new ones
+/// are saved.
 async fn survives_kills(name: &'static str, victim: Victim) {
     let Some(libraries) = Libraries::find() else { return };
     let (mut plane, cluster) = shop(name, if let Victim::Log = victim { 3 } else { 1 }).await;
     let load = Load::start(&libraries, &plane, &cluster).await;
+    let first_primary = plane.primary("shop").await.0;
     let steps = [
-        (4, "hosting a shard"),
-        (2, "sealing the shard"),
-        (3, "inherited the data"),
+        (2, None),
+        (4, Some("hosting a shard")),
+        (2, Some("sealing the shard")),
+        (3, Some("inherited the data")),
     ];
     for (shards, line) in steps {
         let leader = log_leader(&plane).await;
@@ -243,10 +246,12 @@ async fn survives_kills(name: &'static str, victim: Victim) {
                 .into_iter()
                 .map(|node| (node, plane.data.folder(node).unwrap().join("output.log"))),
         );
-        let count = move |file: &Path| fs::read_to_string(file).unwrap().matches(line).count();
+        let count = move |file: &Path| line.map(|line| fs::read_to_string(file).unwrap().matches(line).count());
         let before = Vec::from_iter(outputs.iter().map(|(_, file)| count(file)));
         // On a thread of its own and without pauses, because the switch takes only milliseconds.
         let reached = tokio::task::spawn_blocking(move || {
+            // The first step begins with the request.
+            let line = line?;
             let began = std::time::Instant::now();
             while began.elapsed() < TIMEOUT {
                 if let Some(((node, _), _)) = outputs
@@ -254,7 +259,7 @@ async fn survives_kills(name: &'static str, victim: Victim) {
                     .zip(&before)
                     .find(|((_, file), before)| count(file) > **before)
                 {
-                    return *node;
+                    return Some(*node);
                 }
                 std::thread::yield_now();
             }
@@ -263,7 +268,7 @@ async fn survives_kills(name: &'static str, victim: Victim) {
         let change: ClusterChange = plane
             .shell
             .json(&["cluster", "update", "shop", "--shards", &shards.to_string()]);
-        let node = reached.await.unwrap();
+        let node = reached.await.unwrap().unwrap_or(first_primary);
         let (fleet, node): (&mut Fleet, _) = match victim {
             Victim::Data => (&mut plane.data, node),
             Victim::Log => (&mut plane.log, leader),
@@ -272,7 +277,8 @@ async fn survives_kills(name: &'static str, victim: Victim) {
         };
         fleet.kill(node).await.unwrap();
         // From the seal on, the switch needs nobody but the log and one replica of each shard.
-        load.goes_on(&format!("kill -9 of {victim:?} at {line:?}")).await;
+        let moment = line.unwrap_or("the request");
+        load.goes_on(&format!("kill -9 of {victim:?} at {moment:?}")).await;
         fleet.restart(node).await.unwrap();
         let _: Operation = plane.shell.json(&["operation", "wait", &change.operation.unwrap().id]);
         assert_eq!(plane.show("shop").shards.len(), shards);

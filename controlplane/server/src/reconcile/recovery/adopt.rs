@@ -59,7 +59,7 @@ impl<'a> Adoption<'a> {
         let view = self.view;
         let is_given_up = |cluster: &&Cluster| match view.shards_of(cluster.id).next() {
             _ if cluster.state == ClusterState::Deleting => true,
-            // It may have other shards by now.
+            // A cluster that the nodes still have exists, even if a resharding has replaced its shards.
             _ if self
                 .clusters
                 .iter()
