@@ -22,6 +22,9 @@ pub struct Cluster {
     pub state: ClusterState,
     /// Current health of the cluster, one entry for each type of condition.
     pub conditions: Vec<Condition>,
+    /// Whether all shards are asleep: they have no data in memory, and the next data command wakes them.
+    #[serde(default)]
+    pub asleep: bool,
     /// Requested configuration.
     pub spec: ClusterSpec,
     /// Resharding in progress. Absent if there is none.
@@ -125,7 +128,7 @@ pub struct Condition {
 /// Aspects of a cluster's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum ConditionType {
-    /// Every shard has a primary that answers.
+    /// Every shard has a primary that answers, or is asleep and can wake.
     Available,
     /// The log group of every shard has a leader, so writes can be committed.
     Durable,
@@ -207,6 +210,11 @@ pub struct CreateCluster {
     #[schema(minimum = 1_048_576)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_bytes_max: Option<u64>,
+    /// Time without a data command after which the cluster sleeps, in seconds. It then has no data in memory, and its next data command
+    /// waits until that is loaded again. At most 3,024,000 (35 days). Default 0: it never sleeps.
+    #[schema(minimum = 0, maximum = 3_024_000)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep_after_seconds: Option<u64>,
     /// Labels, such as `{"team": "checkout"}`: at most 50. A key has 1 to 63 letters, digits and `-_./:`, and a value at most 255 bytes
     /// without control characters. Default none, also for a restored cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -269,6 +277,10 @@ pub struct UpdateCluster {
     #[schema(minimum = 1_048_576)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_bytes_max: Option<u64>,
+    /// Time without a data command after which the cluster sleeps, in seconds. 0: it never sleeps, and wakes if it is asleep.
+    #[schema(minimum = 0, maximum = 3_024_000)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep_after_seconds: Option<u64>,
     /// Labels to set. `null` removes one, and others stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tags: Option<BTreeMap<String, Option<String>>>,
@@ -430,6 +442,8 @@ pub enum ReplicaRole {
     Outdated,
     /// New shards have replaced this one. The replica has no data, and redirects its clients.
     Sealed,
+    /// The cluster is idle. The replica has no data in memory, and loads it for the next data command.
+    Asleep,
     /// The node does not respond.
     Lost,
     /// The replica is being removed from the node.

@@ -1,6 +1,8 @@
 //! Settings of a cluster, as one document: the REST API shows it, the control plane stores it, and every node that hosts a shard gets it.
 //! The document is JSON. A new setting needs a default, so that documents without it stay valid; an old one never changes its meaning.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterMode, EvictionPolicy};
@@ -46,6 +48,9 @@ pub struct ClusterSpec {
     /// `memory_bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients_memory_bytes_max: Option<u64>,
+    /// Time without a data command after which the cluster sleeps, in seconds. Absent: it never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sleep_after_seconds: Option<u64>,
 }
 
 /// Error in the settings of a cluster.
@@ -75,6 +80,15 @@ impl ClusterSpec {
     /// Returns the mode.
     pub fn mode(&self) -> ClusterMode {
         self.mode.unwrap_or(ClusterMode::default_for(self.shards.into()))
+    }
+
+    /// Longest `sleep_after_seconds`: 35 days.
+    pub const SLEEP_AFTER_SECONDS_MAX: u64 = 35 * 24 * 3600;
+
+    /// Returns the time without a data command after which the cluster sleeps. `None` if it never does.
+    pub fn sleep_after(&self) -> Option<Duration> {
+        let seconds = self.sleep_after_seconds.filter(|seconds| *seconds > 0)?;
+        Some(Duration::from_secs(seconds.min(Self::SLEEP_AFTER_SECONDS_MAX)))
     }
 
     /// Returns the default of `request_bytes_max` for a shard with this memory: a quarter of it up to 32 MiB, then an eighth. At least 8 MiB,
@@ -163,6 +177,7 @@ impl Default for ClusterSpec {
             archive_bytes_max: None,
             connections_max: 10_000,
             clients_memory_bytes_max: None,
+            sleep_after_seconds: None,
         }
     }
 }

@@ -194,6 +194,9 @@ pub struct UsageTotal {
     pub output_bytes: u64,
     #[prost(uint64, tag = "8")]
     pub log_bytes: u64,
+    /// Memory limit of the replica multiplied by the time that it was awake. Only for clusters that can sleep: the control plane counts the others.
+    #[prost(uint64, tag = "9")]
+    pub memory_byte_hours: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UsageStored {}
@@ -537,6 +540,9 @@ pub struct Route {
     /// Whether any of the replicas may get the clients if the primary can't be reached. Set in a resharding, after which the shard has none.
     #[prost(bool, tag = "6")]
     pub any_replica: bool,
+    /// Whether the cluster can sleep. Its replicas then take clients while the shard has no primary.
+    #[prost(bool, tag = "7")]
+    pub sleeps: bool,
 }
 /// Cluster with at least one replica on the node. Lists all shards, because the node redirects clients to the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -662,6 +668,8 @@ pub enum Standing {
     Broken = 5,
     /// Replica of a shard whose slots have passed to new shards. It has no data, and redirects clients.
     Sealed = 6,
+    /// Replica of an idle cluster. It has no data, and loads it for the next data command.
+    Asleep = 7,
 }
 impl Standing {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -677,6 +685,7 @@ impl Standing {
             Self::Lapsed => "STANDING_LAPSED",
             Self::Broken => "STANDING_BROKEN",
             Self::Sealed => "STANDING_SEALED",
+            Self::Asleep => "STANDING_ASLEEP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -689,6 +698,7 @@ impl Standing {
             "STANDING_LAPSED" => Some(Self::Lapsed),
             "STANDING_BROKEN" => Some(Self::Broken),
             "STANDING_SEALED" => Some(Self::Sealed),
+            "STANDING_ASLEEP" => Some(Self::Asleep),
             _ => None,
         }
     }
@@ -851,6 +861,9 @@ pub struct StreamOrder {
     /// 0 if there is no limit.
     #[prost(uint64, tag = "13")]
     pub stored_bytes_max: u64,
+    /// Newest epoch that the replicas know, if all of them are asleep. Once the log has shown it released, the log need not be asked again.
+    #[prost(uint64, optional, tag = "14")]
+    pub asleep_in_epoch: ::core::option::Option<u64>,
 }
 /// Initial data of a new stream. Only keys in the slots of the order are imported.
 #[derive(Clone, PartialEq, ::prost::Message)]

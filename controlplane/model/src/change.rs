@@ -31,6 +31,10 @@ pub enum Expect {
 /// Write of one row. The store sets the `revision` of the row and ignores the given one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "every variant is named after its row")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "writes are few, and live only until they are stored"
+)]
 pub enum Write {
     /// Fails unless the generation of the desired states is still this one. For decisions that are based on a [`World`](crate::World) that
     /// was read before.

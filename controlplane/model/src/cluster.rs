@@ -32,7 +32,8 @@ pub struct Cluster {
     pub window_from: Option<WallTime>,
     /// Last time that the memory limit was lowered.
     pub lowered: Option<Lowered>,
-    /// Earlier memory limit, in bytes, which the nodes keep while replicas move to nodes with room for that in `spec`.
+    /// Earlier memory limit, in bytes, which the nodes keep while replicas move to nodes with room for that in `spec`, or while the cluster
+    /// wakes to show that its keys fit into it.
     pub held_memory_bytes: Option<u64>,
     /// Resharding in progress.
     pub resharding: Option<Resharding>,
@@ -81,8 +82,30 @@ impl Cluster {
         pending.map_or(self.spec, |resharding| resharding.other)
     }
 
-    /// Returns the settings that nodes apply: those requested, but with the memory limit that is held.
+    /// Whether the cluster has to be awake until its memory limit is lowered.
+    pub fn awaits_lowering(&self) -> bool {
+        self.held_memory_bytes > Some(self.spec.memory_bytes)
+    }
+
+    /// Returns the settings that nodes apply.
     pub fn spec_of_nodes(&self) -> ClusterSpec {
+        ClusterSpec {
+            sleep_after_seconds: self.spec.sleep_after_seconds.filter(|_| !self.awaits_lowering()),
+            ..self.held_spec()
+        }
+    }
+
+    /// Returns the settings for which memory is reserved: those with the higher limit.
+    pub fn reserving_spec(&self) -> ClusterSpec {
+        if self.awaits_lowering() {
+            self.held_spec()
+        } else {
+            self.spec
+        }
+    }
+
+    /// Returns the requested settings, but with the memory limit that is held.
+    pub fn held_spec(&self) -> ClusterSpec {
         self.held_memory_bytes.map_or(self.spec, |memory_bytes| {
             let highest = ClusterSpec::request_bytes_highest(memory_bytes);
             ClusterSpec {

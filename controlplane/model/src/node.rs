@@ -153,6 +153,8 @@ pub enum Standing {
     Outdated,
     /// Belongs to a shard that new ones have replaced, and redirects its clients.
     Sealed,
+    /// Has dropped its data because its cluster is idle.
+    Asleep,
 }
 
 /// Part of the desired state that a node could not apply.

@@ -28,7 +28,7 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
     };
     // A cluster that is resharded counts once, with the larger of its two settings.
     let of_spec = |cluster: &Cluster, of: fn(&ClusterSpec) -> u64| {
-        of(&cluster.spec).max(cluster.resharding.map_or(0, |resharding| of(&resharding.other)))
+        of(&cluster.reserving_spec()).max(cluster.resharding.map_or(0, |resharding| of(&resharding.other)))
     };
     let used = match quota {
         Quota::Clusters => of_clusters(&|_| 1),

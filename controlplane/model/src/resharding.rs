@@ -123,7 +123,7 @@ impl World {
     pub fn spec_of(&self, shard: &Shard) -> Option<ClusterSpec> {
         let cluster = self.cluster(shard.cluster)?;
         match shard.lineage.stage {
-            Stage::Current => Some(cluster.spec),
+            Stage::Current => Some(cluster.reserving_spec()),
             Stage::Next | Stage::Sealed => Some(cluster.resharding?.other),
             Stage::Retired { .. } => None,
         }

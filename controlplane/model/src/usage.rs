@@ -1,6 +1,6 @@
 //! Usage: what tenants are billed for, by stream and hour.
-//! Data nodes count requests, traffic and processor time. Memory and stored bytes are counted here, by sweeps over the world. Guarantees
-//! that each moment of each stream is in one sweep, whichever control plane continues it, and however late.
+//! Data nodes count requests, traffic, processor time, and the memory of clusters that can sleep. Other memory and stored bytes are counted
+//! here, by sweeps over the world. Guarantees that each moment of each stream is in one sweep, whichever control plane continues it, and however late.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl Hour {
 /// Amounts of usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// Memory limits of all replicas, including primaries, multiplied by time.
+    /// Memory limits of all replicas, including primaries, multiplied by the time that they were awake.
     pub memory_byte_hours: u64,
     /// Size of the files in the object store, multiplied by time.
     pub stored_byte_hours: u64,
@@ -188,7 +188,9 @@ fn holdings(world: &World, first: StreamId, from: WallTime) -> BTreeMap<StreamId
         let spec = cluster.spec_of_nodes();
         let held = Held {
             memory_bytes: match cluster.state {
-                ClusterState::Active if shard.lineage.stage == crate::Stage::Current => {
+                ClusterState::Active
+                    if shard.lineage.stage == crate::Stage::Current && spec.sleep_after().is_none() =>
+                {
                     spec.memory_bytes.saturating_mul(u64::from(spec.replicas) + 1)
                 }
                 ClusterState::Active | ClusterState::Creating | ClusterState::Deleting => 0,

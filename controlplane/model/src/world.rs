@@ -293,3 +293,10 @@ pub struct StreamSeen {
     /// Size of the records that the log retains.
     pub retained_bytes: u64,
 }
+
+impl StreamSeen {
+    /// Whether the owner may have a lease.
+    pub fn is_heard(&self) -> bool {
+        !self.released && self.lease.is_some_and(|lease| self.silent < lease.as_duration())
+    }
+}

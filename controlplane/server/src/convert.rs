@@ -161,6 +161,7 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         Ok(wire::Standing::Lapsed) => Standing::Lapsed,
         Ok(wire::Standing::Broken) => Standing::Broken,
         Ok(wire::Standing::Sealed) => Standing::Sealed,
+        Ok(wire::Standing::Asleep) => Standing::Asleep,
         Ok(wire::Standing::Unspecified) => return Err(invalid("standing", 0, "a known value")),
     };
     let incarnation = Incarnation::new(replica.incarnation);

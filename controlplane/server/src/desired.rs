@@ -131,6 +131,7 @@ impl<'a> Hosted<'a> {
             server_name: server_name.unwrap_or_default(),
             stream: first.stream.to_bits(),
             any_replica: self.row.resharding.is_some(),
+            sleeps: self.row.spec.sleep_after().is_some(),
             replicas: replicas
                 .into_iter()
                 .filter_map(|row| replica(self.world, row))
@@ -239,6 +240,7 @@ mod tests {
             stream: world.shards[0].stream.to_bits(),
             replicas: vec![at(1, 7101), at(2, 7201)],
             any_replica: false,
+            sleeps: false,
         };
         let gateway = wire::Gateway {
             host: String::new(),

@@ -35,6 +35,7 @@ mod sessions;
 mod settings;
 mod shared;
 mod show;
+mod sleep;
 mod snapshots;
 #[cfg(test)]
 mod testing;

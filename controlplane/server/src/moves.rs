@@ -63,9 +63,13 @@ pub(crate) struct Move<'v> {
 
 impl<'v> Planner<'v> {
     pub(crate) fn new(view: &'v View) -> Self {
+        Self::with(view, view.inventory())
+    }
+
+    pub(crate) fn with(view: &'v View, inventory: Inventory) -> Self {
         Self {
             view,
-            inventory: Inventory::of(view, |node| view.is_alive(node.id)),
+            inventory,
             planned: Vec::new(),
         }
     }
@@ -85,12 +89,18 @@ impl<'v> Planner<'v> {
         if let Target::Node(to) = target {
             excluded.extend(view.nodes.iter().map(|node| node.id).filter(|node| *node != to));
         }
+        // A shard that sleeps must be able to wake there.
+        let small = view
+            .nodes
+            .iter()
+            .filter(|node| node.memory_bytes < view.reserved_bytes(shard));
+        excluded.extend(small.map(|node| node.id).filter(|_| view.is_asleep(shard)));
         let shares_zone = others.iter().any(|node| view.zone_of(*node) == view.zone_of(from));
         let request = PlacementRequest {
             engine_min: view.engine_needed(shard),
             // Zones that have no other replica are preferred in any case.
             may_share_zones: target != Target::KeepingZones || shares_zone,
-            memory_bytes: view.reserved_bytes(shard),
+            memory_bytes: view.promised_bytes(shard),
             ..PlacementRequest::of(view.cluster(shard.cluster).ok_or_else(NoCapacity::default)?)
         };
         let to = replacement(&self.inventory, &request, &others, &excluded)?;

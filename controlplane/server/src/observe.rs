@@ -1,4 +1,4 @@
-//! Polls the state of every stream from the log.
+//! Polls the state of every stream from the log, except while its shard sleeps.
 //! Answers older than 5 seconds are discarded, so that no decision depends on them. A log that does not answer is not an error.
 
 use std::collections::BTreeMap;
@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use tenure_control_model::{StreamSeen, World};
+use tenure_control_model::{Shard, StreamSeen, World};
 use tenure_log::{DescribeAnswer, Log, LogMember, LogStatus};
 use tenure_types::{StreamId, Timeline, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::observed::{Observed, Unsaved};
+use crate::observed::{Observed, Unsaved, since};
 use crate::reconcile::fence_after;
 use crate::sessions::ReportBuffer;
 use crate::shared::Shared;
+use crate::sleep::asleep_in;
 
 /// Interval between rounds: a sixth of the shortest lease, so that silent owners are noticed as early as by the nodes.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -41,10 +42,17 @@ pub(crate) async fn observe(
     loop {
         let newest = world.borrow_and_update().clone();
         let shards = newest.iter().flat_map(|world| &world.shards);
+        let now = shared.now();
+        let mut sleeps = |shard| {
+            newest
+                .as_ref()
+                .is_some_and(|world| confirm_asleep(&mut streams, world, shard, now))
+        };
         let asked: Vec<_> = shards
-            .filter(|shard| !shard.is_retired())
+            .filter(|shard| !shard.is_retired() && !sleeps(shard))
             .map(|shard| shard.stream)
             .collect();
+        let asked_count = asked.len();
         let timeline = newest.as_ref().map(|world| world.timeline());
         let (answered, status, superseded) = tokio::join!(
             describe(&*shared.log, asked, || shared.now()),
@@ -59,7 +67,9 @@ pub(crate) async fn observe(
             // The choice of the next owner needs the positions of the replicas.
             reports.flush();
         }
-        let is_idle = newest.as_ref().is_some_and(|world| is_idle(world, &answered));
+        let is_idle = newest
+            .as_ref()
+            .is_some_and(|world| is_idle(world, asked_count, &answered));
         let changed = answered
             .iter()
             .any(|seen| has_new_owner(streams.get(&seen.stream), seen));
@@ -90,6 +100,18 @@ pub(crate) async fn observe(
             let _ = timeout(IDLE_INTERVAL - INTERVAL, world.changed()).await;
         }
     }
+}
+
+/// Whether the last answer of the log is still true because the shard sleeps in its epoch. If so, the answer counts as from `now`.
+fn confirm_asleep(streams: &mut BTreeMap<StreamId, StreamSeen>, world: &World, shard: &Shard, now: WallTime) -> bool {
+    let Some(seen) = streams.get_mut(&shard.stream).filter(|seen| seen.released) else {
+        return false;
+    };
+    let is_true = asleep_in(world, shard, now).is_some_and(|known| Some(known) <= seen.owned.map(|(epoch, _)| epoch));
+    if is_true {
+        (seen.silent, seen.at) = (seen.silent + since(seen.at, now), now);
+    }
+    is_true
 }
 
 /// Runs one round.
@@ -190,13 +212,12 @@ fn has_new_owner(before: Option<&StreamSeen>, after: &StreamSeen) -> bool {
 }
 
 /// Whether no operation runs, and no owner can be fenced within [`IDLE_INTERVAL`].
-fn is_idle(world: &World, answered: &[StreamSeen]) -> bool {
+fn is_idle(world: &World, asked: usize, answered: &[StreamSeen]) -> bool {
     let stays = |seen: &StreamSeen| {
         let limit = seen.lease.filter(|_| !seen.released).map(fence_after);
         limit.is_some_and(|limit| seen.silent + IDLE_INTERVAL <= limit)
     };
-    let streams = world.shards.iter().filter(|shard| !shard.is_retired()).count();
-    world.operations.is_empty() && answered.len() == streams && answered.iter().all(stays)
+    world.operations.is_empty() && answered.len() == asked && answered.iter().all(stays)
 }
 
 fn is_outdated(at: WallTime, now: WallTime) -> bool {
@@ -211,6 +232,28 @@ mod tests {
     use crate::testing::{NOW, before, observed, operation, saved, stream, world};
     use tenure_log::{Announced, Unknown};
     use tenure_types::{Lsn, NodeId};
+
+    #[test]
+    fn the_log_is_not_asked_while_all_replicas_sleep_in_the_epoch_that_it_has_shown_released() {
+        let is_spared = |edit: fn(&mut World, &mut StreamSeen)| {
+            let (mut world, observed) = crate::sleep::tests::asleep();
+            let mut streams = observed.streams;
+            edit(&mut world, streams.get_mut(&stream(1)).unwrap());
+            confirm_asleep(&mut streams, &world, &world.shards[0], NOW)
+        };
+        assert!(is_spared(|_, _| {}));
+        assert!(!is_spared(|_, seen| seen.released = false));
+        assert!(
+            !is_spared(|world, _| world.reports[1].at = before(4000)),
+            "it may be cut off"
+        );
+        assert!(!is_spared(
+            |world, _| world.reports[1].replicas[0].standing = tenure_control_model::Standing::Loading
+        ));
+        assert!(!is_spared(
+            |world, _| world.reports[1].replicas[0].epoch = tenure_types::Epoch::new(4)
+        ));
+    }
 
     #[test]
     fn a_missing_stream_has_no_owner_and_a_missing_answer_says_nothing() {
@@ -244,7 +287,7 @@ mod tests {
         let idle = |change: fn(&mut World, &mut StreamSeen)| {
             let (mut world, mut answered) = (world.clone(), answered.clone());
             change(&mut world, &mut answered[0]);
-            is_idle(&world, &answered)
+            is_idle(&world, world.shards.len(), &answered)
         };
         // An owner is fenced after 1.4 s of silence, and the next round is 1 s away.
         assert!(idle(|_, seen| seen.silent = Duration::from_millis(400)));

@@ -1,6 +1,7 @@
 //! Configuration of a control plane.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use tenure_identity::{Settings, Validity};
@@ -26,6 +27,9 @@ pub struct Options {
     /// replacements, and replaces replicas of shards without a live replica first. Only nodes that host replicas or are
     /// alive count. Default 50. Since 0.1.
     pub brake_percent: u8,
+    /// Number of times that memory is promised to clusters while they sleep. Above 1, a cluster may have to move before it can wake.
+    /// Default 1. Since 0.1.
+    pub sleep_overcommit: NonZeroU16,
     /// Requests per second, and size of a burst, for all API keys of a tenant together or for one key of the platform.
     /// Default 50. Since 0.1.
     pub requests_per_second: u32,
@@ -53,6 +57,7 @@ impl Default for Options {
             replace_after: Duration::from_secs(300),
             rescue_after: Duration::from_secs(10),
             brake_percent: 50,
+            sleep_overcommit: NonZeroU16::MIN,
             requests_per_second: 50,
             certificate_lifetime: Duration::from_secs(90 * 24 * 3600),
             usage_retention: Duration::from_secs(100 * 24 * 3600),

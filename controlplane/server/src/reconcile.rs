@@ -4,7 +4,7 @@
 //! the database or the log does not answer, only reconciliation stops.
 //!
 //! ```text
-//!   cleanup   epochs   gateway   moves   slots_crossed   snapshots   usage          pure: View → changes
+//!   cleanup   epochs   gateway   moves   sleep   slots_crossed   snapshots   usage  pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
 //!   replace   snapshots   upgrades   the driver of operations                       with state between passes
 //!   failover   forget   recovery   retired                                          with requests to the log or the database
@@ -231,9 +231,10 @@ impl Leading {
         planned: Vec<Change>,
         lease: &mut lease::Lease,
     ) -> Result<(), StoreError> {
-        let plans: [fn(&View) -> Vec<Change>; 7] = [
+        let plans: [fn(&View) -> Vec<Change>; 8] = [
             epochs::plan,
             crate::moves::plan,
+            crate::sleep::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,

@@ -88,6 +88,12 @@ pub(crate) const FIELDS: &[Field] = &[
         is_valid: |value| is_whole(value, MIB..=u64::MAX),
     },
     Field {
+        name: "sleep_after_seconds",
+        optional: true,
+        rule: "up to 35 days, a whole number of seconds; 0 for a cluster that never sleeps",
+        is_valid: |value| is_whole(value, 0..=ClusterSpec::SLEEP_AFTER_SECONDS_MAX),
+    },
+    Field {
         name: "tags",
         optional: true,
         rule: TAGS,
@@ -113,6 +119,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         eviction_policy,
         restore_window_seconds,
         archive_bytes_max,
+        sleep_after_seconds,
         tags,
         deletion_protection,
     } = requested;
@@ -149,6 +156,9 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
             eviction_policy: eviction_policy.as_ref().map_or(old.eviction_policy, policy),
             restore_window_seconds: restore_window_seconds.unwrap_or(old.restore_window_seconds),
             archive_bytes_max: archive_bytes_max.or(old.archive_bytes_max),
+            sleep_after_seconds: sleep_after_seconds
+                .or(old.sleep_after_seconds)
+                .filter(|seconds| *seconds > 0),
             ..old
         },
         is_protected: deletion_protection.unwrap_or(before.is_protected),

@@ -195,16 +195,13 @@ impl View {
         self.stream(shard).is_some_and(|seen| {
             let owner = seen.owned.map(|(_, owner)| owner.node);
             let reported = owner.and_then(|node| self.seen(shard, node));
-            let is_in_contact = seen.lease.is_some_and(|lease| seen.silent < lease.as_duration());
-            !seen.released && is_in_contact && reported.is_some_and(|seen| seen.standing == Standing::Primary)
+            seen.is_heard() && reported.is_some_and(|seen| seen.standing == Standing::Primary)
         })
     }
 
     /// Whether the owner of a shard may be in contact with the log, even if this process cannot reach its node.
     pub(crate) fn may_be_heard(&self, shard: &Shard) -> bool {
-        let is_heard =
-            |seen: &StreamSeen| !seen.released && seen.lease.is_some_and(|lease| seen.silent < lease.as_duration());
-        self.stream(shard).is_none_or(is_heard)
+        self.stream(shard).is_none_or(StreamSeen::is_heard)
     }
 
     /// Returns a replica that could own the shard next, but could not follow `primary` because of its older engine.

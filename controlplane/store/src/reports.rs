@@ -172,6 +172,7 @@ enum StoredStanding {
     Broken,
     Outdated,
     Sealed,
+    Asleep,
 }
 
 impl StoredStanding {
@@ -184,6 +185,7 @@ impl StoredStanding {
             Standing::Broken => Self::Broken,
             Standing::Outdated => Self::Outdated,
             Standing::Sealed => Self::Sealed,
+            Standing::Asleep => Self::Asleep,
         }
     }
 
@@ -196,6 +198,7 @@ impl StoredStanding {
             Self::Broken => Standing::Broken,
             Self::Outdated => Standing::Outdated,
             Self::Sealed => Standing::Sealed,
+            Self::Asleep => Standing::Asleep,
         }
     }
 }

@@ -56,9 +56,9 @@ ON CONFLICT (stream, hour, process) DO UPDATE
 }
 
 const PUT: &str = upsert!(
-    "SET processor_micros = $6, requests = $7, input_bytes = $8, output_bytes = $9, log_bytes = $10
+    "SET memory_byte_hours = $4, processor_micros = $6, requests = $7, input_bytes = $8, output_bytes = $9, log_bytes = $10
 WHERE usage.processor_micros <= $6 AND usage.requests <= $7 AND usage.input_bytes <= $8 AND usage.output_bytes <= $9
-    AND usage.log_bytes <= $10"
+    AND usage.log_bytes <= $10 AND usage.memory_byte_hours <= $4"
 );
 
 const ADD: &str =

@@ -672,6 +672,7 @@ impl<S> Drop for Connection<S> {
         self.client.departure.set(Departure::Left);
         self.replica.frontend.tracking.disable(&self.client);
         self.replica.frontend.clients.remove(self.client.id);
+        self.replica.forget_scripts_if_unused();
     }
 }
 

@@ -101,6 +101,16 @@ impl Frontend {
         self.blocked.len() + self.pause.waiting_clients()
     }
 
+    /// Whether a client waits for something or is in the middle of it: keys, messages, a transaction, or the end of a pause.
+    pub(crate) fn has_open_work(&self) -> bool {
+        let is_in_transaction = |client: &Rc<Client>| {
+            let info = client.info.borrow();
+            info.queued.is_some() || info.watched > 0
+        };
+        let waits = self.blocked.len() + self.channels.subscribers() > 0 || self.paused().is_some();
+        waits || self.clients.list().iter().any(is_in_transaction)
+    }
+
     /// Notes the keys that a command has changed, for the clients that watch them or are blocked on them.
     #[inline]
     pub(crate) fn note_written(&self, written: &Lookups) {

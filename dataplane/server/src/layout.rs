@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_engine::Slots;
 use tenure_plugin_abi::Module;
@@ -53,6 +54,8 @@ pub struct RouteLayout {
     pub replicas: Vec<ReplicaLayout>,
     /// Whether any of them may get the clients if the primary can't be reached. After its seal the shard has none.
     pub any_replica: bool,
+    /// Whether the cluster can sleep. Its replicas then take clients while the shard has no primary.
+    pub sleeps: bool,
 }
 
 /// Cluster of a tenant.
@@ -301,6 +304,25 @@ impl ClusterLayout {
     /// Returns the shard with this stream, whether it is present, new or retired.
     pub(crate) fn shard(&self, stream: StreamId) -> Option<&ShardLayout> {
         self.all_shards().find(|shard| shard.stream == stream)
+    }
+
+    /// Returns the time without use after which the replicas of a stream sleep. `None` if they stay awake, as all do in a resharding.
+    pub(crate) fn sleeps_after(&self, stream: StreamId) -> Option<Duration> {
+        let is_settled = || self.resharding.is_none() && self.shards.iter().any(|shard| shard.stream == stream);
+        self.spec.sleep_after().filter(|_| is_settled())
+    }
+
+    /// Returns the memory that a replica of a stream needs while it is awake, in bytes.
+    pub(crate) fn reserved_bytes(&self, stream: StreamId) -> u64 {
+        let is_in = |shards: &[ShardLayout]| shards.iter().any(|shard| shard.stream == stream);
+        let resharding = self
+            .resharding
+            .as_ref()
+            .filter(|resharding| is_in(&resharding.children));
+        let spec = resharding
+            .map(|resharding| resharding.spec)
+            .or(is_in(&self.shards).then_some(self.spec));
+        spec.map_or(0, |spec| spec.reserved_bytes())
     }
 
     /// Returns the layout as it is after the resharding in progress.

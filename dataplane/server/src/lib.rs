@@ -42,6 +42,7 @@ mod pubsub;
 mod quota;
 mod relay;
 mod replica;
+mod room;
 mod scripts;
 mod session;
 mod snapshots;

@@ -26,6 +26,8 @@ pub(crate) struct Meter {
     pub(crate) output_bytes: Counter,
     /// Effects of requests.
     pub(crate) log_bytes: Counter,
+    /// Memory limit multiplied by the time awake, if the cluster can sleep.
+    pub(crate) memory_byte_hours: Counter,
 }
 
 /// Counter that one thread increases, and any thread reads.
@@ -66,6 +68,7 @@ pub(crate) struct Amounts {
     pub(crate) input_bytes: u64,
     pub(crate) output_bytes: u64,
     pub(crate) log_bytes: u64,
+    pub(crate) memory_byte_hours: u64,
 }
 
 /// Meters of all replicas of a node.
@@ -128,6 +131,7 @@ impl WorkerMeters {
                 input_bytes: meter.input_bytes.collect(),
                 output_bytes: meter.output_bytes.collect(),
                 log_bytes: meter.log_bytes.collect(),
+                memory_byte_hours: meter.memory_byte_hours.collect(),
             };
             collected.extend((amounts != Amounts::default()).then_some((*stream, amounts)));
             !has_ended
@@ -147,9 +151,14 @@ impl WorkerMeters {
     /// Whether there is too little to collect. Spares a node with many tenants from reading the processor time of each.
     fn is_idle(&self) -> bool {
         self.meters.iter().all(|(_, meter)| {
-            let traffic = [&meter.requests, &meter.input_bytes, &meter.output_bytes];
-            let has_traffic = traffic.iter().any(|counter| counter.uncollected() > 0);
-            !has_traffic && meter.busy_nanos.uncollected() < BUSY_NANOS_MIN && Arc::strong_count(meter) > 1
+            let billed = [
+                &meter.requests,
+                &meter.input_bytes,
+                &meter.output_bytes,
+                &meter.memory_byte_hours,
+            ];
+            let has_amounts = billed.iter().any(|counter| counter.uncollected() > 0);
+            !has_amounts && meter.busy_nanos.uncollected() < BUSY_NANOS_MIN && Arc::strong_count(meter) > 1
         })
     }
 

@@ -255,6 +255,20 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "Times that the replica loaded its data from a snapshot, and not from the first record of the log on.",
         |shard, to| to.add(shard.tallied.snapshots.get() as f64),
     ),
+    gauge(
+        "tenure_replica_asleep",
+        "Whether the replica has dropped its data because its cluster is idle.",
+        |shard, to| {
+            to.add(f64::from(u8::from(
+                shard.report.standing == tenure_ownership::Standing::Asleep,
+            )))
+        },
+    ),
+    histogram(
+        "tenure_wake_seconds",
+        "Time from the end of sleep until the replica served as the primary. The first request waits for it.",
+        |shard, to| to.add_histogram(&[], shard.tallied.wakes.borrow().to_proto()),
+    ),
     counter(
         "tenure_lost_histories_total",
         "Times that the replica dropped its data because the log had lost some of its records for good.",

@@ -45,6 +45,7 @@ use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, LogLine, PluginReport};
 use crate::replica::{Measured, ReplicaReport};
+use crate::room::Room;
 use crate::snapshots::Snapshots;
 use crate::worker::{
     self, DEMOTE_AFTER, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps, watch_all,
@@ -87,6 +88,8 @@ pub struct DataNodeOptions {
     /// Maximum memory for the connections of all tenants: incomplete requests, queued transactions and unread replies. Default 1 GiB.
     /// Since 0.1.
     pub clients_memory_bytes_max: usize,
+    /// Memory for the reservations of replicas. One that is asleep wakes only if it fits. Default: no limit. Since 0.1.
+    pub memory_bytes: u64,
     /// Maximum memory of all tenants together, as jemalloc counts it. Above it, the tenant that is furthest beyond its reservation loads
     /// its shards again. Default: no limit. Since 0.1.
     pub tenants_memory_bytes_max: usize,
@@ -114,6 +117,7 @@ impl DataNodeOptions {
             zone: Arc::default(),
             connections_max: 10_000,
             clients_memory_bytes_max: 1 << 30,
+            memory_bytes: u64::MAX,
             tenants_memory_bytes_max: usize::MAX,
             reply_deadline: Duration::from_secs(10),
             demote_after: DEMOTE_AFTER,
@@ -196,6 +200,7 @@ impl DataNode {
             client_ids: Arc::new(ClientIds::new()),
             next_seed: AtomicU64::new(options.seed),
             pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),
+            room: Arc::new(Room::new(options.memory_bytes)),
             reports: Reports::default(),
         });
         let every = options.lease.as_duration() / 6;

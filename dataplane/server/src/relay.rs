@@ -10,6 +10,8 @@
 //! ```text
 //!   PUBSUB RELAY secret same-shard|other-shard  ──▶
 //!                                               ◀──  [relay]   then [kind, channel, payload] for each message
+//!   PUBSUB RELAY secret in-use|probe            ──▶            between the replicas of a cluster that can sleep
+//!                                               ◀──  [relay]
 //! ```
 
 use std::cell::Cell;
@@ -37,7 +39,7 @@ use tokio_rustls::TlsConnector;
 use tracing::warn;
 
 use crate::budget::{Budget, Connected, Share};
-use crate::layout::{ClusterLayout, limit};
+use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::pubsub::{Origin, kind_name};
 use crate::replica::{Replica, error_chain};
 use crate::tls::{self, TlsError};
@@ -45,7 +47,17 @@ use crate::tls::{self, TlsError};
 /// Last argument of the request of a replica of the same shard. It gets keyspace events and the messages of shard channels, too.
 pub(crate) const SAME_SHARD: &[u8] = b"same-shard";
 
-/// Answer to that request, as an array of one word.
+/// Last argument of a request that tells a replica that its cluster is in use.
+pub(crate) const IN_USE: &[u8] = b"in-use";
+
+/// Last argument of a request that has no effect.
+pub(crate) const PROBE: &[u8] = b"probe";
+
+/// Timeout of those two requests, and the number of them that a replica has in flight.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const CALLS_MAX: usize = 32;
+
+/// Answer to all of these requests, as an array of one word.
 pub(crate) const CONFIRMATION: &[u8] = b"relay";
 
 /// Maximum time that the first subscriber waits for the links.
@@ -93,7 +105,7 @@ pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
 }
 
 /// Keeps links to the other replicas while this one has subscribers. Never returns.
-pub(crate) async fn relay(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
+pub(crate) async fn relay(replica: &Replica) -> Infallible {
     loop {
         replica.frontend.links.close().await;
         let unused = async {
@@ -103,14 +115,14 @@ pub(crate) async fn relay(replica: &Replica, budget: &Rc<Budget>) -> Infallible 
             }
         };
         tokio::select! {
-            never = Box::pin(keep_links(replica, budget)) => match never {},
+            never = Box::pin(keep_links(replica)) => match never {},
             () = unused => {}
         }
     }
 }
 
 /// Keeps a link to each other replica of the layout.
-async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
+async fn keep_links(replica: &Replica) -> Infallible {
     let warned_at = Cell::new(None);
     // Each of the first links holds a sender until it was tried once.
     let (untried, mut tried) = mpsc::channel::<Infallible>(1);
@@ -127,7 +139,7 @@ async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
         let mut removed = std::mem::take(&mut links);
         for peer in peers(replica) {
             let handle = removed.remove(&peer).unwrap_or_else(|| {
-                let (link, handle) = abortable(peer.clone().keep_link(replica, budget, &warned_at, untried.clone()));
+                let (link, handle) = abortable(peer.clone().keep_link(replica, &warned_at, untried.clone()));
                 running.push(link);
                 handle
             });
@@ -142,6 +154,26 @@ async fn keep_links(replica: &Replica, budget: &Rc<Budget>) -> Infallible {
             Some(_) = running.next() => {}
         }
     }
+}
+
+/// Tells the other replicas that the cluster is in use. Those that miss it get the next message.
+pub(crate) async fn tell_use(replica: &Replica) {
+    let tell = async |peer: Peer| drop(timeout(CALL_TIMEOUT, peer.open(replica, IN_USE)).await);
+    futures::stream::iter(peers(replica))
+        .for_each_concurrent(CALLS_MAX, tell)
+        .await;
+}
+
+/// Whether the replica that is named as the primary of a shard doesn't answer.
+pub(crate) async fn is_unreachable(replica: &Replica, shard: &ShardLayout) -> bool {
+    let (stream, Some(address)) = (shard.stream, shard.primary_address()) else {
+        return true;
+    };
+    let answer = timeout(CALL_TIMEOUT, Peer { stream, address }.open(replica, PROBE)).await;
+    !matches!(
+        answer,
+        Ok(Ok(_) | Err(LinkError::Refused(_) | LinkError::NoConnections))
+    )
 }
 
 /// Returns the other replicas of the cluster. Clients of old and new shards reach each other during a resharding, and after it.
@@ -196,14 +228,17 @@ impl Peer {
     async fn keep_link(
         self,
         replica: &Replica,
-        budget: &Rc<Budget>,
         warned_at: &Cell<Option<Instant>>,
         mut untried: Option<impl Sized>,
     ) -> Infallible {
         let (mut pause, mut broken) = (RETRY_AFTER_MIN, None);
         let address = &self.address;
+        let shard = match self.stream == replica.stream() {
+            true => SAME_SHARD,
+            false => b"other-shard",
+        };
         loop {
-            let opened = timeout(CONNECT_TIMEOUT, self.open(replica, budget)).await;
+            let opened = timeout(CONNECT_TIMEOUT, self.open(replica, shard)).await;
             drop(untried.take());
             let error = match opened.unwrap_or(Err(LinkError::TimedOut)) {
                 Ok(link) => {
@@ -228,8 +263,9 @@ impl Peer {
         }
     }
 
-    async fn open(&self, replica: &Replica, budget: &Rc<Budget>) -> Result<Link, LinkError> {
-        let cluster = replica.cluster();
+    /// Sends a request with this last argument, and waits for its confirmation.
+    async fn open(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
+        let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
         let socket = TcpStream::connect(self.address.to_string()).await?;
         socket.set_nodelay(true)?;
@@ -245,11 +281,7 @@ impl Peer {
             }
             None => Box::new(socket),
         };
-        let shard = match self.stream == replica.stream() {
-            true => SAME_SHARD,
-            false => b"other-shard",
-        };
-        let words: [&[u8]; 4] = [b"PUBSUB", b"RELAY", &secret(&cluster, self.stream), shard];
+        let words: [&[u8]; 4] = [b"PUBSUB", b"RELAY", &secret(&cluster, self.stream), kind];
         let mut request = BytesMut::new();
         let mut writer = ReplyWriter::new(&mut request, Version::Resp2);
         writer.array(words.len());

@@ -5,14 +5,15 @@
 //! ```text
 //!   follow ──▶ take over (fence) ──▶ own (load, wait-out, serve) ──▶ Fenced ──▶ follow …    one task per replica: `life`
 //!     ▲ ▲ nominate ◀── observe             │ turns ──▶ commit ──▶ Log
-//!     └ initial_data ◀── Snapshots         └ seal ──▶ sealed
-//!         └ inherit ◀── parents
+//!     └ initial_data ◀── Snapshots         ├ seal ──▶ sealed
+//!         └ inherit ◀── parents            └ idle ──▶ sleep ──▶ follow …
 //! ```
 
 mod commit;
 mod config;
 mod export;
 mod follow;
+mod idle;
 mod inherit;
 mod initial_data;
 mod invalidate;
@@ -33,6 +34,7 @@ mod seal;
 #[cfg(test)]
 mod serving;
 mod signals;
+mod sleep;
 mod state;
 mod take_over;
 #[cfg(test)]
@@ -53,6 +55,7 @@ use tenure_scripts::{Compiler, UNPAUSED_MAX};
 use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
+use self::idle::Use;
 use self::invalidate::send_invalidations;
 use self::loading::Progress;
 use self::measured::{Counters, Tallies};
@@ -60,6 +63,7 @@ use self::owner_change::OwnerChange;
 use self::report::Reporting;
 use self::role::Role;
 use self::signals::Signals;
+use self::sleep::Sleep;
 use self::state::{State, empty_image};
 use crate::access::AccessLog;
 use crate::background::drop_in_background;
@@ -102,6 +106,10 @@ pub(crate) enum Refusal {
     Broken,
     #[error("CLUSTERDOWN New shards have replaced this one: refresh the map of slots")]
     Sealed,
+    #[error(
+        "CLUSTERDOWN The cluster is asleep, and its node has no free memory to wake it. Nothing was executed: try again later"
+    )]
+    NoRoom,
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
     #[error("TRYAGAIN The log grants this shard no credit to write, nothing was executed")]
@@ -159,6 +167,8 @@ pub(crate) struct Replica {
     is_sealed: Cell<bool>,
     /// Whether the replica is a child in a resharding that is close behind its parents.
     follows_parents: Cell<bool>,
+    used: Use,
+    sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
     pub(crate) frontend: Frontend,
@@ -176,7 +186,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica that follows and has read nothing yet. [`run_replica`] runs it.
+    /// Creates a replica that has read nothing yet. [`run_replica`] runs it.
     pub(crate) fn new(parts: ReplicaParts) -> Rc<Self> {
         let Services { clock, budget, .. } = &parts.services;
         let stream = parts.config.stream;
@@ -186,6 +196,8 @@ impl Replica {
             state: RefCell::new(state),
             is_sealed: Cell::new(false),
             follows_parents: Cell::new(false),
+            used: Use::default(),
+            sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
             frontend: Frontend::new(Rc::clone(&parts.topology), Arc::clone(clock), budget),
             scripts: Scripts::new(parts.compiler, budget),
@@ -288,11 +300,20 @@ impl Replica {
         self.state.borrow().standing(self.clock().boot())
     }
 
-    /// Returns a state as it is shown to those who ask whether the replica is ready. A child that is close behind its parents executes
-    /// nothing yet, but requests may wait for it.
-    pub(crate) fn shown(&self, standing: Standing) -> Standing {
+    /// Returns a state as it is reported. A child that is close behind its parents executes nothing yet, but requests may wait for it.
+    fn reported(&self, standing: Standing) -> Standing {
         let is_ready = standing == Standing::Loading && self.follows_parents.get();
         if is_ready { Standing::Replica } else { standing }
+    }
+
+    /// Returns a state as it is shown to clients that ask whether the replica is ready. They send no command to one that is loading.
+    pub(crate) fn shown(&self, standing: Standing) -> Standing {
+        let wakes = matches!(standing, Standing::Loading | Standing::Lapsed) && self.is_resting();
+        if wakes {
+            Standing::Asleep
+        } else {
+            self.reported(standing)
+        }
     }
 
     /// Starts a turn: reads the clocks, and determines which commands may be executed. Must be called after the requests of the turn
@@ -367,7 +388,7 @@ impl Replica {
         };
         ReplicaReport {
             stream: self.config.stream,
-            standing: self.shown(state.standing(self.clock().boot())),
+            standing: self.reported(state.standing(self.clock().boot())),
             incarnation: state.incarnation,
             epoch: self.topology.epoch_of(self.config.stream),
             lsn: state.committed_position(),
@@ -421,14 +442,16 @@ impl Replica {
         let spec = self.cluster().spec;
         let quotas = &self.services.budget.quotas;
         quotas.set(self.cluster().tenant_spec, self.clock().boot());
-        let State { image, evictor, .. } = &mut *self.state.borrow_mut();
+        let State {
+            image, evictor, role, ..
+        } = &mut *self.state.borrow_mut();
         // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
         let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;
         let current = image.options().memory_bytes_max.filter(|_| evicts).unwrap_or(0);
         self.limit_memory(image, current.min(image.memory_bytes()));
         image.set_request_bytes_max(limit(spec.request_bytes_max));
         self.frontend.apply_limits();
-        let policy = self.plugins.eviction_policy();
+        let policy = self.plugins.eviction_policy().filter(|_| !matches!(role, Role::Asleep));
         let is_same = match (&*evictor, &policy) {
             (Some(evictor), Some(policy)) => evictor.asks(policy),
             (None, None) => true,
@@ -509,11 +532,14 @@ impl Replica {
             }
             self.is_sealed.set(matches!(role, Role::Sealed));
             self.follows_parents.set(false);
+            self.sleep
+                .loaded_at
+                .set(matches!(role, Role::Replica).then(|| self.clock().boot()));
             state.role = role;
             state.waiting.clear();
             owned
         };
-        if owned && !owns {
+        if owned && !owns && !self.is_resting() {
             self.frontend.note_demotion();
         }
         self.signals.epoch_end.set(None);
@@ -528,9 +554,14 @@ impl Replica {
 
     /// Replaces the image by an empty one with a new incarnation.
     fn discard_image(&self) {
-        drop_in_background(self.take_image());
         // The snapshot of the next image may be newer than a SCRIPT FLUSH.
         self.scripts.flush();
+        self.discard_data();
+    }
+
+    /// Like [`Self::discard_image`], but keeps the compiled scripts.
+    fn discard_data(&self) {
+        drop_in_background(self.take_image());
         self.state.borrow_mut().rewind(self.stream());
         self.apply_limits();
     }

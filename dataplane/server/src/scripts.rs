@@ -46,6 +46,8 @@ pub(crate) struct Scripts {
     functions: RefCell<Functions>,
     /// Revision of the libraries whose functions are compiled. `None` if some may be missing.
     functions_revision: Cell<Option<u64>>,
+    /// Whether the image is gone or incomplete, so that its number of flushes means nothing.
+    is_suspended: Cell<bool>,
 }
 
 impl Scripts {
@@ -57,6 +59,7 @@ impl Scripts {
             cache: RefCell::new(Cache::new()),
             functions: RefCell::default(),
             functions_revision: Cell::new(None),
+            is_suspended: Cell::new(false),
         }
     }
 
@@ -136,7 +139,7 @@ impl Scripts {
     /// Returns the cache, without the scripts from before a SCRIPT FLUSH on another node.
     fn cache(&self, stored: &StoredScripts) -> RefMut<'_, Cache> {
         let mut cache = self.cache.borrow_mut();
-        if std::mem::replace(&mut cache.clears, stored.clears()) != stored.clears() {
+        if std::mem::replace(&mut cache.clears, stored.clears()) != stored.clears() && !self.is_suspended.get() {
             cache.clear();
         }
         cache
@@ -149,6 +152,24 @@ impl Scripts {
             self.interpreter.take();
             self.memory.account(0);
         }
+    }
+
+    /// Keeps the local scripts until [`Self::resume`], although the image is replaced.
+    pub(crate) fn suspend(&self) {
+        self.is_suspended.set(true);
+    }
+
+    /// Continues with the new image.
+    pub(crate) fn resume(&self, stored: &StoredScripts) {
+        drop(self.cache(stored));
+        self.is_suspended.set(false);
+    }
+
+    /// Frees the interpreter with all scripts and functions.
+    pub(crate) fn unload(&self) {
+        self.functions.take();
+        self.functions_revision.set(None);
+        self.flush();
     }
 
     /// Returns the number of stored and local scripts.

@@ -135,7 +135,9 @@ impl Topology {
 
     /// Notes the owner of an epoch, as reported by the log. Returns whether it is newer than the known one.
     pub(crate) fn learn(&self, stream: StreamId, epoch: Epoch, owner: NodeId) -> bool {
-        if epoch <= self.epoch_of(stream) {
+        let is_newer = epoch > self.epoch_of(stream);
+        let has_stand_in = epoch == self.epoch_of(stream) && self.owner_of(stream) != Some(owner);
+        if !is_newer && !has_stand_in {
             return false;
         }
         let known = self.layout_for(stream, false);
@@ -147,7 +149,14 @@ impl Topology {
         if shard.primary != owner {
             self.show_owners();
         }
-        true
+        is_newer
+    }
+
+    /// Names a node as the primary of a shard that sleeps, until the log shows an owner.
+    pub(crate) fn stand_in(&self, stream: StreamId, node: NodeId) {
+        let epoch = self.epoch_of(stream);
+        self.owners.borrow_mut().insert(stream, (epoch, node));
+        self.show_owners();
     }
 
     /// Whether the owner was recently told to hand its epoch over, and no newer epoch is known.

@@ -45,6 +45,7 @@ use crate::leases::{Leases, Watcher, Watchers};
 use crate::meter::Meters;
 use crate::plugin::Attached;
 use crate::replica::{Measured, Replica, apply_observations};
+use crate::room::Room;
 use crate::snapshots::Snapshots;
 
 /// Time that a stopping replica gives its connections to send their last replies.
@@ -79,6 +80,7 @@ pub(crate) struct Shared {
     /// otherwise the log would take a new image for the old one, although it may lack the last records.
     pub(crate) next_seed: AtomicU64,
     pub(crate) pools: Pools,
+    pub(crate) room: Arc<Room>,
     pub(crate) meters: Arc<Meters>,
     pub(crate) reports: Reports,
 }

@@ -27,6 +27,11 @@ const LONG_PER_MILLE: u64 = 2000;
 /// Applies to idle shards, and to all shards while the log is short of space.
 const WORTH_DROPPING_DIVISOR: u64 = 16;
 
+/// Size of the log to replay from which a shard that sleeps gets a snapshot, unless its last one is more than [`ASLEEP_DIVISOR`] times as
+/// large. Less is replayed in milliseconds.
+const ASLEEP_BYTES_MIN: u64 = 256 << 10;
+const ASLEEP_DIVISOR: u64 = 8;
+
 /// Facts about a stream that decide whether a snapshot is due.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Facts<'a> {
@@ -45,12 +50,14 @@ pub(crate) struct Facts<'a> {
     pub(crate) replay_bytes_min: u64,
     /// Whether the tenant will soon be unable to write unless the log drops records. New writes cannot make a snapshot due then.
     pub(crate) short_of_room: bool,
+    /// Whether the shard has no owner on purpose, as while it sleeps. A client will wait for the replay.
+    pub(crate) is_released: bool,
 }
 
 /// Urgency of a snapshot, with the reason. Later variants are more urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// Something was written after the newest snapshot, which has reached its maximum age.
+    /// Something was written after the newest snapshot, which has reached its maximum age, or the shard sleeps.
     Old,
     /// The stream has no snapshot.
     First,
@@ -81,9 +88,11 @@ pub(crate) fn urgency(facts: Facts<'_>) -> Option<Urgency> {
     if facts.tail <= newest.lsn {
         return requested;
     }
+    let replay_bytes = facts.appended_bytes.saturating_sub(newest.appended_bytes);
+    let delays_waking = facts.is_released && replay_bytes >= ASLEEP_BYTES_MIN.max(newest.bytes / ASLEEP_DIVISOR);
     urgency_by_size(facts)
         .max(requested)
-        .or((age > AGE_MAX).then_some(Urgency::Old))
+        .or((age > AGE_MAX || delays_waking).then_some(Urgency::Old))
 }
 
 /// Returns the urgency while the log is short of space. The size of the newest snapshot does not matter, since the log may have space for
@@ -205,9 +214,38 @@ mod tests {
                 now: WallTime::from_unix_millis(NOW),
                 replay_bytes_min: 16 * MIB,
                 short_of_room: false,
+                is_released: false,
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }
+    }
+
+    #[test]
+    fn a_shard_that_sleeps_gets_a_snapshot_unless_its_replay_is_short() {
+        let is_due = |bytes, appended_bytes, is_released| {
+            let newest = Manifest {
+                bytes,
+                appended_bytes: 0,
+                begun_at: WallTime::from_unix_millis(NOW),
+                ..manifest_of(Lsn::new(9))
+            };
+            let second_newest = manifest_of(None);
+            let facts = Facts {
+                newest: Some(&newest),
+                second_newest: Some(&second_newest),
+                trim: None,
+                appended_bytes,
+                tail: Lsn::new(10),
+                begun_from: WallTime::from_unix_millis(0),
+                now: WallTime::from_unix_millis(NOW),
+                replay_bytes_min: 16 * MIB,
+                short_of_room: false,
+                is_released,
+            };
+            urgency(facts).is_some()
+        };
+        assert!(is_due(MIB, MIB, true) && !is_due(MIB, MIB, false));
+        assert!(!is_due(MIB, 1000, true) && !is_due(100 * MIB, MIB, true));
     }
 
     #[test]
@@ -241,6 +279,7 @@ mod tests {
                 now: WallTime::from_unix_millis(NOW),
                 replay_bytes_min: 16 * MIB,
                 short_of_room,
+                is_released: false,
             };
             let due = per_mille.map(|per_mille| Urgency::Grown { per_mille });
             assert_eq!(urgency(facts(true)), due, "{between} MiB, then {since}");
@@ -284,6 +323,7 @@ mod tests {
                 now: WallTime::from_unix_millis(NOW),
                 replay_bytes_min: 16 * MIB,
                 short_of_room: true,
+                is_released: false,
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }
@@ -301,6 +341,7 @@ mod tests {
             now: WallTime::from_unix_millis(NOW),
             replay_bytes_min: 16 * MIB,
             short_of_room: false,
+            is_released: false,
         };
         assert_eq!(urgency(facts(0, 0)), Some(Urgency::First));
         assert_eq!(urgency(facts(0, 1)), Some(Urgency::Requested));
@@ -322,6 +363,7 @@ mod tests {
                 now: newest.begun_at,
                 replay_bytes_min: 16 * MIB,
                 short_of_room: false,
+                is_released: false,
             })
         };
         assert_eq!(due(9), None);
@@ -366,6 +408,7 @@ mod tests {
                 now: WallTime::from_unix_millis(NOW),
                 replay_bytes_min: 16 * MIB,
                 short_of_room: false,
+                is_released: false,
             };
             assert_eq!(urgency(facts), due, "{facts:?}");
         }

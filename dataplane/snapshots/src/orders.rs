@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tenure_engine::{SLOTS, Slots};
-use tenure_types::{Lsn, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, Lsn, StreamId, TenantId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 /// Restore window that began before the Unix epoch.
@@ -32,6 +32,8 @@ impl Orders {
         self.streams.retain(|_, order| !order.remove);
         for order in self.streams.values_mut() {
             (order.window, order.archive_bytes_max, order.stored_bytes_max) = (FOREVER, None, None);
+            // Nobody would tell that it has woken.
+            order.asleep_in = None;
         }
         self
     }
@@ -60,6 +62,8 @@ pub(crate) struct Order {
     pub(crate) archive_bytes_max: Option<u64>,
     /// Size of all files from which those are removed, too; `None` if there is no limit.
     pub(crate) stored_bytes_max: Option<u64>,
+    /// Newest epoch that the replicas know, if all of them are asleep.
+    pub(crate) asleep_in: Option<Epoch>,
 }
 
 impl Order {
@@ -144,6 +148,7 @@ impl From<wire::StreamOrder> for Order {
             memory_bytes_max: Some(order.memory_bytes).filter(|bytes| *bytes > 0),
             archive_bytes_max: Some(order.archive_bytes_max).filter(|bytes| *bytes > 0),
             stored_bytes_max: Some(order.stored_bytes_max).filter(|bytes| *bytes > 0),
+            asleep_in: order.asleep_in_epoch.map(Epoch::new),
         }
     }
 }

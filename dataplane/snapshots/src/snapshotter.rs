@@ -395,7 +395,17 @@ impl Snapshotter {
         }
         *asked_before = now;
         let asked_at = self.rounds.clock.wall();
-        let mut answers = self.rounds.log.describe(orders.streams.keys().copied().collect());
+        let asked = {
+            let mut streams = self.lock();
+            // A shard that sleeps may hold the space that others lack.
+            let is_short = streams.values().any(|state| state.short_of_room);
+            let is_asked = |order: &&Order| {
+                let state = streams.entry(order.stream).or_default();
+                is_short || !state.confirm_asleep(order.asleep_in, asked_at)
+            };
+            Vec::from_iter(orders.streams.values().filter(is_asked).map(|order| order.stream))
+        };
+        let mut answers = self.rounds.log.describe(asked);
         while let Some(answer) = answers.next().await {
             // If the log does not answer, the previous state is kept.
             if let Ok(status) = answer.outcome {
@@ -496,6 +506,7 @@ impl Snapshotter {
             now,
             replay_bytes_min: self.options.replay_bytes_min,
             short_of_room: state.short_of_room,
+            is_released: state.released_epoch().is_some(),
         };
         // The rest of a replay that was cut may be short in the log, and slow as well.
         let rest = state.progress.goal.map(|_| Urgency::Grown { per_mille: 1000 });

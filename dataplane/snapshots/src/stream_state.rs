@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tenure_log::{Description, StreamStatus};
-use tenure_types::{BootTime, Lsn, StreamId, WallTime};
+use tenure_types::{BootTime, Epoch, Lsn, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use crate::archive::covered_from;
@@ -98,6 +98,20 @@ impl StreamState {
         {
             self.trimmed(before.trim);
         }
+    }
+
+    /// Whether the description is still true because the shard sleeps in its epoch. If so, it counts as from `now`.
+    pub(crate) fn confirm_asleep(&mut self, asleep_in: Option<Epoch>, now: WallTime) -> bool {
+        let released = self.released_epoch();
+        let is_true = asleep_in.is_some() && asleep_in <= released;
+        self.described_at = is_true.then_some(now).or(self.described_at);
+        is_true
+    }
+
+    /// Returns the newest epoch, if its owner has released it.
+    pub(crate) fn released_epoch(&self) -> Option<Epoch> {
+        let ownership = self.description?.ownership?;
+        ownership.released.then_some(ownership.epoch)
     }
 
     /// Updates the description after the log has dropped records.

@@ -26,13 +26,14 @@ const UNITS: [(&str, u64); 9] = [
 ];
 
 /// Fields of the API, as its errors name them, and those of the resource.
-const FIELDS: [(&str, &str); 10] = [
+const FIELDS: [(&str, &str); 11] = [
     ("/memory_bytes:", "spec.memory:"),
     ("/replicas:", "spec.replicas:"),
     ("/mode:", "spec.mode:"),
     ("/eviction_policy:", "spec.evictionPolicy:"),
     ("/request_bytes_max:", "spec.requestMax:"),
     ("/restore_window_seconds:", "spec.restoreWindow:"),
+    ("/sleep_after_seconds:", "spec.sleepAfter:"),
     ("/tags:", "spec.tags:"),
     ("/restore:", "spec.restore:"),
     ("/restore/", "spec.restore."),
@@ -64,6 +65,7 @@ pub(crate) struct Spec {
     eviction_policy: Option<String>,
     request_max: Option<Quantity>,
     restore_window: Option<String>,
+    sleep_after: Option<String>,
     tags: BTreeMap<String, String>,
     restore: Option<Source>,
     pub(crate) deletion_policy: DeletionPolicy,
@@ -99,11 +101,10 @@ pub(crate) enum DeletionPolicy {
 impl Spec {
     /// Returns the request that makes a cluster match. Settings that only an operator makes stay as they are in `found`.
     pub(crate) fn request(&self, name: &str, password: &str, found: Option<&Cluster>) -> Result<CreateCluster> {
-        let window = self
-            .restore_window
-            .as_deref()
-            .map(humantime::parse_duration)
-            .transpose();
+        let seconds = |time: &Option<String>| {
+            let parsed = time.as_deref().map(humantime::parse_duration).transpose();
+            parsed.map(|time| time.map(|time| time.as_secs()))
+        };
         let mut tags = self.tags.clone();
         tags.insert(MANAGED_TAG.0.to_owned(), MANAGED_TAG.1.to_owned());
         Ok(CreateCluster {
@@ -115,7 +116,8 @@ impl Spec {
             request_bytes_max: self.request_max.as_ref().map(bytes).transpose().context("requestMax")?,
             eviction_policy: self.eviction_policy.clone(),
             tls: self.tls,
-            restore_window_seconds: window.context("restoreWindow")?.map(|window| window.as_secs()),
+            restore_window_seconds: seconds(&self.restore_window).context("restoreWindow")?,
+            sleep_after_seconds: seconds(&self.sleep_after).context("sleepAfter")?,
             tags: Some(tags),
             restore: self.restore.as_ref().map(|source| Restore {
                 cluster: source.cluster.clone(),

@@ -36,6 +36,7 @@ fn each_endpoint_has_its_method_path_and_body() {
         password: "0123456789abcdef".to_owned(),
         deletion_protection: None,
         tags: None,
+        sleep_after_seconds: None,
     };
     let body = r#"{"name":"shop","shards":2,"password":"0123456789abcdef"}"#;
     let tenant = CreateTenant {
@@ -288,6 +289,7 @@ fn debug_output_omits_the_body() {
         password: "0123456789abcdef".to_owned(),
         deletion_protection: None,
         tags: None,
+        sleep_after_seconds: None,
     };
     let call = calls::create_cluster("demo", &cluster, false);
     assert_eq!(format!("{call:?}"), "POST /v1/tenants/demo/clusters");

@@ -7,6 +7,7 @@ mod plugins;
 mod quotas;
 mod resharding;
 mod rows;
+mod sleep;
 mod snapshots;
 mod upgrades;
 mod usage;
@@ -45,6 +46,11 @@ fn messages_about_quotas_are_encoded_as_their_golden_bytes() {
 #[test]
 fn messages_about_resharding_are_encoded_as_their_golden_bytes() {
     check(&resharding::rows());
+}
+
+#[test]
+fn fields_about_sleep_are_encoded_as_their_golden_bytes() {
+    check(&sleep::rows());
 }
 
 #[test]

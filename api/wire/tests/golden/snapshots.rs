@@ -101,6 +101,7 @@ pub(super) fn rows() -> Vec<Row> {
                 memory_bytes: 300,
                 archive_bytes_max: 0,
                 stored_bytes_max: 0,
+                asleep_in_epoch: None,
             },
             "09 2a00000003000000  10 0b  1a 04 73686f70  22 04 30303031  2a 03 10ff3f  30 80a305  38 ac02 \
              42 14 1a120a10092a0000000300000010ac0218012005  48 01  50 01  58 ac02",

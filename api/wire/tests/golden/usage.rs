@@ -14,6 +14,7 @@ pub(super) fn rows() -> Vec<Row> {
         input_bytes: 6,
         output_bytes: 7,
         log_bytes: 8,
+        memory_byte_hours: 0,
     }];
     let replicas = vec![ReplicaTraffic {
         stream: 1,

@@ -37,7 +37,7 @@ export function clusterPage({ tenant, name, tab = "" }) {
       ${cluster ? html`${stateBadge(cluster)}<small>${summary(cluster.spec)}</small>` : nothing}
     </header>
     ${tabs("Cluster", Object.fromEntries(links))}
-    ${loaded(resource, () => html`${cluster.operation ? nothing : problemsOf(cluster).map(problem)}${resharding(cluster)}${show(cluster)}`)}`;
+    ${loaded(resource, () => html`${cluster.operation ? nothing : problemsOf(cluster).map(problem)}${resharding(cluster)}${sleep(cluster)}${show(cluster)}`)}`;
 }
 
 function resharding({ resharding, operation: id }) {
@@ -45,6 +45,10 @@ function resharding({ resharding, operation: id }) {
   const operation = watch(path`/v1/operations/${id}`).data;
   const cancelButton = operation && resharding.phase === "loading" ? button("Cancel the resharding", "operator", () => cancel(operation)) : nothing;
   return notice("warn", html`Resharding to ${summary(resharding.spec)}. ${operation ? progressText(operation) : ""} ${cancelButton}`);
+}
+
+function sleep({ asleep }) {
+  return asleep ? notice("plain", "The cluster is asleep: its keys are stored, and take no memory. The next data command wakes it.") : nothing;
 }
 
 function summary({ shards, replicas, memory_bytes, eviction_policy }) {

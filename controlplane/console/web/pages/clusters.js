@@ -29,7 +29,8 @@ export function stateBadge(cluster) {
   if (cluster.state !== "ACTIVE") return cluster.operation ? badge("busy", words(cluster.state)) : badge("bad", "Failed");
   if (cluster.operation) return badge("busy", "Changing");
   if (problems.some(isOutage)) return badge("bad", "Down");
-  return problems.length ? badge("warn", "Degraded") : badge("good", "Healthy");
+  if (problems.length) return badge("warn", "Degraded");
+  return cluster.asleep ? badge("plain", "Asleep") : badge("good", "Healthy");
 }
 
 export function urlOf(cluster, login) {
@@ -65,7 +66,7 @@ function list(tenant, clusters, query) {
     State: (cluster) => html`${stateBadge(cluster)}${problem(cluster)}`,
     Memory: metric((point, max) => meter("Memory", point.memory_bytes, max, `${size(point.memory_bytes)} of ${size(max)}`)),
     "#Requests/s": metric((point) => rate(point.requests_per_second)),
-    "#Keys": metric((point) => count(point.keys)),
+    "#Keys": (cluster) => (cluster.asleep ? "–" : metric((point) => count(point.keys))(cluster)),
     "#Clients": metric((point) => count(point.clients)),
   }, clusters);
 }

@@ -9,7 +9,7 @@ import { badge, button, card, choice, html, loaded, nothing, paged, table } from
 import { eventTable } from "./activity.js";
 import { apiOf } from "./clusters.js";
 
-const ROLE_TONES = { PRIMARY: "good", REPLICA: "plain", PENDING: "busy", LOADING: "busy", LEAVING: "busy" };
+const ROLE_TONES = { PRIMARY: "good", REPLICA: "plain", ASLEEP: "plain", PENDING: "busy", LOADING: "busy", LEAVING: "busy" };
 
 export const roleTone = (role) => ROLE_TONES[role] ?? "bad";
 
@@ -49,7 +49,7 @@ function shardTable(cluster, shards) {
     Node: ({ node, zone }) => html`${node} <small class="inline">${zoneName(zone)}</small>`,
     Role: (row) => html`${badge(roleTone(row.role), words(row.role) + loading(row))}${row.problem ? html`<small>${sentence(row.problem)}</small>` : nothing}`,
     "#Behind": ({ role, lag_records }) => (role === "REPLICA" ? plural(lag_records, "record") : nothing),
-    "#Keys": ({ keys }) => count(keys),
+    "#Keys": ({ role, keys }) => (role === "ASLEEP" ? nothing : count(keys)),
     "#Memory": ({ memory_bytes }) => size(memory_bytes),
     Actions: ({ shard, node, role }) => (role === "REPLICA" ? button("Fail over", "operator", () => failOver(cluster, shard, node)) : nothing),
   }, rows);

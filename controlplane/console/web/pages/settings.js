@@ -20,10 +20,15 @@ const SETTINGS = {
   replicas: { label: "Replicas", field: "replicas", parse: Number, options: [0, 1, 2, 3, 4, 5], hint: "Of each shard, in addition to its primary." },
   eviction: { label: "Eviction", field: "eviction_policy", options: POLICIES, hint: "For when the memory is full. tenure cluster advise finds the best policy for your traffic." },
   "request-max": { label: "Largest request", field: "request_bytes_max", show: exactSize, parse: parseSize, hint: "Also the largest value." },
-  mode: { label: "Mode", field: "mode", options: ["standalone", "cluster"], hint: "The kind of Redis server that clients see. Several shards need cluster." },
+  mode: { label: "Mode", field: "mode", absent: "standalone", options: ["standalone", "cluster"], hint: "The kind of Redis server that clients see. Several shards need cluster." },
   "restore-window": {
     label: "Restore window", field: "restore_window_seconds", show: exactDuration, parse: parseWindow,
     hint: "Up to 35d. A shorter window removes the older moments for good.",
+  },
+  "sleep-after": {
+    label: "Sleep after", field: "sleep_after_seconds", absent: 0,
+    show: (seconds) => (seconds ? exactDuration(seconds) : "never"), parse: (text) => (text.trim() === "never" ? 0 : parseDuration(text)),
+    hint: "Time without a data command, such as 10m, or never. A sleeping cluster takes no memory, and wakes for the next one.",
   },
   "deletion-protection": {
     label: "Deletion protection", field: "deletion_protection", show: (isOn) => (isOn ? "on" : "off"), parse: (text) => text === "on",
@@ -33,8 +38,8 @@ const SETTINGS = {
 
 export function settingsTab(cluster) {
   const row = ([flag, setting]) => {
-    const { label, field, hint, show = String } = setting;
-    const value = show(cluster.spec[field] ?? cluster[field] ?? "standalone");
+    const { label, field, hint, show = String, absent } = setting;
+    const value = show(cluster.spec[field] ?? cluster[field] ?? absent);
     const text = html`Change<span class="hidden"> ${label}</span>`;
     return html`<li><div><strong>${label}</strong><small>${hint}</small></div><code>${value}</code>${button(text, "admin", () => change(cluster, flag, setting, value))}</li>`;
   };

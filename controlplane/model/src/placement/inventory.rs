@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::NodeId;
 
-use crate::{ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortRange, ReplicaState, TenantKey, World};
+use crate::{ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortRange, ReplicaState, Shard, TenantKey, World};
 
 /// Resources of all nodes, as input for placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +64,11 @@ pub(super) struct Member {
 impl Inventory {
     /// Creates the inventory of a world. `alive` tells which nodes are alive.
     pub fn of(world: &World, alive: impl Fn(&Node) -> bool) -> Self {
+        Self::counting(world, alive, |shard| world.reserved_bytes(shard))
+    }
+
+    /// Like [`Inventory::of`], with the memory that is allocated to each replica of a shard.
+    pub fn counting(world: &World, alive: impl Fn(&Node) -> bool, bytes_of: impl Fn(&Shard) -> u64) -> Self {
         let mut nodes: BTreeMap<NodeId, NodeResources> = world
             .nodes
             .iter()
@@ -78,7 +83,7 @@ impl Inventory {
             let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, world.cluster(shard.cluster)?))) else {
                 continue;
             };
-            node.promised_bytes += u128::from(world.reserved_bytes(shard));
+            node.promised_bytes += u128::from(bytes_of(shard));
             node.promised_bytes += u128::from(world.excess_bytes(shard, node.id));
             // Shards that are being replaced don't make a node less fit for their children.
             let is_replaced = world

@@ -9,7 +9,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use tenure_admin::ConditionStatus;
-use tenure_control_model::{Cluster, ClusterState, Inventory, World, largest_shard};
+use tenure_control_model::{Cluster, ClusterState, World, largest_shard};
 use tenure_types::{ClusterSpec, QuotaUse, TenantCode};
 
 use super::gauge_value;
@@ -132,7 +132,7 @@ pub(super) const FAMILIES: [Family; 12] = [
         help: "Memory of a data node for shards.",
         labels: &["node"],
         fill: |seen, gauges| {
-            for memory in inventory(seen).memory() {
+            for memory in seen.inventory().memory() {
                 add(gauges, &[&data_node(memory.node)], memory.bytes);
             }
         },
@@ -142,7 +142,7 @@ pub(super) const FAMILIES: [Family; 12] = [
         help: "Memory of a data node that is reserved for shards, including those that are leaving the node.",
         labels: &["node"],
         fill: |seen, gauges| {
-            for memory in inventory(seen).memory() {
+            for memory in seen.inventory().memory() {
                 add(gauges, &[&data_node(memory.node)], memory.promised_bytes);
             }
         },
@@ -152,7 +152,7 @@ pub(super) const FAMILIES: [Family; 12] = [
         help: "Memory limit of the largest shard that a new cluster with one replica per shard could have now.",
         labels: &[],
         fill: |seen, gauges| {
-            let bytes = largest_shard(&inventory(seen), ClusterSpec::default().replicas);
+            let bytes = largest_shard(&seen.inventory(), ClusterSpec::default().replicas);
             add(gauges, &[], bytes);
         },
     },
@@ -231,10 +231,6 @@ fn stored_bytes(world: &View, gauges: &IntGaugeVec) {
             add(gauges, &[tenant, &removal.cluster], removal.stored_bytes);
         }
     }
-}
-
-fn inventory(seen: &View) -> Inventory {
-    Inventory::of(seen, |node| seen.is_alive(node.id))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub(crate) fn plan(view: &View) -> Vec<Change> {
 fn is_order_over(view: &View, shard: &Shard) -> bool {
     shard.give_up.is_some_and(|ordered| {
         let is_over = view.owned(shard).is_some_and(|(epoch, _)| epoch > ordered);
-        (is_over || !view.is_alive(shard.preferred)) && !is_failing_over(view, shard)
+        (is_over || view.is_asleep(shard) || !view.is_alive(shard.preferred)) && !is_failing_over(view, shard)
     })
 }
 
@@ -63,6 +63,7 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
         if let Some(waiting) = waiting.or_else(|| not_known(view, replaces.generation)) {
             return wait(waiting);
         }
+        let owner = view.primary_of(shard);
         if owner == Some(old.node) && view.is_alive(old.node) {
             let is_fit = view.left_behind_by(shard, new.node).is_none();
             let next = most_advanced(view, shard, owner).filter(|_| !is_fit);
@@ -72,7 +73,7 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
         if owner == Some(old.node) {
             return wait(format!("{from} is not responding, but is still the primary"));
         }
-        if !view.is_served(shard) {
+        if owner.is_some() && !view.is_served(shard) {
             return wait("no primary serves yet".to_owned());
         }
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_admin::{self as api, ClusterChange, Restore};
 use tenure_control_model::{
-    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Inventory, Lineage, Operation,
+    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Lineage, Operation,
     OperationState, PLUGINS_OF_CLUSTER_MAX, Placed, PlacementRequest, Revision, Role, Shard, ShardId, SlotRange,
     StepState, Write, free_client_port, place,
 };
@@ -124,7 +124,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
         engine_min: source.map_or(0, |source| source.engine_min),
         ..PlacementRequest::of(cluster)
     };
-    let placed = place(&Inventory::of(view, |node| view.is_alive(node.id)), &ask);
+    let placed = place(&view.inventory(), &ask);
     let placed = placed.map_err(|no_capacity| ApiError::new(Code::NoCapacity, no_capacity.to_string()))?;
     let mut change = Change::from(Write::PutCluster(cluster.clone(), Expect::Absent));
     let shards = (1..).zip(plans).zip(&new.streams);

@@ -307,7 +307,7 @@ impl<'v> Work<'v> {
             .replicas_on(node)
             .filter(|replica| replica.state == ReplicaState::Wanted);
         for (replica, shard) in members.filter_map(|replica| Some((replica, view.shard(replica.shard)?))) {
-            let is_primary = view.owned(shard).is_some_and(|(_, owner)| owner.node == node);
+            let is_primary = view.primary_of(shard) == Some(node);
             if let Some(state) = moves::in_progress(view, replica) {
                 running.push(state);
             } else if shard.has_ended() {

@@ -54,6 +54,10 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let shard = view.shards_of(cluster.id).find(|shard| shard.name == name);
     let shard = shard.ok_or_else(|| ApiError::not_found("shard", name))?;
     call.require_idle(view, cluster, "its shards cannot fail over")?;
+    if view.is_asleep(shard) {
+        let detail = format!("shard {name} is asleep, so it has no primary: any data command wakes it");
+        return Err(ApiError::new(Code::NotAReplica, detail));
+    }
     // Otherwise a tenant could keep a node from being drained, by one failover after the other.
     let mut added = view.members_of(shard.id).filter(|replica| replica.replaces.is_some());
     if added.any(|new| follows(view, shard, new.node)) {
@@ -192,6 +196,11 @@ fn step(view: &View, shard: &Shard, to: NodeId, is_late: bool) -> (Progress, Opt
             false => (Progress::At(CATCH_UP, "waiting for the log".to_owned()), None),
         };
     };
+    if view.is_asleep(shard) {
+        return finished(Progress::Done(
+            "the shard has fallen asleep, so it has no primary".to_owned(),
+        ));
+    }
     if owner == to {
         let name = data_node(to);
         return match view.is_served(shard) {

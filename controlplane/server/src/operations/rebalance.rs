@@ -157,7 +157,7 @@ impl Planned {
                 Err(no_capacity) => Err(no_capacity.to_string()),
             },
             MoveKind::Primary => {
-                let is_owner = view.owned(shard).is_some_and(|(_, owner)| owner.node == self.from);
+                let is_owner = view.primary_of(shard) == Some(self.from);
                 if !is_owner
                     || !self.has_target(view)
                     || !follows(view, shard, self.to)

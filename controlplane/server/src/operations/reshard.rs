@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    Beginning, Change, Cluster, ClusterId, Inventory, Lineage, Operation, Phase, PlacementRequest, Resharding, Shard,
-    Stage, Standing, Write, place, size, slots_of,
+    Beginning, Change, Cluster, ClusterId, Lineage, Operation, Phase, PlacementRequest, Resharding, Shard, Stage,
+    Standing, Write, place, size, slots_of,
 };
 use tenure_types::{ClusterSpec, EvictionPolicy, StreamId, WallTime};
 
@@ -74,7 +74,7 @@ pub(super) fn plan(
             .unwrap_or(0),
         ..PlacementRequest::of(after)
     };
-    let inventory = Inventory::of(&view.after(&change), |node| view.is_alive(node.id));
+    let inventory = view.after(&change).inventory();
     let placed = place(&inventory, &request).map_err(|no_capacity| {
         if no_capacity.without_port > 0 {
             let retired = view.shards.iter().filter(|shard| shard.is_retired());

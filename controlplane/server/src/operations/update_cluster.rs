@@ -2,7 +2,8 @@
 //! Guarantees that a request is refused as a whole, or that all its settings are written at once. The URL stays, and so do the primaries
 //! whose nodes have room. No node applies a memory limit for which it has no room.
 //!
-//! 1. The request writes the settings, and places new replicas. If some have to move, nodes keep the old memory limit until they have.
+//! 1. The request writes the settings, and places new replicas. If some have to move, nodes keep the old memory limit until they have. They
+//!    also keep a higher limit until a cluster that can sleep is awake: only then the size of its keys is known.
 //! 2. The nodes apply the settings. That also shows which nodes work: a primary may have died just before the request.
 //! 3. Surplus replicas are removed, also if the operation fails or is cancelled.
 //! 4. The operation waits for replicas to start or stop, and for keys to be evicted.
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Write, size,
+    Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Shard, Write, size,
 };
 use tenure_types::{Allowed, ClusterSpec, StreamId, User};
 
@@ -35,6 +36,7 @@ use crate::{moves, settings};
 
 const APPLY: &str = "apply on nodes";
 // The other steps are left out if the change doesn't need them.
+const WAKE: &str = "wake up";
 const MOVE: &str = "move replicas";
 const START: &str = "start replicas";
 const STOP: &str = "stop replicas";
@@ -295,6 +297,12 @@ fn plan(
                 .extend(moves.into_iter().flat_map(|planned| planned.begin(view, GROWN)));
         }
     }
+    let wakes = new.memory_bytes < old.memory_bytes && old.sleep_after().is_some();
+    if wakes {
+        after.held_memory_bytes = Some(old.memory_bytes);
+        after.revision = after.revision.next();
+        change.writes.push(Write::cluster(after.clone()));
+    }
     if new.replicas > old.replicas {
         change.writes.extend(replicas::additions(&view.after(&change), &after)?);
     }
@@ -312,10 +320,11 @@ fn plan(
         },
     );
     operation.steps.retain(|step| match step.name.as_str() {
-        MOVE => after.held_memory_bytes.is_some(),
+        WAKE => wakes,
+        MOVE => after.held_memory_bytes.is_some() && !wakes,
         START => new.replicas > old.replicas,
         STOP => new.replicas < old.replicas,
-        EVICT => evicts,
+        EVICT => evicts || wakes,
         _ => true,
     });
     Decision::start(view, change, &operation)
@@ -326,6 +335,7 @@ fn differences(before: &Cluster, after: &Cluster) -> String {
     let settings = |cluster: &Cluster| {
         let mut settings = serde_json::to_value(cluster.spec).unwrap_or_default();
         settings["archive_bytes_max"] = cluster.spec.archive_bytes().into();
+        settings["sleep_after_seconds"] = cluster.spec.sleep_after_seconds.unwrap_or(0).into();
         settings["deletion_protection"] = cluster.is_protected.into();
         settings
     };
@@ -356,13 +366,16 @@ pub(crate) struct UpdateCluster {
 
 impl Workflow for UpdateCluster {
     const KIND: &'static str = "update-cluster";
-    const STEPS: &'static [&'static str] = &[MOVE, APPLY, START, STOP, EVICT];
+    const STEPS: &'static [&'static str] = &[WAKE, MOVE, APPLY, START, STOP, EVICT];
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
         let view = run.view;
         let Some(cluster) = run.cluster() else {
             return Progress::failed("superseded", "the cluster was deleted");
         };
+        if cluster.awaits_lowering() {
+            return self.wake(run, cluster);
+        }
         if cluster.held_memory_bytes.is_some() {
             return self.move_replicas(run, cluster);
         }
@@ -431,7 +444,7 @@ impl Workflow for UpdateCluster {
             let added = rest.members_of_cluster(cluster.id);
             writes.extend(moves::abort(&rest, added, "the change was cancelled"));
             writes.push(Write::cluster(Cluster {
-                spec: cluster.spec_of_nodes(),
+                spec: cluster.held_spec(),
                 held_memory_bytes: None,
                 ..cluster.clone()
             }));
@@ -457,6 +470,40 @@ impl UpdateCluster {
         if let Some(waiting) = moving.or(starting).or_else(|| still_hosted(view, cluster)) {
             return Progress::At(MOVE, waiting);
         }
+        self.apply_limit(run, cluster)
+    }
+
+    /// Waits until all shards are awake, and then gives nodes the lower memory limit if the keys allow it.
+    fn wake(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
+        let view = run.view;
+        // A primary without the change may be about to fall asleep.
+        let is_awake = |shard: &Shard| {
+            let report = view.primary_of(shard).and_then(|node| view.report_of(node));
+            view.is_served(shard) && report.map(|report| report.applied_generation) >= self.rollout
+        };
+        if let Some(shard) = view.shards_of(cluster.id).find(|shard| !is_awake(shard)) {
+            return Progress::At(
+                WAKE,
+                format!("shard {} is waking, to show the size of its keys", shard.name),
+            );
+        }
+        let before = Cluster {
+            spec: cluster.held_spec(),
+            ..cluster.clone()
+        };
+        match checks::check_keys_fit(view, &before, &cluster.spec) {
+            Ok(_) => self.apply_limit(run, cluster),
+            Err(refusal) => {
+                let undone = self.cancel(view).unwrap_or_default();
+                undone.writes.into_iter().for_each(|write| run.write(write));
+                Progress::failed("memory-in-use", format!("the memory limit stays: {}", refusal.detail))
+            }
+        }
+    }
+
+    /// Gives nodes the memory limit that was held back.
+    fn apply_limit(&self, run: &mut Run<'_>, cluster: &Cluster) -> Progress {
+        let view = run.view;
         run.write(Write::ExpectGeneration(view.generation));
         run.write(Write::cluster(Cluster {
             held_memory_bytes: None,

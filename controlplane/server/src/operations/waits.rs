@@ -120,10 +120,11 @@ pub(crate) fn not_following(view: &View, replica: &Replica) -> Option<String> {
     Some(format!("{node} does not follow shard {} yet{loaded}", shard.name))
 }
 
-/// Whether the replica on a node follows its shard, or is its primary.
+/// Whether the replica on a node follows its shard, is its primary, or sleeps like the others.
 pub(super) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
     let standing = view.seen(shard, node).map(|seen| seen.standing);
     matches!(standing, Some(Standing::Primary | Standing::Replica))
+        || standing == Some(Standing::Asleep) && view.can_sleep(shard) && view.is_asleep(shard)
 }
 
 /// Waits until the nodes have removed the leaving replicas of a cluster, or are lost.

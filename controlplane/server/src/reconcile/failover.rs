@@ -155,6 +155,9 @@ fn attempt(view: &View, shard: &Shard) -> Option<(FailoverAttempt, LeaseLength)>
     }
     let seen = view.stream(shard)?;
     let ((expect, owner), lease) = (seen.owned?, seen.lease?);
+    if seen.released && view.can_sleep(shard) && shard.give_up != Some(expect) {
+        return None;
+    }
     let reason = reason(seen, lease)?;
     let to = choose(view, shard, seen, owner, lease)?;
     let attempt = FailoverAttempt {
@@ -443,5 +446,20 @@ mod tests {
             assert_eq!(settled.map(|attempt| attempt.outcome), outcome, "{epoch} {owner}");
         }
         assert_eq!(fence_after(L), Duration::from_millis(1400));
+    }
+
+    #[test]
+    fn an_epoch_that_was_released_for_sleep_is_left_to_the_nodes() {
+        let (mut world, observed) = crate::sleep::tests::asleep();
+        world.reports[1].replicas[0].standing = Standing::Replica;
+        let mut fences = |sleep_after_seconds| {
+            world.clusters[0].spec.sleep_after_seconds = sleep_after_seconds;
+            attempt(
+                &View::of(&world, &observed, &crate::Options::default()),
+                &world.shards[0],
+            )
+            .is_some()
+        };
+        assert_eq!((fences(Some(600)), fences(None)), (false, true));
     }
 }

@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
-use tenure_control_model::{
-    Cluster, ClusterState, Inventory, Node, NodePolicy, Role, Shard, Standing, TenantKey, size,
-};
+use tenure_control_model::{Cluster, ClusterState, Node, NodePolicy, Role, Shard, Standing, TenantKey, size};
 use tenure_types::{ClusterMode, TenantCode};
 
 use super::discovery::UNLIST_AFTER;
@@ -260,7 +258,7 @@ fn data_nodes(view: &View) -> Component {
         .iter()
         .filter(|node| node.policy != NodePolicy::Active)
         .count();
-    let inventory = Inventory::of(view, |node| view.is_alive(node.id));
+    let inventory = view.inventory();
     let memory = Vec::from_iter(inventory.memory().filter(|memory| view.is_alive(memory.node)));
     let reserved = memory
         .iter()
@@ -365,7 +363,7 @@ fn certificates(view: &View) -> Component {
 
 fn clusters(view: &View, only: Option<TenantKey>) -> Component {
     let mut found = Findings::default();
-    let (mut active, mut available, mut other) = (0, 0, 0);
+    let (mut active, mut available, mut asleep, mut other) = (0, 0, 0, 0);
     for tenant in view
         .tenants
         .iter()
@@ -384,6 +382,7 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
             let problem = worst_problem(view, cluster);
             let is_active = cluster.state == ClusterState::Active;
             active += usize::from(is_active);
+            asleep += usize::from(is_active && view.shards_of(cluster.id).all(|shard| view.is_asleep(shard)));
             other += usize::from(!is_active);
             available += usize::from(is_active && !matches!(problem, Some((Down, ..))));
             if let Some((health, reason, message)) = problem {
@@ -393,7 +392,8 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
         }
     }
     let summary = format!(
-        "{available} of {active} available{}",
+        "{available} of {active} available{}{}",
+        also(asleep, "of them asleep"),
         also(other, "being created or deleted")
     );
     found.into_component("clusters", summary)
@@ -454,7 +454,7 @@ fn has_primary<'a>(view: &View, shards: impl IntoIterator<Item = &'a Shard>) -> 
         let mut seen = view
             .replicas_of(shard.id)
             .filter_map(|replica| view.seen(shard, replica.node));
-        seen.any(|seen| seen.standing == Standing::Primary)
+        seen.any(|seen| matches!(seen.standing, Standing::Primary | Standing::Asleep))
     })
 }
 

@@ -25,6 +25,7 @@ pub(super) fn change(totals: &[UsageTotal]) -> Result<Change, Status> {
             stream: StreamId::from_bits(total.stream),
             hour: Hour::new(total.hour),
             usage: Usage {
+                memory_byte_hours: total.memory_byte_hours.min(AMOUNT_MAX),
                 processor_micros: total.processor_micros.min(AMOUNT_MAX),
                 requests: total.requests.min(AMOUNT_MAX),
                 input_bytes: total.input_bytes.min(AMOUNT_MAX),

@@ -26,6 +26,7 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
             ClusterState::Deleting => api::ClusterState::Deleting,
         },
         conditions: conditions(view, cluster),
+        asleep: cluster.state == ClusterState::Active && view.shards_of(cluster.id).all(|shard| view.is_asleep(shard)),
         spec: cluster.spec,
         resharding: cluster.resharding.map(|resharding| api::Resharding {
             phase: match resharding.phase {

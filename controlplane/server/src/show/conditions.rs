@@ -18,7 +18,7 @@ use crate::view::View;
 pub(crate) fn conditions(view: &View, cluster: &Cluster) -> Vec<Condition> {
     let shards = &Vec::from_iter(view.shards_of(cluster.id));
     vec![
-        condition(ConditionType::Available, available(view, shards)),
+        condition(ConditionType::Available, available(view, cluster, shards)),
         condition(ConditionType::Durable, durable(view, shards)),
         condition(ConditionType::ReplicasReady, replicas_ready(view, cluster, shards)),
         condition(ConditionType::ZoneRedundant, zone_redundant(view, cluster, shards)),
@@ -49,16 +49,16 @@ fn worst(findings: impl Iterator<Item = Option<Finding>>, fine: Finding) -> Find
     first.cloned().unwrap_or(fine)
 }
 
-fn available(view: &View, shards: &[&Shard]) -> Finding {
+fn available(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
     let fine = (
         ConditionStatus::True,
         "AllShardsAnswer",
         "every shard has a primary that answers".to_owned(),
     );
-    worst(shards.iter().map(|shard| unavailable(view, shard)), fine)
+    worst(shards.iter().map(|shard| unavailable(view, cluster, shard)), fine)
 }
 
-fn unavailable(view: &View, shard: &Shard) -> Option<Finding> {
+fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
     let name = &shard.name;
     let failed = |reason, message| Some((ConditionStatus::False, reason, message));
     let Some(stream) = view.last_stream(shard) else {
@@ -68,6 +68,24 @@ fn unavailable(view: &View, shard: &Shard) -> Option<Finding> {
     let (Some((_, owner)), Some(lease)) = (stream.owned, stream.lease) else {
         return failed("NoPrimary", format!("shard {name} has had no primary yet"));
     };
+    if view.is_asleep(shard) {
+        let message = format!("shard {name} is asleep, and wakes for the next data command");
+        return Some((ConditionStatus::True, "Asleep", message));
+    }
+    if stream.released && cluster.spec.sleep_after().is_some() {
+        let live = view
+            .members_of(shard.id)
+            .filter(|replica| view.seen(shard, replica.node).is_some());
+        // Those without a problem come first.
+        match live
+            .map(|replica| view.last_refusal(cluster, shard, replica.node))
+            .min()
+        {
+            Some(None) => return Some((ConditionStatus::True, "Waking", format!("shard {name} is waking"))),
+            Some(Some(problem)) => return failed("CannotWake", format!("shard {name} cannot wake: {problem}")),
+            None => {}
+        }
+    }
     let node = data_node(owner.node);
     if stream.released {
         return failed(
@@ -140,7 +158,7 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
         members += 1;
         let node = data_node(replica.node);
         match role(view, shard, replica) {
-            ReplicaRole::Primary | ReplicaRole::Replica => {}
+            ReplicaRole::Primary | ReplicaRole::Replica | ReplicaRole::Asleep => {}
             ReplicaRole::Lost => {
                 return failed(
                     "ReplicaLost",

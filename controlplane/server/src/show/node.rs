@@ -14,7 +14,12 @@ pub(crate) fn node(view: &View, node: &Node, replicas_max: Option<usize>) -> api
     let mut replicas =
         Vec::from_iter(replicas.filter_map(|replica| Some((replica, role(view, view.shard(replica.shard)?, replica)))));
     if replicas_max.is_some_and(|max| max < replicas.len()) {
-        replicas.sort_by_key(|(_, role)| matches!(role, api::ReplicaRole::Primary | api::ReplicaRole::Replica));
+        replicas.sort_by_key(|(_, role)| {
+            matches!(
+                role,
+                api::ReplicaRole::Primary | api::ReplicaRole::Replica | api::ReplicaRole::Asleep
+            )
+        });
     }
     let ports = node.ports.iter().map(|range| format!("{}-{}", range.first, range.last));
     api::Node {
@@ -54,7 +59,7 @@ pub(crate) fn node(view: &View, node: &Node, replicas_max: Option<usize>) -> api
 
 /// Returns the memory that is reserved on a node. Leaving replicas count until they are removed.
 fn promised_bytes(view: &View, node: &Node) -> u64 {
-    let of_replica = |replica: &Replica| view.shard(replica.shard).map_or(0, |shard| view.reserved_bytes(shard));
+    let of_replica = |replica: &Replica| view.shard(replica.shard).map_or(0, |shard| view.promised_bytes(shard));
     view.replicas_on(node.id).map(of_replica).fold(0, u64::saturating_add)
 }
 

@@ -37,6 +37,7 @@ pub(super) fn role(view: &View, shard: &Shard, replica: &Replica) -> api::Replic
         Some(Standing::Broken) => api::ReplicaRole::Broken,
         Some(Standing::Outdated) => api::ReplicaRole::Outdated,
         Some(Standing::Sealed) => api::ReplicaRole::Sealed,
+        Some(Standing::Asleep) => api::ReplicaRole::Asleep,
     }
 }
 
@@ -69,7 +70,10 @@ fn show(view: &View, cluster: &Cluster, shard: &Shard) -> api::Shard {
 
 fn show_replica(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica, tail: u64) -> api::Replica {
     let seen = view.last_seen(shard, replica.node);
-    let lsn = seen.and_then(|seen| seen.lsn).map_or(0, |lsn| lsn.get());
+    let is_asleep = seen.is_some_and(|seen| seen.standing == Standing::Asleep);
+    let lsn = seen
+        .and_then(|seen| seen.lsn)
+        .map_or(if is_asleep { tail } else { 0 }, |lsn| lsn.get());
     api::Replica {
         node: data_node(replica.node),
         zone: view.zone_of(replica.node).unwrap_or_default().to_owned(),

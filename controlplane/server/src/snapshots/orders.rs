@@ -37,6 +37,7 @@ pub(crate) fn orders(world: &World, now: WallTime) -> Vec<wire::StreamOrder> {
 /// Facts about all streams that the order for each one depends on.
 struct Index<'a> {
     world: &'a World,
+    now: WallTime,
     /// Earliest begin of the snapshots that were requested of a cluster.
     requested_from: BTreeMap<ClusterId, WallTime>,
     /// The same for clusters that are being deleted, and wait for their final snapshot.
@@ -102,6 +103,7 @@ impl<'a> Index<'a> {
         let shares = tenants.filter_map(|tenant| Some((tenant.id, stored_share(world, tenant)?)));
         Self {
             world,
+            now,
             shares: shares.collect(),
             requested_from: requested_from.collect(),
             final_from: final_from.collect(),
@@ -153,6 +155,7 @@ impl<'a> Index<'a> {
                 .shares
                 .get(&cluster.tenant)
                 .map_or(0, |share| share.saturating_mul(archives)),
+            asleep_in_epoch: crate::sleep::asleep_in(self.world, shard, self.now).map(|epoch| epoch.get()),
         })
     }
 

@@ -73,6 +73,7 @@ pub(super) fn cluster(number: u64) -> Cluster {
             archive_bytes_max: Some(6),
             connections_max: 5,
             clients_memory_bytes_max: Some(1 << 30),
+            sleep_after_seconds: None,
         },
         seed: u64::MAX - number,
         users: vec![

@@ -12,7 +12,7 @@ use tenure_engine::command::{Flags, specs};
 use tenure_engine::{CommandError, Effect, EventClasses, glob};
 use tenure_ownership::Standing;
 
-use super::argument::{integer, names, to_text};
+use super::argument::{integer, is, names, to_text};
 use super::container::help;
 use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError};
 use settings::{OWN_SETTINGS, settings};
@@ -44,7 +44,9 @@ fn get(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let is_of_shard = |name: &String| name.eq_ignore_ascii_case(EventClasses::NAME);
     if found.keys().any(is_of_shard) {
         // Libraries add their events to the value that they read. An old one would remove those of others.
-        if awaits_owner(call) {
+        // Exporters ask for all settings, which must not wake a cluster.
+        let is_named = || found.len() == 1 || call.args.iter().any(|arg| is(arg, EventClasses::NAME));
+        if awaits_owner(call) && (!call.replica.is_resting() || is_named()) {
             return Ok(Next::AwaitShard);
         }
         match call.turn.can_answer(Flags::NONE) {

@@ -9,7 +9,7 @@ use super::argument::to_text;
 use super::container::help;
 use crate::client::Push;
 use crate::pubsub::{Subscriber, Topic, kind_name};
-use crate::relay::{CONFIRMATION, SAME_SHARD, secret};
+use crate::relay::{CONFIRMATION, IN_USE, PROBE, SAME_SHARD, secret};
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
@@ -106,6 +106,14 @@ pub(super) const RELAY: SessionCommand = SessionCommand::new(
         let expected = secret(&call.replica.cluster(), call.replica.stream());
         if !bool::from(call.args[2].ct_eq(&expected)) {
             return Err(SessionError::WrongRelaySecret);
+        }
+        if &call.args[3] == IN_USE {
+            call.replica.hear_use(call.turn.standing());
+        }
+        if [IN_USE, PROBE].contains(&&call.args[3]) {
+            call.reply.array(1);
+            call.reply.bulk(CONFIRMATION);
+            return Ok(Next::Close);
         }
         let kinds: &[_] = match &call.args[3] == SAME_SHARD {
             true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],

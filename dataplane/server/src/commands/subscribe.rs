@@ -65,6 +65,8 @@ fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result
     {
         return Err(SessionError::TooManySubscriptions);
     }
+    // Keys expire only while the cluster is awake, and the subscriber may be waiting for that.
+    call.replica.note_use(call.turn.standing());
     // A transaction can't wait.
     if !call.replica.frontend.links.request(call.client) && !call.session.runs_queue() {
         return Ok(Next::AwaitWakeUp);

@@ -18,6 +18,7 @@ mod requests;
 mod routing;
 mod sample;
 mod scripts;
+mod sleep;
 mod slow;
 mod statistics;
 mod tracking;

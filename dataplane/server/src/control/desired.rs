@@ -160,6 +160,7 @@ fn route(wire: &wire::Route) -> Result<RouteLayout, Invalid> {
         stream,
         replicas: replicas(&stream.to_string(), &wire.replicas)?,
         any_replica: wire.any_replica,
+        sleeps: wire.sleeps,
     })
 }
 
@@ -547,6 +548,7 @@ mod tests {
             stream: u64::from(number),
             replicas: valid_cluster().shards[0].replicas.clone(),
             any_replica: false,
+            sleeps: false,
         };
         for (change, reason) in cases {
             let mut bad = route(2);

@@ -68,6 +68,7 @@ impl Ledger {
                 input_bytes: total.input_bytes.saturating_add(amounts.input_bytes),
                 output_bytes: total.output_bytes.saturating_add(amounts.output_bytes),
                 log_bytes: total.log_bytes.saturating_add(amounts.log_bytes),
+                memory_byte_hours: total.memory_byte_hours.saturating_add(amounts.memory_byte_hours),
             };
         }
         let oldest = hour.saturating_sub(HOURS_KEPT);

@@ -311,5 +311,6 @@ fn standing(standing: Standing) -> wire::Standing {
         Standing::Lapsed => wire::Standing::Lapsed,
         Standing::Broken => wire::Standing::Broken,
         Standing::Sealed => wire::Standing::Sealed,
+        Standing::Asleep => wire::Standing::Asleep,
     }
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::counters::{Counters, Refusal};
-use super::destinations::Destination;
+use super::destinations::{Destination, Location};
 use super::heartbeat::Heartbeat;
 use super::origin::Origin;
 use super::route::{Reached, Route};
@@ -32,6 +32,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// The same pause at first, for about as long as a planned change can take. Each attempt also asks the log again.
 const EARLY_RETRY_AFTER: Duration = Duration::from_millis(50);
 const EARLY_FOR: Duration = Duration::from_secs(1);
+
+/// Timeout of one attempt in a cluster that can sleep. The log names no other primary if the node of a sleeping one is frozen.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that a connection gets for outstanding replies when it has to end. The old primary may be dead without having closed it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -53,6 +56,8 @@ pub(super) struct Arrived {
 pub(super) struct Connected {
     route: Route,
     node: NodeId,
+    /// Location at the time when the replica was reached.
+    known: Location,
     destination: Arc<Destination>,
     heartbeat: Arc<Heartbeat>,
     _files: Share,
@@ -66,11 +71,12 @@ impl Arrived {
             reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok().flatten(),
             () = self.left() => None,
         };
-        let (replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
+        let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let Destination { heartbeats, stream, .. } = &*self.destination;
         Ok(Connected {
             route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
             node: replica.node,
+            known,
             heartbeat: heartbeats.join(origin, *stream, replica),
             destination: self.destination,
             _files: files,
@@ -86,7 +92,7 @@ impl Arrived {
     }
 
     /// Returns the connection to the primary. `None`: the stable address was removed.
-    async fn reach(&self, origin: &Origin) -> Option<(ReplicaLayout, Reached)> {
+    async fn reach(&self, origin: &Origin) -> Option<(Location, ReplicaLayout, Reached)> {
         let mut location = self.destination.location();
         let (began, mut may_guess, mut turn) = (Instant::now(), false, None);
         loop {
@@ -96,11 +102,12 @@ impl Arrived {
             }
             let attempt = async {
                 for replica in known.candidates(may_guess) {
-                    if let Ok(primary) = self.open(&replica, origin).await {
+                    let within = if known.sleeps { ATTEMPT_TIMEOUT } else { PRIMARY_TIMEOUT };
+                    if let Ok(Ok(primary)) = timeout(within, self.open(&replica, origin)).await {
                         if turn.is_some() {
                             self.destination.reached.notify_waiters();
                         }
-                        return Some((replica, primary));
+                        return Some((known.clone(), replica, primary));
                     }
                 }
                 // Another client has its turn, unless this is the only one.
@@ -158,10 +165,10 @@ impl Connected {
     pub(super) async fn forward(mut self, counters: Arc<Counters>) {
         let _counted = counters.connect();
         let mut location = self.destination.location();
-        let node = self.node;
+        let (node, known) = (self.node, &self.known);
         tokio::select! {
             () = self.route.forward(&counters) => {}
-            _ = location.wait_for(|location| !location.may_be_on(node)) => {}
+            _ = location.wait_for(|location| !location.may_be_on(node) && !location.still_sleeps_as_at(known)) => {}
         }
         // Boxed, so that the task stays small until now.
         Box::pin(self.end(&counters)).await;

@@ -40,8 +40,8 @@ struct Table {
     shared_port: Option<u16>,
     ports: BTreeMap<u16, StreamId>,
     server_names: BTreeMap<String, StreamId>,
-    /// Tenant and replicas of each stream, and whether any of these may get clients.
-    shards: BTreeMap<StreamId, (TenantId, Arc<[ReplicaLayout]>, bool)>,
+    /// Tenant of each stream, and its location without a primary.
+    shards: BTreeMap<StreamId, (TenantId, Location)>,
     used: BTreeMap<StreamId, Used>,
 }
 
@@ -74,6 +74,8 @@ pub(super) struct Location {
     replicas: Option<Arc<[ReplicaLayout]>>,
     /// Whether any of them may get clients if the primary can't be reached.
     any_replica: bool,
+    /// Whether the cluster can sleep. Nobody replaces its primary then, so each replica is asked whether it takes a client.
+    pub(super) sleeps: bool,
     primary: Primary,
 }
 
@@ -82,8 +84,10 @@ pub(super) struct Location {
 enum Primary {
     /// The log has not answered yet.
     Unknown,
-    /// The shard has none at this moment.
+    /// The shard has not had one yet.
     None,
+    /// This node was the last one.
+    Released(NodeId),
     On(NodeId),
 }
 
@@ -107,14 +111,24 @@ impl Destinations {
             table
                 .server_names
                 .extend(route.server_name.map(|name| (name, route.stream)));
-            let shard = (route.tenant, route.replicas.into(), route.any_replica);
-            table.shards.insert(route.stream, shard);
+            let location = Location {
+                replicas: Some(route.replicas.into()),
+                any_replica: route.any_replica,
+                sleeps: route.sleeps,
+                primary: Primary::Unknown,
+            };
+            table.shards.insert(route.stream, (route.tenant, location));
         }
         for (stream, used) in &table.used {
             let shard = table.shards.get(stream);
-            used.destination.update(|location| {
-                location.replicas = shard.map(|(_, replicas, _)| Arc::clone(replicas));
-                location.any_replica = shard.is_some_and(|(.., any_replica)| *any_replica);
+            used.destination.update(|location| match shard {
+                Some((_, new)) => {
+                    *location = Location {
+                        primary: location.primary,
+                        ..new.clone()
+                    }
+                }
+                None => location.replicas = None,
             });
         }
         table
@@ -136,14 +150,9 @@ impl Destinations {
             table.ports.get(&port)
         };
         let stream = *stream.ok_or(Refusal::UnknownName)?;
-        let (tenant, replicas, any_replica) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
+        let (tenant, location) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
-            let location = Location {
-                replicas: Some(replicas),
-                any_replica,
-                primary: Primary::Unknown,
-            };
             let destination = Destination {
                 stream,
                 watcher: Arc::clone(&self.watcher),
@@ -210,8 +219,11 @@ impl Destinations {
     }
 
     fn learn(&self, observed: &Observed) {
-        let owned = observed.status.description.ownership.filter(|owned| !owned.released);
-        let primary = owned.map_or(Primary::None, |owned| Primary::On(owned.owner.node));
+        let primary = match observed.status.description.ownership {
+            None => Primary::None,
+            Some(owned) if owned.released => Primary::Released(owned.owner.node),
+            Some(owned) => Primary::On(owned.owner.node),
+        };
         if let Some(used) = self.lock().used.get(&observed.stream) {
             used.destination.update(|location| location.primary = primary);
         }
@@ -259,17 +271,25 @@ impl Location {
         self.exists() && (self.any_replica || !matches!(self.primary, Primary::On(other) if other != node))
     }
 
+    /// Whether a connection to any node can stay, because the cluster may be asleep and nothing has changed since it was made.
+    pub(super) fn still_sleeps_as_at(&self, connected: &Self) -> bool {
+        self.exists() && self.sleeps && self.primary == connected.primary
+    }
+
     /// Returns the replicas to try, in this order. Without an answer of the log these are all, if `may_guess`. So they are in a
-    /// resharding.
+    /// resharding, and if the cluster may be asleep.
     pub(super) fn candidates(&self, may_guess: bool) -> Vec<ReplicaLayout> {
         let is_candidate = |replica: &&ReplicaLayout| match self.primary {
-            _ if self.any_replica && may_guess => true,
+            _ if (self.any_replica || self.sleeps) && may_guess => true,
             Primary::Unknown => may_guess,
             Primary::None => false,
+            Primary::Released(_) => self.sleeps,
             Primary::On(node) => replica.node == node,
         };
         let replicas = self.replicas.iter().flat_map(|replicas| replicas.iter());
-        replicas.filter(is_candidate).cloned().collect()
+        let mut candidates = Vec::from_iter(replicas.filter(is_candidate).cloned());
+        candidates.sort_by_key(|replica| self.sleeps && self.primary != Primary::Released(replica.node));
+        candidates
     }
 }
 
@@ -292,6 +312,7 @@ mod tests {
             stream: StreamId::new(GroupId::new(1), port.into()),
             replicas: Vec::new(),
             any_replica: false,
+            sleeps: false,
         };
         destinations.replace(GatewayLayout {
             routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),

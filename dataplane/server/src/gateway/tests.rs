@@ -56,6 +56,7 @@ impl World {
             stream: STREAM,
             replicas: replicas.iter().zip(1..).map(replica).collect(),
             any_replica: false,
+            sleeps: false,
         };
         gateway
             .apply(GatewayLayout {

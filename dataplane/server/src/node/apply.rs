@@ -20,6 +20,7 @@ use crate::gateway::ClosedPorts;
 use crate::layout::{GatewayLayout, Layout, ShardLayout};
 use crate::listener;
 use crate::replica::{Refused, error_chain};
+use crate::room::Reservation;
 use crate::worker::{Order, Removing};
 
 /// Sends an order without waiting, because the thread may be busy for long, and other tenants have orders, too.
@@ -42,6 +43,14 @@ impl DataNode {
         );
         let clusters = check_clusters(&inventory, layout, unchanged, &mut refused);
         let wanted = self.wanted(&clusters, &mut refused);
+        let reservation = |(stream, (_, cluster, _)): (&StreamId, &Wanted)| {
+            let (bytes, is_held) = (
+                cluster.layout.reserved_bytes(*stream),
+                cluster.layout.sleeps_after(*stream).is_none(),
+            );
+            (*stream, Reservation { bytes, is_held })
+        };
+        self.shared.room.replace(wanted.iter().map(reservation).collect());
         // Shared by all replicas, so that a tenant with a busy thread delays the others only once.
         let deadline = Instant::now() + self.removal_timeout;
         // 1. Update clusters, so that existing replicas know of new ones. 2. Remove replicas. 3. Add replicas, which may need the ports of

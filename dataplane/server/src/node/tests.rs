@@ -5,6 +5,7 @@ mod gateway;
 mod heap;
 mod isolation;
 mod relay;
+mod sleep;
 mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,6 +13,7 @@ use crate::clocks::Clocks;
 use crate::engines::Engines;
 use crate::leases::{Leases, Pulse};
 use crate::meter::Meter;
+use crate::room::Room;
 use crate::snapshots::Snapshots;
 
 /// Constants of a replica.
@@ -52,6 +53,8 @@ pub(crate) struct Services {
     pub(crate) engines: Engines,
     /// Way to the control plane for changes of users.
     pub(crate) user_changes: UserChanges,
+    /// Memory of the node for replicas that are awake.
+    pub(crate) room: Arc<Room>,
     /// Resource budget of the tenant.
     pub(crate) budget: Rc<Budget>,
     /// Usage of the replica, which the node collects.

@@ -1,4 +1,5 @@
-//! Lifecycle of a replica: it follows until it owns the shard, owns it until it is fenced, and follows again.
+//! Lifecycle of a replica: it follows until it owns the shard, owns it until it is fenced, and follows again. It sleeps instead of
+//! following while its cluster is idle.
 //! Ends only when the node stops, or when the stream doesn't match the image.
 
 use std::rc::Rc;
@@ -8,11 +9,13 @@ use tracing::{error, info};
 
 use super::Replica;
 use super::follow::follow;
+use super::idle::track_use;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
 use super::renew::receive_renewals;
 use super::report::error_chain;
 use super::role::{Broken, Role};
+use super::sleep::{end_rests, sleep_due, wake};
 use super::take_over::{create, take_over};
 
 /// Runs the replica until `stop` is set.
@@ -23,6 +26,8 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, mut stop: watch::Receiver<
         lived = run_until_retired(&replica, stop.clone()) => lived,
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
+        never = track_use(&replica) => match never {},
+        never = end_rests(&replica) => match never {},
         never = replica.frontend.blocked.time_out_at_deadlines() => match never {},
         never = replica.frontend.end_pauses() => match never {},
     };
@@ -72,8 +77,18 @@ async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>
 /// Follows until this replica owns the shard.
 async fn follow_until_taken(replica: &Replica) -> Result<super::take_over::TakenEpoch, Broken> {
     loop {
+        let following = async {
+            wake(replica).await;
+            follow(replica).await
+        };
         let takeover = tokio::select! {
-            followed = follow(replica) => match followed? {},
+            // A status that calls for sleep must neither wake the replica nor cause a takeover.
+            biased;
+            () = sleep_due(replica) => {
+                replica.fall_asleep();
+                continue;
+            }
+            followed = following => match followed? {},
             takeover = replica.next_takeover() => takeover,
         };
         // Nothing is read meanwhile. If the fence succeeds there is nothing to read, otherwise reading resumes here.

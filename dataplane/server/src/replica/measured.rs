@@ -56,7 +56,7 @@ pub(crate) struct Measured {
 impl Measured {
     pub(crate) fn is_up(&self) -> bool {
         match self.report.standing {
-            Standing::Primary | Standing::Replica | Standing::Sealed => true,
+            Standing::Primary | Standing::Replica | Standing::Sealed | Standing::Asleep => true,
             Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => false,
         }
     }
@@ -149,6 +149,8 @@ pub(crate) struct Tallies {
     /// Number of times that data was dropped because the log had lost records for good.
     pub(crate) lost_histories: Cell<u64>,
     pub(crate) commits: RefCell<Durations>,
+    /// Times from the end of sleep until the replica served as the primary.
+    pub(crate) wakes: RefCell<Durations>,
     /// Times until replies to reads could be sent.
     pub(crate) reads: RefCell<Durations>,
     /// Times until replies to writes could be sent.

@@ -51,7 +51,7 @@ impl StreamObservers {
             replicas: BTreeMap::new(),
             topologies: BTreeMap::new(),
         };
-        for replica in replicas {
+        for replica in replicas.iter().filter(|replica| replica.is_watched()) {
             // This includes the shard of the replica, unless that is retired.
             for shard in replica.topology.layout().live_shards() {
                 observers.topologies.insert(shard.stream, Rc::clone(&replica.topology));
@@ -72,13 +72,15 @@ impl StreamObservers {
     /// Applies the status of a stream. Returns the time until its replica may take the shard over, if it must wait for that.
     pub(super) fn apply(&self, Observed { stream, status }: &Observed) -> Option<Duration> {
         if let (Some(topology), Some(current)) = (self.topologies.get(stream), status.description.ownership) {
-            let is_news = topology.learn(*stream, current.epoch, current.owner.node);
+            // Another replica may stand in for the owner of a released epoch.
+            let counts = !current.released || current.epoch > topology.epoch_of(*stream);
+            let is_news = counts && topology.learn(*stream, current.epoch, current.owner.node);
             if let Some(replica) = self.replicas.get(stream).filter(|_| is_news) {
                 replica.tallies.epochs.update(|count| count + 1);
                 replica.reporting.news.report_now();
             }
         }
-        let replica = self.replicas.get(stream)?;
+        let replica = self.replicas.get(stream).filter(|replica| replica.is_watched())?;
         replica.signals.observed.send_replace(Some(*status));
         replica.due_in(status)
     }

@@ -22,6 +22,7 @@ use tracing::{debug, info, warn};
 use super::Replica;
 use super::commit::{EpochEnd, commit, epoch_ended};
 use super::follow::catch_up;
+use super::idle::idle;
 use super::maintain::maintain;
 use super::renew::renew_now;
 use super::role::{Broken, Halted, Role};
@@ -47,7 +48,7 @@ const SEAL_RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(super) enum Ended {
     /// The epoch was fenced by another owner.
     Fenced,
-    /// The layout ordered a handover, or the slots have passed to new shards.
+    /// The layout ordered a handover, the cluster is idle, or the slots have passed to new shards.
     HandedOver,
     /// The replica gave the shard up for one that can serve it.
     Abandoned,
@@ -61,6 +62,8 @@ enum Next<'r> {
     Change(Change, Vacated<'r>),
     /// The stream has to be sealed for the resharding with this plan.
     Seal(u64),
+    /// The cluster is idle.
+    Sleep,
 }
 
 /// Serves in an epoch that was granted to this replica, until another owner fences it, a handover succeeds or the replica stops.
@@ -86,7 +89,12 @@ pub(super) async fn own(
             end = serve(replica, &granted) => Next::End(end),
             (change, vacated) = planned => Next::Change(change, vacated),
             plan = seal_due(replica, seal_from) => Next::Seal(plan),
+            () = idle(replica, handover_from) => {
+                replica.begin_rest();
+                Next::Sleep
+            }
         };
+        // `next` lives on, so no client comes to a vacated replica meanwhile.
         let end = match next {
             Next::End(end) => end,
             Next::Seal(plan) => match seal(replica, plan, &mut stop).await {
@@ -98,7 +106,8 @@ pub(super) async fn own(
                 }
             },
             Next::Change(Change::Stop, _vacated) => return Ok(stop_owning(replica, granted.epoch).await),
-            Next::Change(Change::Handover, _vacated) => match hand_over(replica, granted.epoch, &mut stop).await {
+            Next::Change(Change::Handover, _) | Next::Sleep => match hand_over(replica, granted.epoch, &mut stop).await
+            {
                 HandoverResult::Done => return Ok(Ended::HandedOver),
                 HandoverResult::EpochEnded(end) => end,
                 HandoverResult::Aborted => {
@@ -209,9 +218,9 @@ enum HandoverResult {
     Aborted,
 }
 
-/// Hands the epoch over to another node, which is known to be able to take the shard.
+/// Hands the epoch over to another node, which is known to be able to take the shard, or to whichever wakes first.
 async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<bool>) -> HandoverResult {
-    info!(?replica, %epoch, "handing the shard over");
+    info!(?replica, %epoch, is_idle = replica.is_resting(), "handing the shard over");
     // 1. Stop executing: requests wait for the next owner. 2. Wait for all verdicts. 3. Release the epoch. 4. Follow with a new
     // incarnation. After a crash before 3 the next owner waits for the lease to expire.
     replica.expect_owner_change();
@@ -234,6 +243,10 @@ async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<b
     // The release may not have reached the log, which would then grant this epoch again to the same incarnation.
     replica.state.borrow_mut().change_incarnation();
     replica.follow_from_here();
+    if replica.is_resting() {
+        // A request may be waiting already.
+        replica.set_watched(true);
+    }
     HandoverResult::Done
 }
 
@@ -335,6 +348,8 @@ impl Replica {
             granted_at,
             begun,
         );
+        // So that the other replicas wake, and the idle time starts.
+        self.note_use(Standing::Loading);
         self.expect_owner_change();
         self.change_role(Role::Owner(Box::new(pipeline)));
     }

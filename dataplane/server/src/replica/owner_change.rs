@@ -11,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tenure_ownership::Standing;
 use tokio::sync::Notify;
@@ -43,6 +44,11 @@ impl OwnerChange {
         self.until.get().is_some_and(|until| Instant::now() < until)
     }
 
+    /// Whether a request waits.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.borrow().is_empty()
+    }
+
     /// Wakes the client once its request doesn't have to wait any more.
     pub(crate) fn wake_when_ready(&self, client: &Rc<Client>) {
         self.waiting.borrow_mut().insert(client.id, Rc::clone(client));
@@ -72,13 +78,17 @@ pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
 impl Replica {
     /// Notes that the shard is about to change its owner, or was just added to this node. Requests wait from now on, for a limited time.
     pub(super) fn expect_owner_change(&self) {
-        let until = Instant::now() + self.config.lease.as_duration() * LEASES_MAX;
+        let until = Instant::now() + self.owner_change_timeout();
         self.owner_change.until.set(Some(until));
+    }
+
+    pub(super) fn owner_change_timeout(&self) -> Duration {
+        self.config.lease.as_duration() * LEASES_MAX
     }
 
     /// Notes that the shard may get its first owner at any moment. Doesn't prolong the wait of requests that are waiting already.
     pub(super) fn keep_expecting_owner(&self) {
-        if self.owner_change.waiting.borrow().is_empty() {
+        if !self.owner_change.has_waiting() {
             self.expect_owner_change();
         }
     }
@@ -101,13 +111,15 @@ impl Replica {
                 standing == Standing::Loading || standing == Standing::Lapsed && pipeline.lease().is_to_begin()
             }
             Role::Loading | Role::Replica => true,
+            // The first request starts the wait.
+            Role::Asleep => return !self.used.is_new() || self.owner_change.is_recent(),
             Role::Stranded | Role::Outdated | Role::Sealed | Role::Broken => false,
         };
         // After a restart the log names no owner yet, or an earlier incarnation of this node.
         let owner = self.topology.owner_of(self.config.stream);
         let knows_no_other =
             self.owner_change.is_taking_over.get() || owner.is_none_or(|owner| owner == self.config.node);
-        is_unowned && knows_no_other && self.owner_change.is_recent()
+        is_unowned && (knows_no_other || self.is_resting()) && self.owner_change.is_recent()
     }
 
     /// Whether a forwarded client has to connect again to reach the primary. `standing`: state of the replica, which awaits no owner.
@@ -118,12 +130,12 @@ impl Replica {
                 .is_some_and(|owner| owner != self.config.node)
         };
         let is_left = match standing {
-            Standing::Primary => false,
+            Standing::Primary | Standing::Asleep => false,
             Standing::Replica | Standing::Lapsed | Standing::Outdated | Standing::Sealed => true,
             // The error that others get says what is wrong with the primary.
             Standing::Loading | Standing::Broken => is_elsewhere(),
         };
-        is_left && self.cluster().is_standalone()
+        is_left && !self.is_resting() && self.cluster().is_standalone()
     }
 
     /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
@@ -140,7 +152,9 @@ impl Replica {
 
     /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.
     pub(crate) fn accept_forwarded(&self) -> bool {
-        (self.serves_soon() || !self.cluster().is_standalone()) && self.frontend.accept_forwarded()
+        // The clients of a cluster that can sleep are offered to all replicas.
+        let redirects = !self.cluster().is_standalone() && self.sleeps_after().is_none();
+        (self.note_forwarded() || self.serves_soon() || redirects) && self.frontend.accept_forwarded()
     }
 
     /// Whether the replica owns the shard, and answers forwarded clients now or after a short wait.
@@ -156,6 +170,9 @@ impl Replica {
         let state = self.state.borrow();
         let standing = state.standing(self.clock().boot());
         let waits = self.awaits_owner_change(&state.role, standing);
-        self.owner_change.until.get().filter(|_| waits)
+        self.owner_change
+            .until
+            .get()
+            .filter(|_| waits && self.owner_change.is_recent())
     }
 }

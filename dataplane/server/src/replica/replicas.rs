@@ -19,10 +19,9 @@ impl Replicas {
     /// Creates a list with these replicas.
     #[cfg(test)]
     pub(crate) fn of(all: Vec<Rc<Replica>>) -> Rc<Self> {
-        Rc::new(Self {
-            all: RefCell::new(all),
-            changed: watch::Sender::default(),
-        })
+        let replicas = Rc::<Self>::default();
+        all.iter().for_each(|replica| replicas.add(replica));
+        replicas
     }
 
     /// Returns the current replicas.
@@ -31,6 +30,7 @@ impl Replicas {
     }
 
     pub(crate) fn add(&self, replica: &Rc<Replica>) {
+        replica.signals.listed.get_or_init(|| self.changed.clone());
         self.all.borrow_mut().push(Rc::clone(replica));
         self.notify_change();
     }

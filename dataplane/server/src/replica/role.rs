@@ -23,6 +23,8 @@ pub(super) enum Role {
     Owner(Box<Pipeline>),
     /// The stream has ended with a seal, or the shard is retired. The replica has no data. Final, unless the log loses the seal.
     Sealed,
+    /// The cluster is idle, or may be: the first role in a cluster that can sleep. The replica has no data. Followed by `Loading`.
+    Asleep,
     /// The stream doesn't match the image. Final until the process is restarted, or the shard is retired.
     Broken,
 }
@@ -102,6 +104,7 @@ impl Role {
             Self::Outdated => Standing::Outdated,
             Self::Replica => Standing::Replica,
             Self::Sealed => Standing::Sealed,
+            Self::Asleep => Standing::Asleep,
             Self::Owner(pipeline) => pipeline.standing(now),
         }
     }
@@ -109,14 +112,26 @@ impl Role {
     pub(super) fn pipeline(&self) -> Option<&Pipeline> {
         match self {
             Self::Owner(pipeline) => Some(pipeline),
-            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Sealed | Self::Broken => None,
+            Self::Loading
+            | Self::Stranded
+            | Self::Outdated
+            | Self::Replica
+            | Self::Sealed
+            | Self::Asleep
+            | Self::Broken => None,
         }
     }
 
     pub(super) fn pipeline_mut(&mut self) -> Option<&mut Pipeline> {
         match self {
             Self::Owner(pipeline) => Some(pipeline),
-            Self::Loading | Self::Stranded | Self::Outdated | Self::Replica | Self::Sealed | Self::Broken => None,
+            Self::Loading
+            | Self::Stranded
+            | Self::Outdated
+            | Self::Replica
+            | Self::Sealed
+            | Self::Asleep
+            | Self::Broken => None,
         }
     }
 }

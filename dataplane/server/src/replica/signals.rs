@@ -1,7 +1,7 @@
 //! Notifications between the tasks of a replica.
 //! Leaves the data to the state: a task that is woken reads that again.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use tenure_log::StreamStatus;
@@ -20,6 +20,8 @@ pub(crate) struct Signals {
     pub(super) epoch_end: Cell<Option<EpochEnd>>,
     /// Newest status of the stream, as reported by the leader of its log group.
     pub(super) observed: watch::Sender<Option<StreamStatus>>,
+    /// Notifies those who watch the list of the worker's replicas.
+    pub(super) listed: OnceCell<watch::Sender<()>>,
     changed: watch::Sender<()>,
 }
 

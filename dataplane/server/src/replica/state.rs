@@ -82,7 +82,8 @@ impl State {
             inherited_at: None,
             incarnation: random_incarnation(&mut random),
             random,
-            role: Role::Loading,
+            // The log shows whether it has to wake.
+            role: cluster.sleeps_after(stream).map_or(Role::Loading, |_| Role::Asleep),
             role_start: Ticket::default(),
             released_before: Ticket::default(),
             waiting: BTreeMap::new(),

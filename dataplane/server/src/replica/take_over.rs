@@ -173,6 +173,7 @@ impl Replica {
                     shard.other_candidates(self.config.node, owner).any(is_older),
                 )
             })?;
+        let (status, rank) = self.after_rest(*status, rank);
         let candidate = Candidate {
             owner: self.owner(),
             tail: state.position.tail,
@@ -184,23 +185,28 @@ impl Replica {
             is_heir: state.inherited_at.is_some(),
             lease: self.config.lease,
         };
-        Some(nominate::decide(&candidate, status))
+        Some(nominate::decide(&candidate, &status))
     }
 
     /// Whether there is nothing to wait for: the replica serves, or follows one that serves. One that can't follow is waited for only while
     /// another one serves, which must not be stopped. So a shard that is broken everywhere does not keep its nodes from other clients.
     pub(crate) fn is_settled(&self) -> bool {
-        let is_served_elsewhere = self.signals.observed.borrow().map(|status| {
+        match self.standing() {
+            Standing::Primary | Standing::Sealed => true,
+            Standing::Replica => self.is_served_elsewhere() == Some(true),
+            Standing::Outdated | Standing::Broken => self.is_served_elsewhere() == Some(false),
+            Standing::Asleep => self.is_resting(),
+            Standing::Loading | Standing::Lapsed => self.follows_parents.get() || self.lacks_room(),
+        }
+    }
+
+    /// Whether another node owns the shard, and is in contact with the log. `None` without a status.
+    pub(super) fn is_served_elsewhere(&self) -> Option<bool> {
+        self.signals.observed.borrow().map(|status| {
             status.description.ownership.is_some_and(|current| {
                 let is_alive = status.last_request_age < current.lease.as_duration();
                 current.owner.node != self.config.node && !current.released && is_alive
             })
-        });
-        match self.standing() {
-            Standing::Primary | Standing::Sealed => true,
-            Standing::Replica => is_served_elsewhere == Some(true),
-            Standing::Outdated | Standing::Broken => is_served_elsewhere == Some(false),
-            Standing::Loading | Standing::Lapsed => self.follows_parents.get(),
-        }
+        })
     }
 }

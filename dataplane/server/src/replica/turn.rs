@@ -222,7 +222,7 @@ impl<'r> Turn<'r> {
             Standing::Primary => Ok(()),
             Standing::Replica if !writes => Ok(()),
             Standing::Replica => Err(Refusal::ReadOnly),
-            Standing::Loading => Err(Refusal::Loading),
+            Standing::Loading | Standing::Asleep => Err(self.replica.not_loaded()),
             Standing::Lapsed => Err(Refusal::Lapsed),
             Standing::Outdated => Err(Refusal::Outdated),
             Standing::Broken => Err(Refusal::Broken),
@@ -236,16 +236,17 @@ impl<'r> Turn<'r> {
         match self.standing {
             // PING of connection pools. These replicas have no data, but redirect requests or let them wait.
             Standing::Loading | Standing::Sealed
-                if flags.has(Flags::ALLOW_SUBSCRIBED) && self.replica.shown(self.standing) != Standing::Loading =>
+                if flags.has(Flags::ALLOW_SUBSCRIBED) && self.replica.reported(self.standing) != Standing::Loading =>
             {
                 Ok(())
             }
-            Standing::Loading if !flags.has(Flags::LOADING) => Err(Refusal::Loading),
+            Standing::Loading | Standing::Asleep if !flags.has(Flags::LOADING) => Err(self.replica.not_loaded()),
             Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
             Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
             Standing::Broken if !flags.has(Flags::STALE) => Err(Refusal::Broken),
             Standing::Sealed if !flags.has(Flags::STALE) => Err(Refusal::Sealed),
             Standing::Loading
+            | Standing::Asleep
             | Standing::Sealed
             | Standing::Lapsed
             | Standing::Outdated

@@ -63,6 +63,10 @@ impl Dispatch<'_, '_> {
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
         let next = self.finish(start, outcome);
+        if next == Next::AwaitShard {
+            // Whatever waits for the shard wakes it.
+            self.replica.note_use(self.turn.standing());
+        }
         if !next.retries() {
             self.session.throttle = Throttle::New;
             self.replica.counters.commands_processed.update(|count| count + 1);

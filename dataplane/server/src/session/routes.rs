@@ -97,10 +97,17 @@ impl Routes {
             // Any replica serves the shard channels of its slots.
             _ if spec.flags.has(Flags::PUBSUB) => Ok(()),
             // The slot is right. Whether the shard can answer now is checked later.
-            Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken if !is_primary_elsewhere => {
+            Standing::Loading | Standing::Asleep | Standing::Lapsed | Standing::Outdated | Standing::Broken
+                if !is_primary_elsewhere =>
+            {
                 Ok(())
             }
-            Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Replica
+            Standing::Loading
+            | Standing::Asleep
+            | Standing::Lapsed
+            | Standing::Outdated
+            | Standing::Broken
+            | Standing::Replica
                 if reads_replicas && spec.flags.has(Flags::READONLY) =>
             {
                 Ok(())
@@ -109,9 +116,12 @@ impl Routes {
             Standing::Replica if reads_replicas && is_primary_elsewhere && spec.flags.has(Flags::RUNS_SCRIPT) => Ok(()),
             // The layout still names this node as the primary. A redirection would lead back here.
             Standing::Replica if !is_primary_elsewhere => Err(Rejection::SlotNotServed),
-            Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Replica => {
-                Err(moved(slot, Some(own)))
-            }
+            Standing::Loading
+            | Standing::Asleep
+            | Standing::Lapsed
+            | Standing::Outdated
+            | Standing::Broken
+            | Standing::Replica => Err(moved(slot, Some(own))),
         }
     }
 

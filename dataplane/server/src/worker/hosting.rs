@@ -29,7 +29,7 @@ use crate::client::MOVE_TIMEOUT;
 use crate::cluster_name::ClusterName;
 use crate::commands;
 use crate::connection::Buffers;
-use crate::layout::{ClusterLayout, limit};
+use crate::layout::ClusterLayout;
 use crate::listener::{Listener, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
@@ -216,6 +216,7 @@ impl Hosting {
                 pulse: Arc::clone(&self.watched.pulse),
                 engines: shared.engines.clone(),
                 user_changes: shared.user_changes.clone(),
+                room: Arc::clone(&shared.room),
                 budget: Rc::clone(&self.budget),
                 meter: shared.meters.add(&self.watched, stream),
             },
@@ -236,11 +237,7 @@ impl Hosting {
             lobby: self.shared.pools.lobby.clone(),
         };
         // Before the first client can subscribe.
-        tokio::task::spawn_local(relay_until(
-            Rc::clone(&replica),
-            Rc::clone(&self.budget),
-            stopped.clone(),
-        ));
+        tokio::task::spawn_local(relay_until(Rc::clone(&replica), stopped.clone()));
         let listening = tokio::task::spawn_local(serving.serve(socket, stopped.clone()));
         tokio::task::spawn_local(settle(Rc::clone(&replica), stopped.clone()));
         let life = run_to_end(Rc::clone(&replica), Rc::clone(&self.replicas), listening, stopped);
@@ -254,7 +251,6 @@ impl Hosting {
             removing: Vec::new(),
         };
         self.running.insert(stream, running);
-        self.note_reservation();
         self.reporter.publish();
     }
 
@@ -264,13 +260,6 @@ impl Hosting {
             self.waiting.extend(running.again(&self.clusters));
             running.stop();
         }
-    }
-
-    fn note_reservation(&self) {
-        let of_replica = |running: &RunningReplica| running.replica.cluster().spec.reserved_bytes();
-        let with_data = self.running.values().filter(|running| !running.replica.is_retired());
-        let bytes = with_data.map(of_replica).fold(0, u64::saturating_add);
-        self.watched.heap.set_reserved_bytes(limit(bytes));
     }
 
     fn remove(&mut self, stream: StreamId, removing: Removing) {
@@ -303,7 +292,6 @@ impl Hosting {
         for running in self.running.values().filter(|running| running.cluster == name) {
             running.replica.apply_limits();
         }
-        self.note_reservation();
         self.reporter.publish();
         self.replicas.notify_change();
     }
@@ -340,7 +328,6 @@ impl Hosting {
             self.clusters.remove(&left.cluster);
         }
         drop_in_background(left.replica.take_image());
-        self.note_reservation();
         self.reporter.publish();
         drop(left.removing);
     }
@@ -385,9 +372,9 @@ async fn run_to_end(
 }
 
 /// Gets the messages of other replicas for the subscribers of this one, until it is stopped.
-async fn relay_until(replica: Rc<Replica>, budget: Rc<Budget>, mut stop: watch::Receiver<bool>) {
+async fn relay_until(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
-        never = replica.metered(relay(&replica, &budget)) => match never {},
+        never = replica.metered(relay(&replica)) => match never {},
         _ = stop.wait_for(|stop| *stop) => replica.frontend.links.open(),
     }
 }

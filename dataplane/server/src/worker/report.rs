@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::{Shared, Stuck, Watched, sweep};
 use crate::cluster_name::ClusterName;
+use crate::layout::limit;
 use crate::replica::{News, Refused, ReplicaReport, Replicas};
 
 /// Interval between reports of numbers, such as keys and connections, while there is activity.
@@ -110,7 +111,13 @@ impl Reporter {
     }
 
     fn publish_if(&self, with_numbers: bool) {
-        let now: Vec<_> = self.replicas.list().iter().map(|replica| replica.report()).collect();
+        let replicas = self.replicas.list();
+        let awake = replicas.iter().filter(|replica| !replica.is_asleep());
+        let reserved = awake.map(|replica| replica.topology().layout().reserved_bytes(replica.stream()));
+        self.worker
+            .heap
+            .set_reserved_bytes(limit(reserved.fold(0, u64::saturating_add)));
+        let now: Vec<_> = replicas.iter().map(|replica| replica.report()).collect();
         let mut reported = self.reported.borrow_mut();
         let is_news = if with_numbers {
             *reported != now

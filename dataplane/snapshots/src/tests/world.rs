@@ -252,6 +252,7 @@ pub(super) fn order_of(stream: StreamId) -> wire::StreamOrder {
         memory_bytes: 0,
         archive_bytes_max: 0,
         stored_bytes_max: 0,
+        asleep_in_epoch: None,
     }
 }
 

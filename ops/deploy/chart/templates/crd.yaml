@@ -71,6 +71,10 @@ spec:
                   description: Time for which every moment can be restored, such as 12h or 7d. At most 35d. Default 1d.
                   type: string
                   pattern: ^([0-9]+[smhd])+$
+                sleepAfter:
+                  description: Time without a data command after which the cluster sleeps, such as 10m. At most 35d. Default never.
+                  type: string
+                  pattern: ^([0-9]+[smhd])+$
                 tags:
                   description: Tags of the cluster, which have no effect.
                   type: object

@@ -179,6 +179,7 @@ fn options(config: &Config, node: NodeId, contact: &LogContact, open_files_max: 
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
         clients_memory_bytes_max: usable_bytes / 8,
+        memory_bytes: config.control.memory_bytes,
         // The last sixteenth is for the rest of the process, and for the time until a tenant has freed its memory.
         tenants_memory_bytes_max: offered_bytes.min(usable_bytes / 16 * 13) + usable_bytes / 8,
         listen: config.control.listen,

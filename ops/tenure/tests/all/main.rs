@@ -50,6 +50,7 @@ mod schemathesis;
 mod scripts;
 mod server_data;
 mod server_log;
+mod sleep;
 mod snapshots;
 mod stable_url;
 mod streams;

@@ -101,6 +101,7 @@ pub(crate) fn described(
         tls,
         restore_window_seconds,
         archive_bytes_max,
+        sleep_after_seconds,
         tags,
         deletion_protection,
         restore: _,
@@ -139,6 +140,7 @@ pub(crate) fn described(
         eviction_policy,
         restore_window_seconds,
         archive_bytes_max,
+        sleep_after_seconds,
         tags: None,
         deletion_protection,
     };

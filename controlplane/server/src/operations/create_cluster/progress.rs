@@ -62,7 +62,7 @@ fn progress(view: &View, cluster: &Cluster) -> Progress {
     if let Some(waiting) = members().find_map(|replica| not_started(view, cluster, replica)) {
         return Progress::At(START, waiting);
     }
-    if let Some(shard) = shards().find(|shard| !view.is_served(shard)) {
+    if let Some(shard) = shards().find(|shard| !view.is_served(shard) && !view.is_asleep(shard)) {
         let nodes = view.members_of(shard.id).map(|replica| replica.node);
         let loaded = loaded(view, shard, nodes);
         return Progress::At(

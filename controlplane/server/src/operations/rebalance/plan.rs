@@ -45,6 +45,7 @@ struct Placement<'v> {
     primary: NodeId,
     /// Nodes that a replica has moved from or to. No replica moves twice.
     moved: Vec<NodeId>,
+    /// Whether its primary has changed already, or it has none because it sleeps.
     is_handed_over: bool,
 }
 
@@ -74,10 +75,12 @@ impl<'v> Plan<'v> {
             let members = Vec::from_iter(view.future_members_of(shard.id).map(|replica| replica.node));
             let primary = view.owned(shard).map_or(shard.preferred, |(_, owner)| owner.node);
             for node in &members {
-                reserved.add(cluster, *node, view.reserved_bytes(shard));
+                reserved.add(cluster, *node, view.promised_bytes(shard));
             }
-            primaries.add(cluster, primary, 1);
-            let is_healthy = view.is_served(shard) && members.iter().all(|node| follows(view, shard, *node));
+            let is_asleep = view.is_asleep(shard);
+            primaries.add(cluster, primary, (!is_asleep).into());
+            let is_healthy =
+                (view.is_served(shard) || is_asleep) && members.iter().all(|node| follows(view, shard, *node));
             let is_settled = cluster.state == ClusterState::Active && cluster.resharding.is_none();
             if is_settled && is_healthy && busy(view, shard).is_none() {
                 shards.push(Placement {
@@ -86,7 +89,7 @@ impl<'v> Plan<'v> {
                     members,
                     primary,
                     moved: Vec::new(),
-                    is_handed_over: false,
+                    is_handed_over: is_asleep,
                 });
             }
         }
@@ -116,7 +119,7 @@ impl<'v> Plan<'v> {
     }
 
     fn next_for_memory(&self) -> Option<Planned> {
-        let bytes = |placement: &Placement<'_>| placement.cluster.spec.reserved_bytes();
+        let bytes = |placement: &Placement<'_>| self.view.promised_bytes(placement.shard);
         self.next(MoveKind::Replica, &self.reserved, bytes, |placement, from, to| {
             self.may_move(placement, from, to)
                 && (!self.shares_zone(placement, from, to) || self.shares_zone(placement, from, from))
@@ -169,7 +172,7 @@ impl<'v> Plan<'v> {
             && !members.contains(&to)
             && !moved.contains(&from)
             && !moved.contains(&to)
-            && self.reserved.share(to, placement.cluster.spec.reserved_bytes()) <= 1.0
+            && self.reserved.share(to, self.view.promised_bytes(placement.shard)) <= 1.0
             && self.view.engine_of(to) >= Some(self.view.engine_needed(shard))
     }
 
@@ -186,10 +189,11 @@ impl<'v> Plan<'v> {
                 placement.members.retain(|node| *node != from);
                 placement.members.push(to);
                 placement.moved.extend([from, to]);
-                self.reserved.shift(cluster, from, to, cluster.spec.reserved_bytes());
+                self.reserved
+                    .shift(cluster, from, to, self.view.promised_bytes(placement.shard));
             }
             placement.is_handed_over |= kind == MoveKind::Primary;
-            if placement.primary == from {
+            if placement.primary == from && !self.view.is_asleep(placement.shard) {
                 placement.primary = to;
                 self.primaries.shift(cluster, from, to, 1);
             }

@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_control_model::{
-    Cluster, Inventory, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size,
-};
+use tenure_control_model::{Cluster, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size};
 
 use crate::moves::{Move, Planner, Target};
 use crate::operations::waits::follows;
@@ -26,7 +24,7 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
         engine_min: shards().map(|shard| view.engine_needed(shard)).max().unwrap_or(0),
         ..PlacementRequest::of(cluster)
     };
-    let placed = complete(&Inventory::of(view, |node| view.is_alive(node.id)), &request, &members);
+    let placed = complete(&view.inventory(), &request, &members);
     let placed = placed.map_err(|no_capacity| {
         let (replicas, nodes) = (usize::from(cluster.spec.replicas), no_capacity.nodes);
         let detail = if replicas >= nodes {
@@ -48,7 +46,7 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
 /// Returns the replicas that have to leave their nodes, each with the bytes that its node lacks. Those that are going anyway come
 /// first, and primaries last.
 pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard, &'v Replica, u64)> {
-    let inventory = Inventory::of(view, |_| true);
+    let inventory = view.inventory();
     let lacking = inventory
         .memory()
         .map(|node| (node.node, node.promised_bytes.saturating_sub(node.bytes)));
@@ -62,7 +60,10 @@ pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard
     });
     let lacks = |(shard, replica): (&'v Shard, &'v Replica)| {
         let bytes = lacking.entry(replica.node).or_default();
-        let before = std::mem::replace(bytes, bytes.saturating_sub(cluster.spec.reserved_bytes()));
+        // However little it counts while it sleeps, it must be able to wake.
+        let node_bytes = view.node(replica.node).map_or(0, |node| node.memory_bytes);
+        *bytes = view.reserved_bytes(shard).saturating_sub(node_bytes).max(*bytes);
+        let before = std::mem::replace(bytes, bytes.saturating_sub(view.promised_bytes(shard)));
         (before > 0).then_some((shard, replica, before))
     };
     all.into_iter().filter_map(lacks).collect()

@@ -47,6 +47,7 @@ fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
         | Standing::Replica
         | Standing::Lapsed
         | Standing::Sealed
+        | Standing::Asleep
         | Standing::Outdated
         | Standing::Broken => "online",
     };

@@ -25,6 +25,8 @@ pub(crate) struct View {
     node: NodeId,
     /// Shard of this node if it was replaced, without slots and other replicas.
     retired: Option<ShardLayout>,
+    /// Whether this node is to be the primary when its shard has woken.
+    goes_first: bool,
 }
 
 /// Node of a cluster. Hosts one shard.
@@ -55,6 +57,7 @@ impl View {
             topology: Rc::clone(replica.topology()),
             engines: replica.services.engines.clone(),
             retired: retired.map(alone),
+            goes_first: replica.goes_first(),
             cluster,
             shard: replica.config.shard_name.clone(),
             node: replica.config.node,
@@ -166,8 +169,9 @@ impl View {
     pub(crate) fn is_primary(&self, standing: Standing) -> bool {
         match standing {
             Standing::Primary | Standing::Sealed => true,
+            _ if self.goes_first => true,
             Standing::Replica => false,
-            Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => {
+            Standing::Loading | Standing::Asleep | Standing::Lapsed | Standing::Outdated | Standing::Broken => {
                 self.own_shard().is_some_and(|shard| shard.primary == self.node)
             }
         }

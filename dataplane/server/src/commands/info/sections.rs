@@ -248,6 +248,7 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let standing = call.replica.shown(call.turn.standing());
     line(text, "loading", u8::from(standing == Standing::Loading));
     line(text, "async_loading", 0);
+    line(text, "asleep", u8::from(standing == Standing::Asleep));
     line(
         text,
         "rdb_last_save_time",
@@ -269,7 +270,7 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "aof_last_bgrewrite_status", "ok");
     let status = match standing {
         Standing::Lapsed | Standing::Outdated | Standing::Broken => "err",
-        Standing::Loading | Standing::Primary | Standing::Replica | Standing::Sealed => "ok",
+        Standing::Loading | Standing::Primary | Standing::Replica | Standing::Sealed | Standing::Asleep => "ok",
     };
     line(text, "aof_last_write_status", status);
     if standing == Standing::Loading {
@@ -414,7 +415,12 @@ fn cluster(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn keyspace(call: &mut SessionCall<'_, '_>, text: &mut String) {
     match call.turn.standing() {
         Standing::Primary | Standing::Replica => {}
-        Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken | Standing::Sealed => return,
+        Standing::Loading
+        | Standing::Lapsed
+        | Standing::Outdated
+        | Standing::Broken
+        | Standing::Sealed
+        | Standing::Asleep => return,
     }
     call.turn.look_at_all();
     let image = call.turn.image();

@@ -17,6 +17,7 @@ pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout)
         stream: cluster.shards[0].stream,
         replicas: cluster.shards[0].replicas.clone(),
         any_replica: false,
+        sleeps: cluster.spec.sleep_after().is_some(),
     };
     let gateway = GatewayLayout {
         host: None,

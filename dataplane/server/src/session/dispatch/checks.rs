@@ -6,6 +6,7 @@ use tenure_engine::{Args, DatabaseNumber};
 use tracing::debug;
 
 use super::Dispatch;
+use super::waits::uses_data;
 use crate::access::{Context, Denial, Lack, check};
 use crate::client::Client;
 use crate::command_name::CommandName;
@@ -94,6 +95,7 @@ impl Dispatch<'_, '_> {
             Registered::Engine(_) | Registered::Plugin(_) => {}
             // Subscriptions work without the data, so PING must not make a subscriber reconnect.
             Registered::Session(_) if is_for_subscribers && self.session.subscriber.is_some() => {}
+            Registered::Session(_) if self.is_asleep() && !uses_data(command) => {}
             Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
         }
         Ok(slots)

@@ -2,7 +2,7 @@
 //! Guarantees that a request which waits has changed nothing, so it can run again. Leaves to the connection how it is woken.
 
 use tenure_engine::Args;
-use tenure_engine::command::Flags;
+use tenure_engine::command::{Flags, Group};
 use tenure_ownership::Standing;
 
 use super::Dispatch;
@@ -14,8 +14,17 @@ impl Dispatch<'_, '_> {
     /// Returns the next step if the shard can't take a request now, or `None` if it can. Fails if a script has run for too long.
     #[inline]
     pub(super) fn await_shard(&mut self, command: &Registered, args: Args<'_>) -> Result<Option<Next>, Refusal> {
+        let (standing, has_user) = (self.turn.standing(), self.client.has_user());
+        if has_user && uses_data(command) {
+            self.replica.note_use(standing);
+        }
         if self.turn.awaits_owner() && self.needs_owner(command, args) {
             return Ok(Some(Next::AwaitShard));
+        }
+        let reads_slots =
+            || has_user && command.spec().group == Group::Cluster && !self.routes.cluster().is_standalone();
+        if standing == Standing::Asleep && reads_slots() && self.replica.awaits_probe() {
+            return Ok(Some(Next::AwaitWakeUp));
         }
         let is_allowed_busy = command.spec().flags.has(Flags::ALLOW_BUSY) && command.spec().keys.is_empty();
         if self.client.has_user() && !is_allowed_busy && self.turn.awaits_script()? {
@@ -89,11 +98,59 @@ impl Dispatch<'_, '_> {
             Registered::Engine(_) | Registered::Plugin(_) => true,
             // Shard channels have slots, but any replica of the shard serves them.
             Registered::Session(_) if spec.flags.has(Flags::PUBSUB) => false,
+            Registered::Session(_) if self.is_asleep() => uses_data(command),
             Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
         };
         let reads_here =
             self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
         let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
         self.client.has_user() && is_about_data && !reads_here && !is_elsewhere
+    }
+
+    /// Whether the replica is asleep, or is still waking.
+    pub(super) fn is_asleep(&self) -> bool {
+        self.replica.shown(self.turn.standing()) == Standing::Asleep
+    }
+}
+
+/// Whether a command counts as use of the cluster, and wakes it. Those that Redis answers without current data don't, nor does PING.
+#[inline]
+pub(super) fn uses_data(command: &Registered) -> bool {
+    let Registered::Session(command) = command else {
+        return true;
+    };
+    let has_any = |flags: &[Flags]| flags.iter().any(|flag| command.spec.flags.has(*flag));
+    let is_about_data = !command.spec.keys.is_empty() || has_any(&[Flags::NEEDS_OWNER, Flags::RUNS_SCRIPT]);
+    !has_any(&[Flags::PUBSUB]) && (is_about_data || !has_any(&[Flags::LOADING, Flags::STALE, Flags::ALLOW_SUBSCRIBED]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new command that reads data with the flags of one that doesn't would be answered from the empty image.
+    #[test]
+    fn only_commands_that_need_no_data_leave_a_cluster_asleep() {
+        let table = crate::commands::table();
+        let mut names = Vec::new();
+        for command in table
+            .all()
+            .into_iter()
+            .filter(|command| !command.spec().name.starts_with("t."))
+        {
+            let subcommands = command.subcommands();
+            if subcommands.iter().all(|subcommand| !uses_data(subcommand))
+                && !(subcommands.is_empty() && uses_data(&command))
+            {
+                names.push(command.name().to_string());
+            } else {
+                let quiet = subcommands.iter().filter(|subcommand| !uses_data(subcommand));
+                names.extend(quiet.map(|subcommand| subcommand.name().to_string()));
+            }
+        }
+        names.retain(|name| !name.ends_with("|help"));
+        names.sort();
+        let expected = "";
+        assert_eq!(names.join(" "), expected);
     }
 }

@@ -175,6 +175,7 @@ fn shared() -> Arc<Shared> {
         next_seed: AtomicU64::new(1),
         pools: Pools::for_tests(),
         reports: Reports::default(),
+        room: Arc::new(crate::room::Room::new(u64::MAX)),
     })
 }
 

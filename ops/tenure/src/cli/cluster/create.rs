@@ -69,6 +69,10 @@ pub(super) struct ClusterSettings {
     /// Default 100 times the memory, and at least 256MiB. More needs an API key of the platform.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     archive_max: Option<u64>,
+    /// Time without a data command after which the cluster sleeps, such as 10m. It then takes no memory, and wakes for
+    /// the next one. Default never, or the value of the source cluster.
+    #[arg(long, value_name = "TIME|never", value_parser = sleep_after)]
+    sleep_after: Option<u64>,
     /// Label, such as team=checkout. Can be repeated.
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = tag)]
     tags: Vec<(String, String)>,
@@ -141,6 +145,7 @@ pub(super) fn create_cluster(
         tls: (settings.tls || settings.no_tls).then_some(settings.tls),
         restore_window_seconds: settings.restore_window,
         archive_bytes_max: settings.archive_max,
+        sleep_after_seconds: settings.sleep_after,
         tags: (!settings.tags.is_empty()).then(|| settings.tags.into_iter().collect()),
         deletion_protection: settings.deletion_protection.map(bool::from),
         restore,
@@ -164,6 +169,14 @@ pub(super) fn named(client: &ApiClient, tenant: &str, policy: String) -> Result<
     match policy.strip_prefix("plugin:") {
         Some(name) if !name.contains('@') => Ok(format!("{policy}@{}", attach::newest(client, tenant, name)?)),
         Some(_) | None => Ok(policy),
+    }
+}
+
+/// Parses the time after which a cluster sleeps, in seconds. 0 stands for never.
+pub(super) fn sleep_after(text: &str) -> Result<u64, String> {
+    match text {
+        "never" => Ok(0),
+        time => times::seconds(time).map_err(|error| format!("{error}, or never")),
     }
 }
 

@@ -101,9 +101,18 @@ pub(super) fn read(
     })
 }
 
+/// Formats the state of a cluster in one word.
+pub(super) fn state(cluster: &Cluster) -> String {
+    if cluster.asleep {
+        "ASLEEP".to_owned()
+    } else {
+        word(&cluster.state)
+    }
+}
+
 /// Formats state and main settings of a cluster in one line, and the conditions that an active one does not meet.
 pub(super) fn summary(cluster: &Cluster) -> String {
-    let (name, state) = (format!("{}/{}", cluster.tenant, cluster.name), word(&cluster.state));
+    let (name, state) = (format!("{}/{}", cluster.tenant, cluster.name), state(cluster));
     let mut lines = Table::bare();
     lines.push(&[format!("cluster {name} is {state}: {}", shape(cluster))]);
     if cluster.state == ClusterState::Active {
@@ -176,7 +185,7 @@ pub(super) fn text(cluster: &Cluster, shards: &[Shard]) -> String {
 }
 
 /// Returns the settings of a cluster with their names, always in the same order.
-pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 11] {
+pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 12] {
     let spec = &cluster.spec;
     let mut eviction = spec.eviction_policy.to_string();
     if let Some(plugin) = cluster.plugins.iter().find(|plugin| plugin.evicts) {
@@ -186,11 +195,16 @@ pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 11] {
         );
     }
     let tags = Vec::from_iter(cluster.tags.iter().map(|(key, value)| format!("{key}={value}"))).join(" ");
-    let window = spec.restore_window_seconds;
-    let mut units = [(24 * 3600, 'd'), (3600, 'h'), (60, 'm')].into_iter();
-    let (seconds, unit) = units
-        .find(|(seconds, _)| window > 0 && window.is_multiple_of(*seconds))
-        .unwrap_or((1, 's'));
+    let time = |all: u64| {
+        let mut units = [(24 * 3600, 'd'), (3600, 'h'), (60, 'm')].into_iter();
+        let (seconds, unit) = units
+            .find(|(seconds, _)| all > 0 && all.is_multiple_of(*seconds))
+            .unwrap_or((1, 's'));
+        format!("{}{unit}", all / seconds)
+    };
+    let sleep = spec
+        .sleep_after_seconds
+        .map(|after| format!("after {} without a data command", time(after)));
     [
         ("mode", spec.mode().to_string()),
         ("shards", spec.shards.to_string()),
@@ -199,11 +213,12 @@ pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 11] {
         ("eviction", eviction),
         ("requests", format!("up to {}", size::text(spec.request_bytes_max))),
         ("tls", if spec.tls { "yes" } else { "NO" }.to_owned()),
-        ("restore", format!("the last {}{unit}", window / seconds)),
+        ("restore", format!("the last {}", time(spec.restore_window_seconds))),
         (
             "archive",
             format!("up to {} per shard", size::text(spec.archive_bytes())),
         ),
+        ("sleep", sleep.unwrap_or_else(|| "never".to_owned())),
         (
             "deletion",
             if cluster.deletion_protection {
@@ -221,7 +236,7 @@ fn head(cluster: &Cluster) -> Table {
     let mut table = Table::bare();
     table.push(&["cluster", &format!("{}/{}", cluster.tenant, cluster.name)]);
     table.push(&["id", &cluster.id]);
-    table.push(&["state", &word(&cluster.state)]);
+    table.push(&["state", &state(cluster)]);
     if let Some(operation) = &cluster.operation {
         table.push(&["operation", operation]);
     }
@@ -286,6 +301,14 @@ fn shard_text(shard: &Shard) -> String {
     .indented();
     let mut notes = Table::bare().indented();
     for replica in &shard.replicas {
+        // Zero would look like a loss.
+        let loaded = |text| {
+            if replica.role == tenure_admin::ReplicaRole::Asleep {
+                "-".to_owned()
+            } else {
+                text
+            }
+        };
         replicas.push(&[
             replica.node.as_str(),
             &replica.zone,
@@ -293,7 +316,7 @@ fn shard_text(shard: &Shard) -> String {
             &word(&replica.role),
             &replica.lsn.to_string(),
             &replica.lag_records.to_string(),
-            &replica.keys.to_string(),
+            &loaded(replica.keys.to_string()),
             &size::text(replica.memory_bytes),
             &replica.clients.to_string(),
         ]);
@@ -353,6 +376,7 @@ pub(super) mod samples {
             created_at: "2026-11-28T21:00:00.000Z".to_owned(),
             etag: "\"1\"".to_owned(),
             resharding: None,
+            asleep: false,
         }
     }
 

@@ -64,7 +64,7 @@ fn table(clusters: &[Cluster]) -> Table {
         };
         table.push(&[
             cluster.name.as_str(),
-            &word(&cluster.state),
+            &super::details::state(cluster),
             &problems(cluster),
             &shards,
             &cluster.spec.replicas.to_string(),

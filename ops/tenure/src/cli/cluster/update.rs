@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Maximum size of the archive of one shard. More than 100 times the memory needs an API key of the platform.
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
     archive_max: Option<u64>,
+    /// Time without a data command after which the cluster sleeps, such as 10m. With never, it wakes and stays awake.
+    #[arg(long, group = "settings", value_name = "TIME|never", value_parser = create::sleep_after)]
+    sleep_after: Option<u64>,
     /// Label to set, such as team=checkout. Can be repeated.
     #[arg(long = "tag", group = "settings", value_name = "KEY=VALUE", value_parser = create::tag)]
     tags: Vec<(String, String)>,
@@ -85,6 +88,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         eviction_policy: policy.transpose()?,
         restore_window_seconds: arguments.restore_window,
         archive_bytes_max: arguments.archive_max,
+        sleep_after_seconds: arguments.sleep_after,
         tags: Some(tags.collect()),
         deletion_protection: arguments.deletion_protection.map(bool::from),
     };

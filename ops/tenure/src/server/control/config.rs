@@ -73,6 +73,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   replace_after_seconds = 300           # time until the replicas of a lost node are replaced
   rescue_after_seconds = 10             # the same for shards that have no other live replica
   brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
+  sleep_overcommit = 1                  # a sleeping cluster reserves its memory divided by this
   requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
   certificate_seconds = 7776000         # validity of certificates, 90 days. They are renewed after a third
   usage_days = 100                      # time for which usage is kept
@@ -160,6 +161,8 @@ struct Limits {
     rescue_after_seconds: Option<NonZeroU64>,
     /// Share of lost data nodes from which replicas are replaced only slowly, 1 to 100. Default 50. Since 0.1.
     brake_percent: Option<u8>,
+    /// Number of times that memory is promised to clusters while they sleep. Above 1, a cluster may have to move before it can wake. Default 1. Since 0.1.
+    sleep_overcommit: Option<std::num::NonZeroU16>,
     /// Rate of requests to the API, for all keys of a tenant together or for one key of the platform. Default 50. Since 0.1.
     requests_per_second: Option<NonZeroU32>,
     /// Validity of all certificates, from 10 s to ten years. They are renewed after a third of it. Default 90 days. Since 0.1.
@@ -333,6 +336,7 @@ impl Config {
             usage_retention: limits.usage_days.map_or(default.usage_retention, |days| {
                 Duration::from_secs(24 * 3600) * days.get()
             }),
+            sleep_overcommit: limits.sleep_overcommit.unwrap_or(default.sleep_overcommit),
             brake_percent: limits.brake_percent.unwrap_or(default.brake_percent),
             requests_per_second: limits
                 .requests_per_second

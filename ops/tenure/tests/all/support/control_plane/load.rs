@@ -40,6 +40,7 @@ struct Shared {
     cluster: Cluster,
     registers: Recorder<Register>,
     stop: AtomicBool,
+    is_idle: tokio::sync::watch::Sender<bool>,
     acknowledged: AtomicU64,
     statistics: Mutex<Statistics>,
 }
@@ -68,6 +69,7 @@ impl Load {
             cluster: cluster.clone(),
             registers: Recorder::starting_at(Instant::now()),
             stop: AtomicBool::default(),
+            is_idle: tokio::sync::watch::Sender::new(false),
             acknowledged: AtomicU64::default(),
             statistics: Mutex::new(Statistics::from_now()),
         });
@@ -78,6 +80,11 @@ impl Load {
         };
         load.wait_for_writes(100).await;
         load
+    }
+
+    /// Sets whether the clients send nothing. They stay connected.
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.shared.is_idle.send_replace(is_idle);
     }
 
     /// Starts new statistics.
@@ -178,6 +185,7 @@ async fn work(mut client: Client, number: u32) -> Vec<Element> {
         if shared.stop.load(Ordering::Relaxed) {
             break;
         }
+        drop(shared.is_idle.subscribe().wait_for(|is_idle| !is_idle).await);
         let append = cmd("APPEND").arg(list(number, next)).arg(format!("{next},")).take();
         let called = Instant::now();
         let outcome = match client.ask(&append).await {

@@ -1,0 +1,204 @@
+//! Sleep of clusters, as the control plane sees it. Data nodes decide when a cluster sleeps and wakes.
+//! Guarantees that the log isn't asked about a shard whose replicas all report that they sleep. If the operator lets sleeping clusters
+//! overcommit memory, a replica that finds no room on its node moves to one that has some.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tenure_control_model::{Change, Inventory, Node, Replica, ReplicaState, Shard, Standing, World};
+use tenure_types::{Epoch, NodeId, WallTime};
+
+use crate::moves::{Planner, Target};
+use crate::observed::is_recent;
+use crate::show::data_node;
+use crate::view::View;
+
+/// Maximum age of a report that spares a question to the log. Nodes report twice a second.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
+
+/// Maximum number of replicas of a node for which one pass seeks another node.
+const TRIED_MAX: usize = 8;
+
+/// Returns the newest epoch that the replicas of a shard know, if all of them have just reported that they are asleep. The stream can't
+/// change then, once the log has shown that epoch released.
+pub(crate) fn asleep_in(world: &World, shard: &Shard, now: WallTime) -> Option<Epoch> {
+    let mut newest = None;
+    for replica in world.replicas_of(shard.id) {
+        let report = world.last_report(replica.node)?;
+        let seen = report
+            .replica(shard.stream)
+            .filter(|_| is_recent(report.at, now, REPORT_AGE_MAX));
+        newest = newest.max(Some(seen.filter(|seen| seen.standing == Standing::Asleep)?.epoch));
+    }
+    newest
+}
+
+impl View {
+    /// Whether the nodes let a shard sleep. If so, they take a released epoch only when it is needed.
+    pub(crate) fn can_sleep(&self, shard: &Shard) -> bool {
+        let cluster = self.cluster(shard.cluster);
+        cluster.is_some_and(|cluster| cluster.spec_of_nodes().sleep_after().is_some() && cluster.resharding.is_none())
+    }
+
+    /// Whether the live replicas of a shard are asleep, and no owner is in contact with the log.
+    pub(crate) fn is_asleep(&self, shard: &Shard) -> bool {
+        let members = self.members_of(shard.id);
+        let mut seen = members.filter_map(|replica| self.seen(shard, replica.node)).peekable();
+        let are_asleep = seen.peek().is_some() && seen.all(|seen| seen.standing == Standing::Asleep);
+        // A replica that has just started is asleep until it has asked the log.
+        are_asleep
+            && self
+                .last_stream(shard)
+                .is_none_or(|stream| stream.owned.is_some() && !stream.is_heard())
+    }
+
+    /// Returns the node of a shard's primary. `None` while it is asleep.
+    pub(crate) fn primary_of(&self, shard: &Shard) -> Option<NodeId> {
+        let (_, owner) = self.owned(shard).filter(|_| !self.is_asleep(shard))?;
+        Some(owner.node)
+    }
+
+    /// Returns the memory that each replica of a shard counts with on its node, in bytes.
+    pub(crate) fn promised_bytes(&self, shard: &Shard) -> u64 {
+        let factor = self.options.sleep_overcommit.get();
+        let is_shared = factor > 1 && self.can_sleep(shard) && self.is_asleep(shard);
+        self.reserved_bytes(shard)
+            .div_ceil(if is_shared { factor.into() } else { 1 })
+    }
+
+    /// Returns the resources of all nodes.
+    pub(crate) fn inventory(&self) -> Inventory {
+        Inventory::counting(self, |node| self.is_alive(node.id), |shard| self.promised_bytes(shard))
+    }
+
+    /// Returns the memory that each replica of a shard needs now, in bytes.
+    fn needed_bytes(&self, shard: &Shard) -> u64 {
+        if self.is_asleep(shard) {
+            0
+        } else {
+            self.reserved_bytes(shard)
+        }
+    }
+}
+
+/// Plans a move from a node on which more replicas are awake than it has memory for.
+pub(crate) fn plan(view: &View) -> Vec<Change> {
+    let live = view.nodes.iter().filter(|node| view.is_alive(node.id));
+    // One at a time, because each move needs the next generation.
+    Vec::from_iter(live.filter_map(|node| relief(view, node)).take(1))
+}
+
+fn relief(view: &View, node: &Node) -> Option<Change> {
+    let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
+    let staying = || {
+        let replicas = view.replicas_on(node.id).filter(stays);
+        replicas.filter_map(|replica| Some((replica, view.shard(replica.shard)?)))
+    };
+    let needed = staying().map(|(_, shard)| view.needed_bytes(shard));
+    if needed.fold(0, u64::saturating_add) <= node.memory_bytes {
+        return None;
+    }
+    let refused = BTreeSet::from_iter(
+        view.report_of(node.id)?
+            .refusals
+            .iter()
+            .filter_map(|refusal| refusal.stream),
+    );
+    let standing = |shard| view.seen(shard, node.id).map(|seen| seen.standing);
+    let settled = || {
+        staying()
+            .filter(|(replica, _)| replica.replaces.is_none())
+            .map(|(_, shard)| shard)
+    };
+    let waiting =
+        settled().filter(|shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading));
+    // A replica can wake at the moment at which another one is placed in its memory. Then nobody waits.
+    let awake = settled().filter(|shard| {
+        view.can_sleep(shard) && matches!(standing(shard), Some(Standing::Primary | Standing::Replica))
+    });
+    let awake = awake.filter(|_| refused.is_empty());
+    let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| view.needed_bytes(shard));
+    let mut planner = Planner::with(view, inventory);
+    let mut candidates = waiting.chain(awake).take(TRIED_MAX);
+    let planned = candidates.find_map(|shard| planner.place(shard, node.id, Target::Anywhere).ok())?;
+    let writes = planned.begin(view, &format!("{} had no memory to wake it", data_node(node.id)));
+    Some(Change { writes: writes.into() })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use tenure_control_model::{Refusal, Write};
+    use tenure_types::TenantId;
+
+    use super::*;
+    use crate::testing::{SHOP, observed, stream, world};
+    use crate::{Observed, Options};
+
+    /// Returns the state in which both shards of `shop` are asleep.
+    pub(crate) fn asleep() -> (World, Observed) {
+        let (mut world, mut observed) = (world(), observed());
+        world.clusters[SHOP].spec.sleep_after_seconds = Some(600);
+        for (node, replica) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            world.reports[node].replicas[replica].standing = Standing::Asleep;
+        }
+        for seen in observed.streams.values_mut() {
+            (seen.released, seen.silent) = (true, Duration::from_secs(60));
+        }
+        (world, observed)
+    }
+
+    fn view(world: &World, observed: &Observed, factor: u16) -> View {
+        let options = Options {
+            sleep_overcommit: factor.try_into().unwrap(),
+            ..Options::default()
+        };
+        View::of(world, observed, &options)
+    }
+
+    #[test]
+    fn a_shard_keeps_its_whole_reservation_unless_it_sleeps_and_the_operator_overcommits() {
+        let (mut world, observed) = asleep();
+        world.reports[1].replicas[1].standing = Standing::Loading;
+        let promised = |factor| {
+            Vec::from_iter(
+                world
+                    .shards
+                    .iter()
+                    .map(|shard| view(&world, &observed, factor).promised_bytes(shard) >> 20),
+            )
+        };
+        assert_eq!((promised(1), promised(4)), (vec![4, 4], vec![1, 4]));
+    }
+
+    #[test]
+    fn a_replica_that_has_no_room_to_wake_moves_to_a_node_that_has() {
+        let (mut world, observed) = asleep();
+        world.nodes[0].memory_bytes = 6 << 20;
+        let moved = |world: &World| {
+            let writes = plan(&view(world, &observed, 4))
+                .into_iter()
+                .flat_map(|change| change.writes);
+            let added = |write| {
+                if let Write::PutReplica(new, _) = write {
+                    Some((new.shard, new.node.get()))
+                } else {
+                    None
+                }
+            };
+            Vec::from_iter(writes.filter_map(added))
+        };
+        world.reports[0].replicas[0].standing = Standing::Primary;
+        assert_eq!(moved(&world), [], "one of them fits");
+        world.reports[0].replicas[1].standing = Standing::Loading;
+        world.reports[0].refusals.push(Refusal {
+            stream: Some(stream(2)),
+            tenant: TenantId::new(1),
+            cluster: "shop".to_owned(),
+            reason: "waiting for memory".to_owned(),
+            plugin: None,
+        });
+        assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
+        world.nodes[2].memory_bytes = 3 << 20;
+        assert_eq!(moved(&world), [], "no node has room");
+    }
+}

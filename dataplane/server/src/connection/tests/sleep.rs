@@ -1,0 +1,150 @@
+//! Connections of a cluster that falls asleep and wakes. The time of the runtime is skipped, and that of leases stands still.
+
+use std::time::Duration;
+
+use tenure_ownership::Standing;
+use tenure_types::{Epoch, NodeId, StreamId};
+use tokio::net::TcpStream;
+
+use super::handover::{on_two_nodes, until_read};
+use crate::layout::ClusterLayout;
+use crate::room::Reservation;
+use crate::testing::{Peer, Served, cluster, eval, serve_peer, until};
+
+const AFTER: Duration = Duration::from_secs(4);
+
+async fn sleepy(mut cluster: ClusterLayout) -> (Served, Peer<TcpStream>) {
+    cluster.spec.sleep_after_seconds = Some(AFTER.as_secs());
+    let (served, mut peer) = serve_peer(cluster).await;
+    peer.ask("SET a b", "+OK\r\n").await;
+    (served, peer)
+}
+
+/// Skips time, and returns the state afterwards.
+async fn after(served: &Served, time: Duration) -> Standing {
+    tokio::time::pause();
+    tokio::time::sleep(time).await;
+    tokio::time::resume();
+    served.replica.standing()
+}
+
+#[tokio::test(flavor = "local")]
+async fn an_idle_cluster_keeps_only_its_connections_and_its_first_data_command_waits() {
+    let (served, mut peer) = sleepy(cluster()).await;
+    let replica = &served.replica;
+    for _ in 0..4 {
+        peer.ask("GET a", "$1\r\nb\r\n").await;
+        assert_eq!(after(&served, AFTER * 3 / 4).await, Standing::Primary);
+    }
+    peer.ask("PING", "+PONG\r\n").await;
+    assert_eq!(after(&served, AFTER / 2).await, Standing::Asleep);
+    assert_eq!((replica.report().keys, replica.is_watched()), (0, false));
+
+    let billed = replica.services.meter.memory_byte_hours.get();
+    let awake_for = Duration::from_secs(billed * 3600 / replica.cluster().spec.memory_bytes);
+    assert!((AFTER * 3..AFTER * 5).contains(&awake_for), "{awake_for:?}");
+    let mut pooled = served.connect().await;
+    for (request, end) in [
+        ("HELLO 2", "master"),
+        ("CLIENT SETNAME pool", "+OK"),
+        ("SELECT 0", "+OK"),
+        ("INFO", "loading:0\r\nasync_loading:0\r\nasleep:1"),
+        ("CONFIG GET *", "maxmemory"),
+        ("PUBLISH news old", ":0"),
+        ("PING", "+PONG\r\n"),
+    ] {
+        pooled.request(request).await;
+        pooled.skip_until(end).await;
+    }
+    assert_eq!(after(&served, AFTER * 100).await, Standing::Asleep);
+    assert_eq!(replica.services.meter.memory_byte_hours.get(), billed);
+    assert_eq!(replica.report().epoch, Epoch::new(1));
+
+    pooled.ask("APPEND a c", ":2\r\n").await;
+    peer.ask("GET a", "$2\r\nbc\r\n").await;
+    assert_eq!(replica.statistics.error_replies(), 0);
+}
+
+#[tokio::test(flavor = "local")]
+async fn whatever_is_stored_beside_the_keys_is_there_for_the_first_request() {
+    let (served, mut peer) = sleepy(cluster()).await;
+    peer.ask("SCRIPT FLUSH", "+OK\r\n").await;
+    peer.ask("CONFIG SET notify-keyspace-events E", "+OK\r\n").await;
+    peer.send(eval("return 1")).await;
+    peer.expect(":1\r\n").await;
+    for (request, reply) in [
+        (
+            "CONFIG GET notify-keyspace-events",
+            "*2\r\n$22\r\nnotify-keyspace-events\r\n$1\r\nE\r\n",
+        ),
+        ("EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0", ":1\r\n"),
+        ("DBSIZE", ":1\r\n"),
+    ] {
+        assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
+        peer.ask(request, reply).await;
+    }
+    assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
+    drop(peer);
+    until(|| served.replica.scripts.memory_bytes() == 0).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_waits_or_is_in_a_transaction_keeps_the_cluster_awake() {
+    let (served, _peer) = sleepy(cluster()).await;
+    for request in ["BLPOP jobs 0", "SUBSCRIBE news", "WATCH a", "MULTI"] {
+        let mut waiting = served.connect().await;
+        waiting.ask("GET a", "$1\r\nb\r\n").await;
+        let epoch = served.replica.report().epoch;
+        until_read(&served, &mut waiting, request).await;
+        assert_eq!(after(&served, AFTER * 3).await, Standing::Primary, "{request}");
+        assert_eq!(served.replica.report().epoch, epoch, "{request}");
+        drop(waiting);
+        until(|| served.replica.frontend.clients.len() == 1).await;
+        assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep, "{request}");
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_use_of_another_replica_keeps_a_primary_awake_and_wakes_it() {
+    let (served, _peer) = sleepy(cluster()).await;
+    for _ in 0..4 {
+        served.replica.hear_use(Standing::Primary);
+        assert_eq!(after(&served, AFTER).await, Standing::Primary);
+    }
+    assert_eq!(served.replica.report().epoch, Epoch::new(1));
+    assert_eq!(after(&served, AFTER).await, Standing::Asleep);
+    served.replica.hear_use(Standing::Asleep);
+    until(|| served.replica.standing() == Standing::Primary).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_replica_that_has_slept_through_a_new_epoch_redirects_its_client() {
+    let (served, mut peer) = sleepy(on_two_nodes()).await;
+    assert_eq!(after(&served, AFTER * 3).await, Standing::Asleep);
+    served.fence_for(NodeId::new(9), Epoch::new(1)).await;
+    peer.ask("GET a", "-MOVED 15495 127.0.0.1:7009\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn without_room_nothing_is_loaded_and_a_request_waits_and_then_gets_a_clear_error() {
+    let (served, mut peer) = sleepy(cluster()).await;
+    assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
+    let (room, neighbour) = (&served.replica.services.room, StreamId::from_bits(77));
+    let both = [(served.replica.stream(), 1, false), (neighbour, 1 << 40, true)];
+    room.replace(
+        both.map(|(stream, bytes, is_held)| (stream, Reservation { bytes, is_held }))
+            .into(),
+    );
+    until_read(&served, &mut peer, "GET a").await;
+    after(&served, Duration::from_secs(11)).await;
+    peer.skip_until("-CLUSTERDOWN The cluster is asleep, and its node has no free memory")
+        .await;
+    peer.skip_until("\r\n").await;
+    assert_eq!(after(&served, AFTER).await, Standing::Asleep, "it gives up");
+
+    until_read(&served, &mut peer, "GET a").await;
+    assert_eq!(after(&served, Duration::from_secs(8)).await, Standing::Loading);
+    assert_eq!(served.replica.report().keys, 0);
+    room.free(neighbour);
+    peer.expect("$1\r\nb\r\n").await;
+}

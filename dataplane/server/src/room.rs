@@ -1,0 +1,85 @@
+//! Room of a node: the memory that it offers to replicas, and which of them hold their reservation now.
+//! Guarantees that a replica wakes only if its reservation fits beside those of all that are awake. That is always so unless the control
+//! plane has overcommitted the node. Leaves to the control plane to move a replica that doesn't fit.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tenure_types::StreamId;
+
+/// Memory of a node for its replicas. Shared by all workers.
+#[derive(Debug)]
+pub(crate) struct Room {
+    bytes: u64,
+    reservations: Mutex<BTreeMap<StreamId, Reservation>>,
+}
+
+/// Memory that a replica needs while it is awake.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reservation {
+    pub(crate) bytes: u64,
+    pub(crate) is_held: bool,
+}
+
+impl Room {
+    pub(crate) fn new(bytes: u64) -> Self {
+        let reservations = Mutex::default();
+        Self { bytes, reservations }
+    }
+
+    /// Replaces the reservations. `is_held` counts only for new replicas.
+    pub(crate) fn replace(&self, mut wanted: BTreeMap<StreamId, Reservation>) {
+        let mut known = self.lock();
+        for (stream, reservation) in &mut wanted {
+            reservation.is_held = known.get(stream).unwrap_or(reservation).is_held;
+        }
+        *known = wanted;
+    }
+
+    /// Takes the reservation of a replica. Returns false if it doesn't fit.
+    pub(crate) fn take(&self, stream: StreamId) -> bool {
+        let mut all = self.lock();
+        let Some(own) = all.get(&stream).filter(|own| !own.is_held) else {
+            return true;
+        };
+        let held = all.values().filter(|other| other.is_held).map(|other| other.bytes);
+        let fits = held.fold(own.bytes, u64::saturating_add) <= self.bytes;
+        all.entry(stream).and_modify(|own| own.is_held = fits);
+        fits
+    }
+
+    /// Frees the reservation of a replica that has fallen asleep.
+    pub(crate) fn free(&self, stream: StreamId) {
+        self.lock().entry(stream).and_modify(|own| own.is_held = false);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, Reservation>> {
+        self.reservations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_wakes_only_into_memory_that_nobody_holds() {
+        let [fixed, small, large] = [1, 2, 3].map(StreamId::from_bits);
+        let room = Room::new(100);
+        let replace = |fixed_bytes| {
+            let all = [(fixed, fixed_bytes, true), (small, 30, false), (large, 60, false)];
+            room.replace(
+                all.map(|(stream, bytes, is_held)| (stream, Reservation { bytes, is_held }))
+                    .into(),
+            );
+        };
+        replace(40);
+        assert!(room.take(small) && room.take(small) && !room.take(large));
+        replace(11);
+        assert!(!room.take(large), "a new layout frees nothing");
+        room.free(small);
+        assert!(room.take(large) && !room.take(small));
+        replace(1000);
+        assert!(room.take(fixed) && room.take(large), "what is held stays held");
+    }
+}
