@@ -176,7 +176,8 @@ pub struct Shard {
     pub preferred: NodeId,
     /// Epoch whose owner has to release it in favour of `preferred`.
     pub give_up: Option<Epoch>,
-    /// Newest known epoch and its owner; `None` before the first. A copy: the log is the source of truth.
+    /// Newest known epoch and its owner; `None` before the first. A copy: the log is the source of truth. Not updated when the same
+    /// node wakes the shard.
     pub owned: Option<(Epoch, Owner)>,
     /// Initial data of the shard.
     pub beginning: Beginning,

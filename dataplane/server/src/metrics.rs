@@ -234,7 +234,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     ),
     counter(
         "tenure_epoch_changes_total",
-        "Epochs of the shard that this replica has seen, including the one in which it started.",
+        "Epochs of the shard that this replica has seen, including the one in which it started, but not those that ended sleep.",
         |shard, to| to.add(shard.tallied.epochs.get() as f64),
     ),
     gauge(
@@ -254,15 +254,6 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "tenure_snapshots_loaded_total",
         "Times that the replica loaded its data from a snapshot, and not from the first record of the log on.",
         |shard, to| to.add(shard.tallied.snapshots.get() as f64),
-    ),
-    gauge(
-        "tenure_replica_asleep",
-        "Whether the replica has dropped its data because its cluster is idle.",
-        |shard, to| {
-            to.add(f64::from(u8::from(
-                shard.report.standing == tenure_ownership::Standing::Asleep,
-            )))
-        },
     ),
     histogram(
         "tenure_wake_seconds",
@@ -413,10 +404,11 @@ const CONTROL_FAMILIES: [ControlFamily; 5] = [
     ),
 ];
 
-const STANDINGS: [(Standing, &str); 6] = [
+const STANDINGS: [(Standing, &str); 7] = [
     (Standing::Loading, "loading"),
     (Standing::Primary, "primary"),
     (Standing::Replica, "replica"),
+    (Standing::Asleep, "asleep"),
     (Standing::Lapsed, "lapsed"),
     (Standing::Outdated, "outdated"),
     (Standing::Broken, "broken"),

@@ -21,7 +21,7 @@ groups:
         expr: |
           max by (tenant, cluster) (tenure_cluster_condition{condition="Available"}) == 0
           or (
-            min by (tenant, cluster) (max by (tenant, cluster, shard) (tenure_standing{standing="primary"})) == 0
+            min by (tenant, cluster) (max by (tenant, cluster, shard) (tenure_standing{standing=~"primary|asleep"})) == 0
             unless on () tenure_control_clusters
           )
         for: 1m

@@ -15,6 +15,10 @@ fn updated(view: &View, shard: &Shard) -> Option<Change> {
         return None;
     }
     let before = shard.owned.map(|(_, owner)| owner.node);
+    // Each change of the row is sent to all nodes, and a cluster may wake every few seconds.
+    if before == Some(owner.node) && view.can_sleep(shard) {
+        return None;
+    }
     let message = match before {
         Some(before) if before != owner.node => format!(
             "{} is now owned by {} in epoch {epoch}, previously by {}",

@@ -142,7 +142,7 @@ pub(crate) struct Tallies {
     pub(crate) failed_exports: Cell<u64>,
     /// Number of times that all records without a verdict were resent.
     pub(crate) resends: Cell<u64>,
-    /// Number of epochs that the replica has seen.
+    /// Number of epochs that the replica has seen, without those that ended sleep.
     pub(crate) epochs: Cell<u64>,
     /// Number of snapshots that were loaded.
     pub(crate) snapshots: Cell<u64>,

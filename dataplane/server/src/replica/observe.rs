@@ -76,7 +76,10 @@ impl StreamObservers {
             let counts = !current.released || current.epoch > topology.epoch_of(*stream);
             let is_news = counts && topology.learn(*stream, current.epoch, current.owner.node);
             if let Some(replica) = self.replicas.get(stream).filter(|_| is_news) {
-                replica.tallies.epochs.update(|count| count + 1);
+                replica
+                    .tallies
+                    .epochs
+                    .update(|count| count + u64::from(!replica.is_resting()));
                 replica.reporting.news.report_now();
             }
         }

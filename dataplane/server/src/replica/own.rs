@@ -325,7 +325,7 @@ async fn release(replica: &Replica, epoch: Epoch) {
 
 impl Replica {
     pub(super) fn begin_epoch(&self, granted: &Granted, granted_at: BootTime) {
-        if self.topology.learn(self.stream(), granted.epoch, self.config.node) {
+        if self.topology.learn(self.stream(), granted.epoch, self.config.node) && !self.is_resting() {
             self.tallies.epochs.update(|count| count + 1);
         }
         let begun = self.state.borrow().role_start.next_role();

@@ -128,7 +128,8 @@ pub(super) fn uses_data(command: &Registered) -> bool {
 mod tests {
     use super::*;
 
-    /// A new command that reads data with the flags of one that doesn't would be answered from the empty image.
+    /// A new command that reads data with the flags of one that doesn't would be answered from the empty image. Subscriptions, and
+    /// CONFIG for the one setting that is in the image, wake the cluster themselves.
     #[test]
     fn only_commands_that_need_no_data_leave_a_cluster_asleep() {
         let table = crate::commands::table();
@@ -150,7 +151,10 @@ mod tests {
         }
         names.retain(|name| !name.ends_with("|help"));
         names.sort();
-        let expected = "";
+        let expected = "acl auth client cluster|count-failure-reports cluster|info cluster|keyslot cluster|links cluster|myid cluster|myshardid \
+                        cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots command commandlog config discard echo \
+                        hello info lastsave latency monitor multi ping psubscribe publish pubsub punsubscribe quit readonly readwrite replconf \
+                        reset role select slowlog spublish ssubscribe subscribe sunsubscribe time unsubscribe unwatch";
         assert_eq!(names.join(" "), expected);
     }
 }
