@@ -444,6 +444,8 @@ pub enum ReplicaRole {
     Sealed,
     /// The cluster is idle. The replica has no data in memory, and loads it for the next data command.
     Asleep,
+    /// The replica loads its data after sleep, or is about to fall asleep. Requests wait for it.
+    Waking,
     /// The node does not respond.
     Lost,
     /// The replica is being removed from the node.

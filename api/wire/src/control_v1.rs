@@ -670,6 +670,8 @@ pub enum Standing {
     Sealed = 6,
     /// Replica of an idle cluster. It has no data, and loads it for the next data command.
     Asleep = 7,
+    /// Replica between sleep and service, in either direction. Requests wait for it, and nothing is wrong.
+    Waking = 8,
 }
 impl Standing {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -686,6 +688,7 @@ impl Standing {
             Self::Broken => "STANDING_BROKEN",
             Self::Sealed => "STANDING_SEALED",
             Self::Asleep => "STANDING_ASLEEP",
+            Self::Waking => "STANDING_WAKING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -699,6 +702,7 @@ impl Standing {
             "STANDING_BROKEN" => Some(Self::Broken),
             "STANDING_SEALED" => Some(Self::Sealed),
             "STANDING_ASLEEP" => Some(Self::Asleep),
+            "STANDING_WAKING" => Some(Self::Waking),
             _ => None,
         }
     }

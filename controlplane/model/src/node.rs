@@ -155,6 +155,8 @@ pub enum Standing {
     Sealed,
     /// Has dropped its data because its cluster is idle.
     Asleep,
+    /// Is between sleep and service, in either direction, and has no problem.
+    Waking,
 }
 
 /// Part of the desired state that a node could not apply.

@@ -162,6 +162,7 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         Ok(wire::Standing::Broken) => Standing::Broken,
         Ok(wire::Standing::Sealed) => Standing::Sealed,
         Ok(wire::Standing::Asleep) => Standing::Asleep,
+        Ok(wire::Standing::Waking) => Standing::Waking,
         Ok(wire::Standing::Unspecified) => return Err(invalid("standing", 0, "a known value")),
     };
     let incarnation = Incarnation::new(replica.incarnation);

@@ -171,6 +171,33 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_cluster_is_healthy_at_each_step_of_waking() {
+        use Standing::{Asleep, Primary, Replica, Waking};
+        for standings in [
+            [Asleep, Asleep],
+            [Waking, Asleep],
+            [Primary, Asleep],
+            [Primary, Waking],
+            [Waking, Replica],
+        ] {
+            for is_released in [true, false] {
+                let (mut world, mut observed) = asleep();
+                [
+                    world.reports[0].replicas[0].standing,
+                    world.reports[1].replicas[0].standing,
+                ] = standings;
+                let seen = observed.streams.get_mut(&stream(1)).unwrap();
+                (seen.released, seen.silent) = (is_released, Duration::ZERO);
+                let conditions = crate::show::conditions(&view(&world, &observed, 1), &world.clusters[SHOP]);
+                let unmet = conditions[..3]
+                    .iter()
+                    .find(|one| one.status == tenure_admin::ConditionStatus::False);
+                assert_eq!(unmet, None, "{standings:?} {is_released}");
+            }
+        }
+    }
+
+    #[test]
     fn a_replica_that_has_no_room_to_wake_moves_to_a_node_that_has() {
         let (mut world, observed) = asleep();
         world.nodes[0].memory_bytes = 6 << 20;

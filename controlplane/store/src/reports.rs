@@ -173,6 +173,7 @@ enum StoredStanding {
     Outdated,
     Sealed,
     Asleep,
+    Waking,
 }
 
 impl StoredStanding {
@@ -186,6 +187,7 @@ impl StoredStanding {
             Standing::Outdated => Self::Outdated,
             Standing::Sealed => Self::Sealed,
             Standing::Asleep => Self::Asleep,
+            Standing::Waking => Self::Waking,
         }
     }
 
@@ -199,6 +201,7 @@ impl StoredStanding {
             Self::Outdated => Standing::Outdated,
             Self::Sealed => Standing::Sealed,
             Self::Asleep => Standing::Asleep,
+            Self::Waking => Standing::Waking,
         }
     }
 }

@@ -372,7 +372,11 @@ impl Replica {
     /// Returns the report of the replica.
     pub(crate) fn report(&self) -> ReplicaReport {
         let state = self.state.borrow();
-        let memory_bytes = state.image.memory_bytes();
+        let memory_bytes = if self.is_asleep() {
+            0
+        } else {
+            state.image.memory_bytes()
+        };
         self.tallies.memory_peak(memory_bytes);
         let trouble = self.reporting.trouble.borrow().clone().map(|reason| Refused {
             cluster: ClusterName::of(&self.cluster()),
@@ -389,6 +393,7 @@ impl Replica {
         ReplicaReport {
             stream: self.config.stream,
             standing: self.reported(state.standing(self.clock().boot())),
+            is_waking: trouble.is_none() && self.is_waking(),
             incarnation: state.incarnation,
             epoch: self.topology.epoch_of(self.config.stream),
             lsn: state.committed_position(),
@@ -535,6 +540,9 @@ impl Replica {
             self.sleep
                 .loaded_at
                 .set(matches!(role, Role::Replica).then(|| self.clock().boot()));
+            self.sleep.was_asleep.update(|was| {
+                matches!(role, Role::Loading) && was || matches!(role, Role::Asleep) && self.is_resting()
+            });
             state.role = role;
             state.waiting.clear();
             owned

@@ -294,6 +294,25 @@ impl Served {
         self.log.open();
     }
 
+    /// Releases the newest epoch on behalf of its owner.
+    pub(crate) async fn release_epoch(&self) {
+        let stream = self.replica.stream();
+        let status = futures::StreamExt::next(&mut self.log.describe(vec![stream]))
+            .await
+            .unwrap()
+            .outcome;
+        let current = status.unwrap().unwrap().description.ownership.unwrap();
+        let (epoch, incarnation) = (current.epoch, current.owner.incarnation);
+        self.log
+            .release(tenure_log::Release {
+                stream,
+                epoch,
+                incarnation,
+            })
+            .await
+            .unwrap();
+    }
+
     pub(crate) async fn connect(&self) -> Peer<TcpStream> {
         Peer(TcpStream::connect(self.address).await.unwrap())
     }

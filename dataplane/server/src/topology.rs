@@ -3,7 +3,7 @@
 //! arrive. A returned layout never changes. It is replaced by another one, so its address shows whether it is current.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,8 @@ pub(crate) struct Topology {
     resharded: RefCell<Option<Arc<ClusterLayout>>>,
     /// Newest known epoch of each shard, and its owner. Without one, the first choice counts as the primary.
     owners: RefCell<BTreeMap<StreamId, (Epoch, NodeId)>>,
+    /// Shards that sleep, for which `owners` names another node than the log.
+    stand_ins: RefCell<BTreeSet<StreamId>>,
     /// Epochs to be handed over, and the times at which the orders arrived.
     handovers: RefCell<BTreeMap<StreamId, (Epoch, Instant)>>,
     /// Notified when the layout is replaced.
@@ -43,6 +45,7 @@ impl Topology {
             layout: RefCell::new(Arc::clone(&layout)),
             resharded: RefCell::default(),
             owners: RefCell::default(),
+            stand_ins: RefCell::default(),
             handovers: RefCell::default(),
             layout_changed: watch::Sender::new(()),
         };
@@ -136,7 +139,7 @@ impl Topology {
     /// Notes the owner of an epoch, as reported by the log. Returns whether it is newer than the known one.
     pub(crate) fn learn(&self, stream: StreamId, epoch: Epoch, owner: NodeId) -> bool {
         let is_newer = epoch > self.epoch_of(stream);
-        let has_stand_in = epoch == self.epoch_of(stream) && self.owner_of(stream) != Some(owner);
+        let has_stand_in = epoch >= self.epoch_of(stream) && self.stand_ins.borrow_mut().remove(&stream);
         if !is_newer && !has_stand_in {
             return false;
         }
@@ -156,6 +159,7 @@ impl Topology {
     pub(crate) fn stand_in(&self, stream: StreamId, node: NodeId) {
         let epoch = self.epoch_of(stream);
         self.owners.borrow_mut().insert(stream, (epoch, node));
+        self.stand_ins.borrow_mut().insert(stream);
         self.show_owners();
     }
 

@@ -114,6 +114,8 @@ tests:
       - {series: 'tenure_standing{instance="data-2", tenant="demo", cluster="shop", shard="0001", standing="primary"}', values: '0x20'}
       - {series: 'tenure_standing{instance="data-1", tenant="games", cluster="shop", shard="0001", standing="primary"}', values: '0x20'}
       - {series: 'tenure_standing{instance="data-2", tenant="games", cluster="shop", shard="0001", standing="primary"}', values: '1x20'}
+      - {series: 'tenure_standing{instance="data-1", tenant="games", cluster="idle", shard="0001", standing="primary"}', values: '0x20'}
+      - {series: 'tenure_standing{instance="data-1", tenant="games", cluster="idle", shard="0001", standing="asleep"}', values: '1x20'}
     alert_rule_test:
       - eval_time: 2m
         alertname: RedisDown

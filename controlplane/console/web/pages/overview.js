@@ -9,7 +9,7 @@ import { badge, button, card, choice, html, loaded, nothing, paged, table } from
 import { eventTable } from "./activity.js";
 import { apiOf } from "./clusters.js";
 
-const ROLE_TONES = { PRIMARY: "good", REPLICA: "plain", ASLEEP: "plain", PENDING: "busy", LOADING: "busy", LEAVING: "busy" };
+const ROLE_TONES = { PRIMARY: "good", REPLICA: "plain", ASLEEP: "plain", WAKING: "busy", PENDING: "busy", LOADING: "busy", LEAVING: "busy" };
 
 export const roleTone = (role) => ROLE_TONES[role] ?? "bad";
 

@@ -52,6 +52,16 @@ mod tests {
     use tenure_types::Epoch;
 
     #[test]
+    fn a_shard_that_wakes_where_it_was_changes_no_desired_state() {
+        let (world, mut observed) = crate::sleep::tests::asleep();
+        let mut changes = |node| {
+            observed.streams.get_mut(&stream(1)).unwrap().owned = Some((Epoch::new(4), owner(node, 1)));
+            plan(&View::of(&world, &observed, &Options::default())).len()
+        };
+        assert_eq!((changes(1), changes(2)), (0, 1));
+    }
+
+    #[test]
     fn a_newer_epoch_is_stored_with_an_event_and_an_older_one_is_ignored() {
         let (world, mut observed, options) = (world(), observed(), Options::default());
         assert!(plan(&View::of(&world, &observed, &options)).is_empty());

@@ -63,6 +63,13 @@ mod tests {
     const FULL_HOUR: (u64, u64) = (4 << 20, 1000);
 
     #[test]
+    fn the_memory_of_a_cluster_that_can_sleep_is_left_to_its_nodes() {
+        let mut swept = Swept::new(crate::sleep::tests::asleep().0);
+        swept.until(HOUR);
+        assert_eq!(swept.hours[&0], (0, FULL_HOUR.1));
+    }
+
+    #[test]
     fn an_hour_has_exactly_what_was_held_however_it_is_divided() {
         let (mut often, mut after_an_outage) = (Swept::new(world()), Swept::new(world()));
         for millis in (0..2 * HOUR).step_by(17_003) {

@@ -454,7 +454,7 @@ fn has_primary<'a>(view: &View, shards: impl IntoIterator<Item = &'a Shard>) -> 
         let mut seen = view
             .replicas_of(shard.id)
             .filter_map(|replica| view.seen(shard, replica.node));
-        seen.any(|seen| matches!(seen.standing, Standing::Primary | Standing::Asleep))
+        seen.any(|seen| matches!(seen.standing, Standing::Primary | Standing::Asleep | Standing::Waking))
     })
 }
 

@@ -72,6 +72,14 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         let message = format!("shard {name} is asleep, and wakes for the next data command");
         return Some((ConditionStatus::True, "Asleep", message));
     }
+    let waking = || Some((ConditionStatus::True, "Waking", format!("shard {name} is waking")));
+    let mut standings = view
+        .members_of(shard.id)
+        .filter_map(|replica| view.seen(shard, replica.node));
+    // The log and the reports show the steps of waking at different times.
+    if !view.is_served(shard) && standings.any(|seen| seen.standing == Standing::Waking) {
+        return waking();
+    }
     if stream.released && cluster.spec.sleep_after().is_some() {
         let live = view
             .members_of(shard.id)
@@ -81,7 +89,7 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
             .map(|replica| view.last_refusal(cluster, shard, replica.node))
             .min()
         {
-            Some(None) => return Some((ConditionStatus::True, "Waking", format!("shard {name} is waking"))),
+            Some(None) => return waking(),
             Some(Some(problem)) => return failed("CannotWake", format!("shard {name} cannot wake: {problem}")),
             None => {}
         }
@@ -104,6 +112,9 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
     let standing = view.last_seen(shard, owner.node).map(|seen| seen.standing);
     if standing == Some(Standing::Primary) {
         return None;
+    }
+    if standing == Some(Standing::Asleep) {
+        return waking();
     }
     failed(
         "PrimaryNotReady",
@@ -158,7 +169,7 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
         members += 1;
         let node = data_node(replica.node);
         match role(view, shard, replica) {
-            ReplicaRole::Primary | ReplicaRole::Replica | ReplicaRole::Asleep => {}
+            ReplicaRole::Primary | ReplicaRole::Replica | ReplicaRole::Asleep | ReplicaRole::Waking => {}
             ReplicaRole::Lost => {
                 return failed(
                     "ReplicaLost",

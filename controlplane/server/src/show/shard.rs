@@ -38,6 +38,7 @@ pub(super) fn role(view: &View, shard: &Shard, replica: &Replica) -> api::Replic
         Some(Standing::Outdated) => api::ReplicaRole::Outdated,
         Some(Standing::Sealed) => api::ReplicaRole::Sealed,
         Some(Standing::Asleep) => api::ReplicaRole::Asleep,
+        Some(Standing::Waking) => api::ReplicaRole::Waking,
     }
 }
 

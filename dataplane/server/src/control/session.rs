@@ -274,7 +274,11 @@ fn load_of(load: &wire::TenantLoad) -> TenantLoad {
 fn replica(report: &ReplicaReport) -> wire::ReplicaReport {
     wire::ReplicaReport {
         stream: report.stream.to_bits(),
-        standing: i32::from(standing(report.standing)),
+        standing: i32::from(if report.is_waking {
+            wire::Standing::Waking
+        } else {
+            standing(report.standing)
+        }),
         incarnation: report.incarnation.get(),
         epoch: report.epoch.get(),
         lsn: report.lsn.map_or(0, Lsn::get),

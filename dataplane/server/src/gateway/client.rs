@@ -77,7 +77,7 @@ impl Arrived {
             route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
             node: replica.node,
             known,
-            heartbeat: heartbeats.join(origin, *stream, replica),
+            heartbeat: heartbeats.join(origin, *stream, replica, self.destination.location()),
             destination: self.destination,
             _files: files,
         })
@@ -161,17 +161,25 @@ impl Arrived {
 }
 
 impl Connected {
-    /// Forwards until the client or the primary ends the connection, or until the log names another primary.
-    pub(super) async fn forward(mut self, counters: Arc<Counters>) {
-        let _counted = counters.connect();
-        let mut location = self.destination.location();
-        let (node, known) = (self.node, &self.known);
-        tokio::select! {
-            () = self.route.forward(&counters) => {}
-            _ = location.wait_for(|location| !location.may_be_on(node) && !location.still_sleeps_as_at(known)) => {}
+    /// Forwards until the client or the primary ends the connection, until the log names another primary, or until a
+    /// replica that sleeps is lost.
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` holds its arguments twice"
+    )]
+    pub(super) fn forward(mut self, counters: Arc<Counters>) -> impl Future<Output = ()> {
+        async move {
+            let _counted = counters.connect();
+            let mut location = self.destination.location();
+            let (node, known) = (self.node, &self.known);
+            tokio::select! {
+                () = self.route.forward(&counters) => {}
+                () = self.heartbeat.lost() => {}
+                _ = location.wait_for(|now| !now.may_be_on(node) && !now.still_sleeps_as_at(known)) => {}
+            }
+            // Boxed, so that the task stays small until now.
+            Box::pin(self.end(&counters)).await;
         }
-        // Boxed, so that the task stays small until now.
-        Box::pin(self.end(&counters)).await;
     }
 
     /// Ends the connection. In a planned change the replica does that, because only it knows when no request is cut.

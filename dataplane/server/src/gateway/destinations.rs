@@ -266,6 +266,11 @@ impl Location {
         self.primary != Primary::Unknown
     }
 
+    /// Whether the last primary has released the shard.
+    pub(super) fn is_released(&self) -> bool {
+        matches!(self.primary, Primary::Released(_))
+    }
+
     /// Whether a connection to this node can stay.
     pub(super) fn may_be_on(&self, node: NodeId) -> bool {
         self.exists() && (self.any_replica || !matches!(self.primary, Primary::On(other) if other != node))

@@ -1,21 +1,32 @@
 //! Heartbeats of this node to a replica at which it has clients.
 //! Guarantees that the replica learns of a stop at once, and that a broken connection is opened again. There is one connection for all
-//! clients at a replica, and none without clients.
+//! clients at a replica, and none without clients. A replica of a cluster that can sleep has to answer, because nobody would replace it
+//! if it were lost during sleep.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tenure_types::StreamId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
+use super::destinations::Location;
 use super::origin::Origin;
 use crate::client::MOVE_TIMEOUT;
-use crate::forwarded::{ALIVE, HEARTBEAT_INTERVAL, STOPPING};
+use crate::forwarded::{ALIVE, ASKING, HEARTBEAT_INTERVAL, STOPPING};
 use crate::layout::ReplicaLayout;
 use crate::linger::LINGER_TIMEOUT;
+
+/// Number of intervals without an answer after which a replica is lost: while its shard sleeps, and otherwise. The second time is longer
+/// than a command may take, and matters only if the other replicas have missed the end of sleep.
+const MISSED_ASLEEP_MAX: u32 = 6;
+const MISSED_MAX: u32 = 30;
 
 /// Heartbeats to the replicas of one shard.
 #[derive(Debug, Default)]
@@ -26,11 +37,20 @@ pub(super) struct Heartbeats(Arc<Mutex<BTreeMap<ReplicaLayout, Arc<Heartbeat>>>>
 pub(super) struct Heartbeat {
     /// Time until which the replica closes the connections of its clients itself, after a planned change.
     moving_until: Mutex<Option<Instant>>,
+    /// Number of intervals that have begun since the last answer. 0 before the first one, because older versions never answer.
+    missed: AtomicU32,
+    lost: Notify,
 }
 
 impl Heartbeats {
     /// Notes a new client at a replica.
-    pub(super) fn join(&self, origin: &Arc<Origin>, stream: StreamId, replica: ReplicaLayout) -> Arc<Heartbeat> {
+    pub(super) fn join(
+        &self,
+        origin: &Arc<Origin>,
+        stream: StreamId,
+        replica: ReplicaLayout,
+        location: watch::Receiver<Location>,
+    ) -> Arc<Heartbeat> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let start = |replica: &ReplicaLayout| {
             let replica = replica.clone();
@@ -45,16 +65,21 @@ impl Heartbeats {
                 let unused = async {
                     while is_used() {
                         sleep(HEARTBEAT_INTERVAL).await;
+                        sender.count_interval(&location.borrow());
                     }
                 };
                 tokio::select! {
                     () = unused => {}
-                    never = sender.keep_sending(&origin, stream, &replica) => match never {},
+                    never = sender.keep_sending(&origin, stream, &replica, &location) => match never {},
                 }
             });
             heartbeat
         };
-        Arc::clone(all.entry(replica).or_insert_with_key(start))
+        let heartbeat = all.entry(replica).or_insert_with_key(start);
+        if heartbeat.missed.load(Ordering::Relaxed) > 0 {
+            heartbeat.note_answer();
+        }
+        Arc::clone(heartbeat)
     }
 }
 
@@ -65,25 +90,74 @@ impl Heartbeat {
         until.filter(|until| Instant::now() < *until)
     }
 
-    async fn keep_sending(&self, origin: &Origin, stream: StreamId, replica: &ReplicaLayout) -> Infallible {
+    /// Resolves at the next interval in which the replica counts as lost.
+    pub(super) fn lost(&self) -> Notified<'_> {
+        self.lost.notified()
+    }
+
+    fn count_interval(&self, location: &Location) {
+        let is_expected = |missed: &u32| *missed > 0 && location.sleeps;
+        let next = |missed| {
+            Some(
+                Some(missed)
+                    .filter(is_expected)
+                    .map_or(0, |missed| missed.saturating_add(1)),
+            )
+        };
+        let missed = self.missed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let missed_max = if location.is_released() {
+            MISSED_ASLEEP_MAX
+        } else {
+            MISSED_MAX
+        };
+        if missed.is_ok_and(|missed| missed > missed_max) {
+            self.lost.notify_waiters();
+        }
+    }
+
+    /// Notes that the replica has answered, or has accepted a client.
+    fn note_answer(&self) {
+        self.missed.store(1, Ordering::Relaxed);
+    }
+
+    async fn keep_sending(
+        &self,
+        origin: &Origin,
+        stream: StreamId,
+        replica: &ReplicaLayout,
+        location: &watch::Receiver<Location>,
+    ) -> Infallible {
         loop {
             // The replica closes the connection whenever it has no client of this node for a moment.
-            let Err(_) = self.send(origin, stream, replica).await;
+            let Err(_) = self.send(origin, stream, replica, location).await;
             origin.pause(HEARTBEAT_INTERVAL).await;
         }
     }
 
-    async fn send(&self, origin: &Origin, stream: StreamId, replica: &ReplicaLayout) -> io::Result<Infallible> {
+    async fn send(
+        &self,
+        origin: &Origin,
+        stream: StreamId,
+        replica: &ReplicaLayout,
+        location: &watch::Receiver<Location>,
+    ) -> io::Result<Infallible> {
         let mut socket = origin.connect(replica, stream, None, &[]).await?;
         loop {
             let is_stopping = origin.is_stopping();
             if is_stopping {
                 self.note_moving();
             }
-            socket.write_u8(if is_stopping { STOPPING } else { ALIVE }).await?;
-            tokio::select! {
-                moving = socket.read_u8() => moving.map(|_| self.note_moving())?,
-                () = origin.pause(HEARTBEAT_INTERVAL) => {}
+            let alive = if location.borrow().sleeps { ASKING } else { ALIVE };
+            socket.write_u8(if is_stopping { STOPPING } else { alive }).await?;
+            let mut pause = pin!(origin.pause(HEARTBEAT_INTERVAL));
+            loop {
+                tokio::select! {
+                    read = socket.read_u8() => match read? {
+                        ALIVE => self.note_answer(),
+                        _ => self.note_moving(),
+                    },
+                    () = &mut pause => break,
+                }
             }
         }
     }

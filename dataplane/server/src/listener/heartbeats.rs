@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::client::{Client, End};
-use crate::forwarded::{ForwarderId, HEARTBEAT_INTERVAL, MOVING, STOPPING};
+use crate::forwarded::{ALIVE, ASKING, ForwarderId, HEARTBEAT_INTERVAL, MOVING, STOPPING};
 use crate::replica::Replica;
 
 /// Number of intervals without a heartbeat after which a node is silent.
@@ -132,6 +132,9 @@ async fn listen(replica: Rc<Replica>, forwarder: Weak<Forwarder>, mut connection
             () = sleep(HEARTBEAT_INTERVAL) => None,
         };
         let Some(forwarder) = forwarder.upgrade() else { return };
+        if let Some(connection) = connection.as_ref().filter(|_| heartbeat == Some(ASKING)) {
+            let _ = connection.try_write(&[ALIVE]);
+        }
         match heartbeat {
             Some(heartbeat) => forwarder.hear(heartbeat, &replica),
             None => forwarder.miss(&replica),

@@ -1,5 +1,5 @@
 //! Use of a cluster that can sleep: when it counts as idle.
-//! Guarantees that a cluster is idle only if none of its replicas has had a data command for `sleep_after`, as far as they reach each other.
+//! Guarantees that a cluster is idle only if none of its replicas has had a data command for `sleep_after`, as far as they can tell.
 //! A replica with such commands tells all others at their ports, which also wakes them. A lost message only costs time: it makes a shard
 //! sleep too early, or wake later. Leaves to `sleep` what an idle replica does.
 
@@ -30,11 +30,32 @@ pub(super) struct Use {
     own_at: Cell<Option<Instant>>,
     /// Time of the last message of another replica.
     heard_at: Cell<Option<Instant>>,
+    /// Time of the first of those two after the cluster seemed idle.
+    began_at: Cell<Option<Instant>>,
 }
 
 impl Use {
     pub(super) fn is_new(&self) -> bool {
         self.is_new.get()
+    }
+
+    /// Forgets all use, so that a longer `sleep_after` wakes nothing.
+    pub(super) fn forget(&self) {
+        self.own_at.set(None);
+        self.heard_at.set(None);
+    }
+
+    /// Whether the last known use is recent enough to take a released epoch.
+    fn is_recent(&self, after: Duration) -> bool {
+        is_within(self.own_at.get().max(self.heard_at.get()), after / 2)
+    }
+
+    /// Sets `at`, one of the two times of use, to now.
+    fn mark(&self, at: &Cell<Option<Instant>>, after: Option<Duration>) {
+        if !after.is_some_and(|after| self.is_recent(after)) {
+            self.began_at.set(Some(Instant::now()));
+        }
+        at.set(Some(Instant::now()));
     }
 }
 
@@ -76,7 +97,7 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
         let billed = u64::try_from(byte_hours).ok().filter(|_| is_billed);
         replica.services.meter.memory_byte_hours.add(billed.unwrap_or(0));
         if replica.used.is_new.take() || replica.is_held() {
-            replica.used.own_at.set(Some(Instant::now()));
+            replica.used.mark(&replica.used.own_at, after);
             is_untold = true;
         }
     }
@@ -129,7 +150,7 @@ impl Replica {
 
     /// Notes that another replica of the cluster is in use.
     pub(crate) fn hear_use(&self, standing: Standing) {
-        self.used.heard_at.set(Some(Instant::now()));
+        self.used.mark(&self.used.heard_at, self.sleeps_after());
         if standing == Standing::Asleep {
             self.sleep.notify();
         }
@@ -148,11 +169,19 @@ impl Replica {
             .is_none_or(|after| self.was_used_within(after / 2, after / 2))
     }
 
+    /// Returns the time for which a cluster that can sleep has been in use without a gap.
+    pub(super) fn used_for(&self) -> Option<Duration> {
+        let is_recent = self.used.is_recent(self.sleeps_after()?);
+        let began_at = self.used.began_at.get().filter(|_| is_recent);
+        Some(began_at.map_or(Duration::ZERO, |at| at.elapsed()))
+    }
+
     fn was_used_within(&self, own: Duration, of_others: Duration) -> bool {
         let Use {
             is_new,
             own_at,
             heard_at,
+            ..
         } = &self.used;
         is_new.get() || is_within(own_at.get(), own) || is_within(heard_at.get(), of_others) || self.is_held()
     }

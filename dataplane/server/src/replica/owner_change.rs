@@ -11,7 +11,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
-use std::time::Duration;
 
 use tenure_ownership::Standing;
 use tokio::sync::Notify;
@@ -78,12 +77,15 @@ pub(super) async fn wake_waiting(replica: &Replica) -> Infallible {
 impl Replica {
     /// Notes that the shard is about to change its owner, or was just added to this node. Requests wait from now on, for a limited time.
     pub(super) fn expect_owner_change(&self) {
-        let until = Instant::now() + self.owner_change_timeout();
+        let until = Instant::now() + self.config.lease.as_duration() * LEASES_MAX;
         self.owner_change.until.set(Some(until));
     }
 
-    pub(super) fn owner_change_timeout(&self) -> Duration {
-        self.config.lease.as_duration() * LEASES_MAX
+    /// Sets the time until which requests wait.
+    pub(super) fn await_owner_until(&self, until: Instant) {
+        if self.owner_change.until.replace(Some(until)) > Some(until) {
+            self.signals.notify_change();
+        }
     }
 
     /// Notes that the shard may get its first owner at any moment. Doesn't prolong the wait of requests that are waiting already.

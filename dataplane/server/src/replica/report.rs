@@ -18,6 +18,8 @@ pub struct ReplicaReport {
     pub stream: StreamId,
     /// State of the replica.
     pub standing: Standing,
+    /// Whether it is between sleep and service, with no problem and within the time for which requests wait.
+    pub is_waking: bool,
     /// Incarnation of its image. Needed to fence on its behalf.
     pub incarnation: Incarnation,
     /// Newest epoch that it knows.
@@ -46,14 +48,14 @@ pub struct ReplicaReport {
 
 impl ReplicaReport {
     /// Returns the fields whose changes are reported at once.
-    pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, u64, bool, Option<&Refused>) {
+    pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, u64, [bool; 2], Option<&Refused>) {
         (
             self.stream,
             self.standing,
             self.incarnation,
             self.epoch,
             self.access_digest,
-            self.has_settled,
+            [self.has_settled, self.is_waking],
             self.trouble.as_ref(),
         )
     }

@@ -27,8 +27,11 @@ use super::role::Role;
 use super::{Refusal, Replica};
 use crate::relay::is_unreachable;
 
-/// Time for which requests wait for a replica that wakes, and longer while its loading makes progress. Enough for a move to a node with room.
+/// Time for which requests wait for a replica that wakes and makes no progress.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The same without room: enough for a move, and less than the 5 s after which redis-py gives up without the reason.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Time for which the result of a probe counts.
 const PROBE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -41,6 +44,8 @@ pub(super) struct Sleep {
     /// Whether the log isn't asked about the cluster for this replica.
     is_unwatched: Cell<bool>,
     lacks_room: Cell<bool>,
+    /// Whether the replica has had no data since it fell asleep.
+    pub(super) was_asleep: Cell<bool>,
     /// Time at which the replica last began to follow.
     pub(super) loaded_at: Cell<Option<BootTime>>,
     probed_at: Cell<Option<Instant>>,
@@ -142,7 +147,8 @@ pub(super) async fn end_rests(replica: &Replica) -> Infallible {
 /// Returns when the rest has ended, or the replica is asleep.
 async fn await_primary(replica: &Replica) {
     let (mut changes, mut observed) = (replica.signals.changes(), replica.signals.observations());
-    let (began, mut progress) = (Instant::now(), None);
+    let began = Instant::now();
+    let (mut progress, mut progressed_at) = ((None, false), began);
     loop {
         match replica.standing() {
             Standing::Asleep => return,
@@ -159,10 +165,19 @@ async fn await_primary(replica: &Replica) {
             .loading
             .as_ref()
             .and_then(|loading| loading.loading());
-        let has_progress = std::mem::replace(&mut progress, loaded) != loaded;
-        if has_progress || began.elapsed() + replica.owner_change_timeout() < WAKE_TIMEOUT {
-            replica.expect_owner_change();
+        if std::mem::replace(&mut progress, (loaded, replica.lacks_room())) != progress {
+            progressed_at = Instant::now();
         }
+        replica.await_owner_until(
+            progressed_at
+                + if replica.lacks_room() {
+                    ROOM_TIMEOUT
+                } else {
+                    WAKE_TIMEOUT
+                },
+        );
+        // The end of that time changes the report.
+        replica.reporting.news.note_activity();
         tokio::select! {
             _ = changes.changed() => {}
             _ = observed.changed() => {}
@@ -174,6 +189,7 @@ async fn await_primary(replica: &Replica) {
     replica.scripts.resume(replica.state.borrow().image.scripts());
     replica.sleep.notify();
     replica.signals.notify_change();
+    replica.reporting.news.report_now();
 }
 
 /// Checks on request that the last primaries of the cluster can be reached, and names other replicas in place of those that can't. No
@@ -212,6 +228,17 @@ impl Replica {
         self.sleep.rest.get().is_some()
     }
 
+    /// See [`super::ReplicaReport::is_waking`].
+    pub(super) fn is_waking(&self) -> bool {
+        let is_between = match self.standing() {
+            Standing::Loading | Standing::Lapsed | Standing::Replica => {
+                self.is_resting() || self.sleep.was_asleep.get()
+            }
+            Standing::Primary | Standing::Asleep | Standing::Outdated | Standing::Broken | Standing::Sealed => false,
+        };
+        is_between && self.owner_change.is_recent()
+    }
+
     /// Whether the log has to be asked about the cluster for this replica.
     pub(crate) fn is_watched(&self) -> bool {
         !self.sleep.is_unwatched.get()
@@ -244,15 +271,21 @@ impl Replica {
         self.goes_first() && !self.lacks_room() && self.standing() == Standing::Loading
     }
 
-    /// Returns the status and the rank by which a replica decides on a takeover. After sleep the time counts from the end of its loading.
+    /// Returns the status and the rank by which a replica decides on a takeover. After sleep the time counts from the end of its loading,
+    /// or from the end of the idleness if it had not seen the release yet.
     pub(super) fn after_rest(&self, mut status: StreamStatus, rank: u32) -> (StreamStatus, u32) {
         let is_released = status.description.ownership.is_some_and(|current| current.released);
-        let Some(loaded_at) = self.sleep.loaded_at.get().filter(|_| is_released && self.is_resting()) else {
+        let loaded_at = self.sleep.loaded_at.get().filter(|_| self.is_resting());
+        let ready_for = loaded_at.map(|at| self.clock().boot().elapsed_since(at));
+        let ready_for = ready_for.or_else(|| self.used_for().filter(|time| *time < self.config.lease.as_duration()));
+        let is_ordered = self
+            .topology
+            .desired_shard(self.stream(), |shard| shard.give_up.is_some())
+            == Some(true);
+        let Some(ready_for) = ready_for.filter(|_| is_released && !is_ordered) else {
             return (status, rank);
         };
-        status.last_request_age = status
-            .last_request_age
-            .min(self.clock().boot().elapsed_since(loaded_at));
+        status.last_request_age = status.last_request_age.min(ready_for);
         (status, if self.goes_first() { 0 } else { rank + 1 })
     }
 
@@ -290,6 +323,7 @@ impl Replica {
         info!(replica = ?self, "falling asleep");
         self.begin_rest();
         self.change_role(Role::Asleep);
+        self.used.forget();
         self.scripts.suspend();
         self.discard_data();
         self.forget_scripts_if_unused();

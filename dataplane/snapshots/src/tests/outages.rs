@@ -119,3 +119,26 @@ async fn orders_of_an_earlier_timeline_are_refused_also_after_a_restart() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_log_is_not_asked_about_a_shard_that_sleeps_unless_the_control_plane_is_down() {
+    let order = wire::StreamOrder {
+        asleep_in_epoch: Some(1),
+        ..order_of(STREAM)
+    };
+    let (world, mut writer) = with_stored_orders(order).await;
+    let trim_after_a_while = async || {
+        world.clock.advance(Duration::from_secs(2));
+        world.settle().await;
+        world.status(STREAM).await.description.trim
+    };
+    writer.release().await;
+    trim_after_a_while().await;
+    writer.fence().await;
+    writer.write_large(100).await;
+    assert_eq!(trim_after_a_while().await, None);
+    world.snapshotter.remove_nothing();
+    world.clock.advance(Duration::from_secs(2));
+    while world.snapshotter.pass().await {}
+    assert!(world.status(STREAM).await.description.trim.is_some());
+}

@@ -349,6 +349,18 @@ impl Writer {
         self.epoch = self.log.fence(fence).await.unwrap().epoch;
     }
 
+    pub(super) async fn release(&self) {
+        let (stream, epoch, incarnation) = (self.stream, self.epoch, self.incarnation);
+        self.log
+            .release(tenure_log::Release {
+                stream,
+                epoch,
+                incarnation,
+            })
+            .await
+            .unwrap();
+    }
+
     /// Continues after the log has lost records, with the remaining ones, as the next owner does.
     pub(super) async fn continue_with_remaining_records(&mut self, world: &World) {
         (self.image, self.position) = world.read(self.stream).await;

@@ -99,7 +99,17 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
     plane.data.kill(last).await.unwrap();
     first_get(&mut at_url(&cluster).await, "after kill -9 of the last primary").await;
     let last = released(&plane, &shard.stream).await;
+    let mut pool = Vec::new();
+    // The kernel chooses the node that forwards each of them, and those of the frozen one hang.
+    for _ in 0..24 {
+        pool.push(at_url(&cluster).await);
+    }
     plane.data.pause(last).unwrap();
+    let pings = pool
+        .iter_mut()
+        .map(|client| Box::pin(async { cmd("PING").query_async::<()>(client).await }));
+    let closed = futures::future::select_all(pings).await.0.unwrap_err();
+    assert!(closed.is_connection_dropped() && !closed.is_timeout(), "{closed}");
     first_get(&mut at_url(&cluster).await, "with the next one frozen").await;
     plane.data.resume(last).unwrap();
 }

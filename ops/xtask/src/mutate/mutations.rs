@@ -340,6 +340,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "node::tests::sleep::clients_of_the_url_stay_connected_and_reach_another_replica_if_the_last_primary_is_gone",
     },
     Mutation {
+        name: "last-primary-wakes-first",
+        file: "dataplane/server/src/replica/sleep.rs",
+        text: "{ 0 } else { rank + 1 }",
+        without: "{ 0 } else { rank }",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::sleep::a_replica_that_hears_of_use_before_it_sees_the_release_leaves_the_shard_to_the_last_primary",
+    },
+    Mutation {
         name: "seal-names-plan",
         file: "dataplane/server/src/replica/inherit.rs",
         text: "if parent.seal() != Some(heritage.plan) {",

@@ -116,13 +116,14 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
     writes
 }
 
-/// Returns the members of a shard in the order in which they are kept: the primary, then those that follow, each in another zone if
+/// Returns the members of a shard in the order in which they are kept: the primary or the last one before sleep, then those that follow, each in another zone if
 /// possible. The oldest win, so that a change back removes the replicas that were added.
 fn best_first<'v>(view: &'v View, shard: &Shard) -> Vec<&'v Replica> {
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
     let rank = |replica: &Replica| {
         let new = view.successor_of(replica).map_or(replica.node, |new| new.node);
-        let is_primary = (owner == Some(replica.node) || owner == Some(new)) && view.may_be_heard(shard);
+        let is_primary =
+            (owner == Some(replica.node) || owner == Some(new)) && (view.may_be_heard(shard) || view.is_asleep(shard));
         (
             !is_primary,
             !follows(view, shard, replica.node),

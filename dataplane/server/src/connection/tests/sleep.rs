@@ -56,6 +56,9 @@ async fn an_idle_cluster_keeps_only_its_connections_and_its_first_data_command_w
         pooled.request(request).await;
         pooled.skip_until(end).await;
     }
+    let mut longer = cluster();
+    longer.spec.sleep_after_seconds = Some(3600);
+    replica.topology().set_layout(longer.into());
     assert_eq!(after(&served, AFTER * 100).await, Standing::Asleep);
     assert_eq!(replica.services.meter.memory_byte_hours.get(), billed);
     assert_eq!(replica.report().epoch, Epoch::new(1));
@@ -136,15 +139,32 @@ async fn without_room_nothing_is_loaded_and_a_request_waits_and_then_gets_a_clea
             .into(),
     );
     until_read(&served, &mut peer, "GET a").await;
-    after(&served, Duration::from_secs(11)).await;
+    after(&served, Duration::from_secs(5)).await;
     peer.skip_until("-CLUSTERDOWN The cluster is asleep, and its node has no free memory")
         .await;
     peer.skip_until("\r\n").await;
     assert_eq!(after(&served, AFTER).await, Standing::Asleep, "it gives up");
 
     until_read(&served, &mut peer, "GET a").await;
-    assert_eq!(after(&served, Duration::from_secs(8)).await, Standing::Loading);
+    assert_eq!(after(&served, Duration::from_secs(3)).await, Standing::Loading);
     assert_eq!(served.replica.report().keys, 0);
     room.free(neighbour);
     peer.expect("$1\r\nb\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_replica_that_hears_of_use_before_it_sees_the_release_leaves_the_shard_to_the_last_primary() {
+    let mut cluster = on_two_nodes();
+    (cluster.shards[0].primary, cluster.spec.sleep_after_seconds) = (NodeId::new(9), Some(60));
+    let served = crate::testing::serve(cluster).await;
+    served.fence_for(NodeId::new(9), Epoch::NONE).await;
+    served.release_epoch().await;
+    served.clock.advance(crate::testing::LEASE);
+    served.replica.hear_use(Standing::Replica);
+    assert_eq!(after(&served, Duration::from_millis(300)).await, Standing::Replica);
+    assert_eq!(
+        after(&served, Duration::from_secs(1)).await,
+        Standing::Primary,
+        "that one is lost"
+    );
 }

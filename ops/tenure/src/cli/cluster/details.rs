@@ -441,6 +441,7 @@ requests   up to 32MiB
 tls        yes
 restore    the last 1d
 archive    up to 25GiB per shard
+sleep      never
 deletion   protected
 tags       team=checkout
 users      default

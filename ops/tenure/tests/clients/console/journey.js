@@ -122,6 +122,17 @@ main(async () => {
   await page.getByText("3 keys", { exact: true }).waitFor();
   assert.equal(await prompt(page, "GET a"), '"1"');
 
+  // It sleeps, and a command wakes it.
+  await follow(page, "Settings");
+  await button(page, "Change Sleep after").click();
+  await dialog.getByLabel("Sleep after").fill("1s");
+  await button(dialog, "Save").click();
+  await page.getByText("The cluster is asleep").waitFor();
+  await follow(page, "Overview");
+  await page.getByRole("row", { name: /zone.*Asleep/ }).first().waitFor();
+  await follow(page, "Data");
+  assert.equal(await prompt(page, "GET b"), '"1"');
+
   // All of that is in the audit log, and no password is stored.
   const audited = (await rest("GET", "/audit-log")).items.map(({ method, path }) => `${method} ${path.split("/").at(-1)}`);
   for (const request of ["POST sign-in-links", "POST session", "POST clusters", "POST commands", "PATCH journey", "POST failover"]) assert.ok(audited.includes(request), request);
