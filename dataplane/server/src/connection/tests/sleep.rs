@@ -84,6 +84,10 @@ async fn whatever_is_stored_beside_the_keys_is_there_for_the_first_request() {
         ("DBSIZE", ":1\r\n"),
     ] {
         assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
+        // An exporter counts the scripts meanwhile.
+        let mut exporter = served.connect().await;
+        exporter.request("INFO memory").await;
+        exporter.skip_until("number_of_cached_scripts:1").await;
         peer.ask(request, reply).await;
     }
     assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
