@@ -84,7 +84,7 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         let live = view
             .members_of(shard.id)
             .filter(|replica| view.seen(shard, replica.node).is_some());
-        // Those without a problem come first.
+        // Replicas without a problem come first.
         match live
             .map(|replica| view.last_refusal(cluster, shard, replica.node))
             .min()

@@ -122,7 +122,7 @@ main(async () => {
   await page.getByText("3 keys", { exact: true }).waitFor();
   assert.equal(await prompt(page, "GET a"), '"1"');
 
-  // It sleeps, and a command wakes it.
+  // The cluster sleeps, and a command wakes it.
   await follow(page, "Settings");
   await button(page, "Change Sleep after").click();
   await dialog.getByLabel("Sleep after").fill("1s");
