@@ -199,6 +199,10 @@ pub struct CreateCluster {
     /// Whether clients connect with TLS. Default true. Without TLS, passwords and data are sent unencrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
+    /// Whether the cluster gets a port of its own. Without one, clients have to send its name in the TLS handshake (SNI) on the port that
+    /// all clusters share. Default: true while ports are free.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_port: Option<bool>,
     /// Length of the restore window in seconds: the cluster can be restored to any moment of this time up to now. 0 to 3,024,000 (35 days).
     /// Default 86,400 (1 day).
     #[schema(minimum = 0, maximum = 3_024_000)]
@@ -388,6 +392,9 @@ pub struct Replica {
     pub zone: String,
     /// Address at which clients reach the replica.
     pub address: String,
+    /// Whether other replicas of the node have the same port. A client then has to send the host name of `sni_url` in the TLS handshake.
+    #[serde(default)]
+    pub shares_port: bool,
     /// Current role.
     pub role: ReplicaRole,
     /// Position of the last log record that the replica has applied.

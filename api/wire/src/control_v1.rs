@@ -290,6 +290,10 @@ pub struct Hello {
     /// Crashes of earlier processes. The node sends them until it gets a Desired, so one can arrive twice.
     #[prost(message, repeated, tag = "10")]
     pub crashes: ::prost::alloc::vec::Vec<Crash>,
+    /// Generation of the Desired on the node's disk; 0 if it has none, or has refused the last one. Absent if the node is of an earlier build,
+    /// which takes no DesiredChange.
+    #[prost(uint64, optional, tag = "11")]
+    pub generation: ::core::option::Option<u64>,
 }
 /// End of a node's process by a fault, such as SIGSEGV, on a thread that ran the code of a tenant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -311,7 +315,7 @@ pub struct PortRange {
     #[prost(uint32, tag = "2")]
     pub last: u32,
 }
-/// Complete list of the replicas that the node hosts. A replica that is not listed is not hosted.
+/// State of a node. The first report of a session lists all replicas that it hosts.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
     /// Generation of the newest Desired that the node has stored on its disk; 0 before the first.
@@ -334,6 +338,12 @@ pub struct Report {
     /// One entry for each tenant with a replica on the node.
     #[prost(message, repeated, tag = "7")]
     pub loads: ::prost::alloc::vec::Vec<TenantLoad>,
+    /// Whether `replicas` omits some that are as in the previous report. The other lists are always complete.
+    #[prost(bool, tag = "8")]
+    pub is_partial: bool,
+    /// Streams whose replicas the node no longer hosts. Only in a partial report.
+    #[prost(fixed64, repeated, tag = "9")]
+    pub removed: ::prost::alloc::vec::Vec<u64>,
 }
 /// Use of the quotas that data nodes enforce, by one tenant on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -436,7 +446,7 @@ pub struct Refusal {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Down {
-    #[prost(oneof = "down::Message", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "down::Message", tags = "1, 2, 3, 4, 5")]
     pub message: ::core::option::Option<down::Message>,
 }
 /// Nested message and enum types in `Down`.
@@ -451,7 +461,37 @@ pub mod down {
         Recall(super::Recall),
         #[prost(message, tag = "4")]
         Loads(super::Loads),
+        #[prost(message, tag = "5")]
+        Change(super::DesiredChange),
     }
+}
+/// Difference between two desired states. A node that doesn't have the first one ends the session.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DesiredChange {
+    /// Generation of the state that is changed.
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+    /// New state, with only those clusters and routes that are new or differ.
+    #[prost(message, optional, tag = "2")]
+    pub desired: ::core::option::Option<Desired>,
+    /// Clusters and routes (by stream) that are removed. That happens before the others are added.
+    #[prost(message, repeated, tag = "3")]
+    pub removed_clusters: ::prost::alloc::vec::Vec<ClusterName>,
+    #[prost(fixed64, repeated, tag = "4")]
+    pub removed_routes: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterName {
+    #[prost(uint64, tag = "1")]
+    pub tenant: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Changes that follow the Desired in the file of a node, oldest first. Both messages are read from the same bytes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredChanges {
+    #[prost(message, repeated, tag = "15")]
+    pub changes: ::prost::alloc::vec::Vec<DesiredChange>,
 }
 /// Loads that the other live nodes have reported for the tenants in the node's Report. Sent after every change; valid until the session ends.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -651,6 +691,9 @@ pub struct Replica {
     /// Address at which others reach the replica: host:port, with an IP address or a DNS name.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
+    /// Whether other replicas of the node have the same port. A connection then names its shard, by a header or in the TLS handshake.
+    #[prost(bool, tag = "3")]
+    pub shares_port: bool,
 }
 /// Current role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -735,6 +778,9 @@ pub struct SnapshotterReport {
     /// a new shard when the data nodes do.
     #[prost(uint64, tag = "8")]
     pub generation: u64,
+    /// Number of the orders that the snapshotter follows. 0 asks for complete ones.
+    #[prost(fixed64, tag = "9")]
+    pub orders_number: u64,
 }
 /// Contents of the object store for one stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -794,7 +840,7 @@ pub struct SnapshotterOrders {
     /// Whether this snapshotter is the active one. The others stand by until it is silent.
     #[prost(bool, tag = "1")]
     pub works: bool,
-    /// Complete list of streams. The snapshotter neither creates nor removes anything of a stream that is not listed.
+    /// The snapshotter neither creates nor removes anything of a stream without an order.
     #[prost(message, repeated, tag = "2")]
     pub streams: ::prost::alloc::vec::Vec<StreamOrder>,
     /// Reason why this snapshotter may not become active, as a sentence for operators. Absent if it is active, or if another one is.
@@ -811,6 +857,15 @@ pub struct SnapshotterOrders {
     /// Generation of the desired states from which the orders follow. Orders of an earlier timeline than the latest are ignored.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
+    /// Random number, drawn whenever the order of any stream has changed.
+    #[prost(fixed64, tag = "7")]
+    pub number: u64,
+    /// Whether `streams` has only the differences from the orders that the report names.
+    #[prost(bool, tag = "8")]
+    pub is_partial: bool,
+    /// Streams that have no order any more. Only in partial orders.
+    #[prost(fixed64, repeated, tag = "9")]
+    pub withdrawn: ::prost::alloc::vec::Vec<u64>,
 }
 /// Latest orders of the active snapshotter, as it keeps them in the object store.
 #[derive(Clone, PartialEq, ::prost::Message)]

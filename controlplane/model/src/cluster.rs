@@ -45,8 +45,8 @@ pub struct Cluster {
     pub client_certificates: Option<ClientCertificates>,
     /// Certificate for client connections. `None` if the cluster does not use TLS, or if the certificate has not been issued yet.
     pub certificate: Option<Certificate>,
-    /// Port on every data node for clients of this cluster. Never changes. `None` if all ports were in use: the cluster then has only its name
-    /// on the [`SharedPort`](crate::SharedPort).
+    /// Port on every data node for clients of this cluster. Never changes. `None` on request, or if all ports were in use: the cluster then
+    /// has only its name on the [`SharedPort`](crate::SharedPort).
     pub port: Option<u16>,
     /// Time when keys of different slots were last used together; `None` if they never were. Up to an hour late. Such an application would need
     /// changes before the cluster can have more shards.
@@ -249,6 +249,8 @@ pub struct Replica {
     pub node: NodeId,
     /// Port on the node.
     pub port: u16,
+    /// Whether the port is the one that replicas of the node share. Only in standalone clusters, whose clients are never redirected.
+    pub shares_port: bool,
     /// Desired state of the replica.
     pub state: ReplicaState,
     /// Move that has added this replica, until the old one is removed.

@@ -1,6 +1,5 @@
 //! Stable addresses of clusters: ports on which every data node accepts clients of any cluster.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -78,9 +77,9 @@ impl SharedPort {
 /// Returns the next port of these ranges after `last` that is not taken, or else the lowest one. So the port of a deleted cluster stays unused
 /// for as long as possible, because clients may still connect to it.
 pub fn free_client_port(ranges: &[PortRange], last: u16, is_taken: impl Fn(u16) -> bool) -> Option<u16> {
-    let all = ranges.iter().flat_map(|range| range.first..=range.last);
-    let (after, before): (BTreeSet<_>, BTreeSet<_>) = all.partition(|port| *port > last);
-    after.into_iter().chain(before).find(|port| !is_taken(*port))
+    let free = ranges.iter().flat_map(|range| range.first..=range.last);
+    free.filter(|port| !is_taken(*port))
+        .min_by_key(|port| (*port <= last, *port))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod change;
 mod cluster;
 mod control_plane;
 mod deleted;
+mod difference;
 mod failover;
 mod gateway;
 mod id;
@@ -54,8 +55,8 @@ pub use node::{
 };
 pub use operation::{Lock, Operation, OperationError, OperationState, Step, StepState};
 pub use placement::{
-    Inventory, Members, NoCapacity, NodeMemory, Placed, PlacementRequest, complete, largest_shard, place, replacement,
-    slots_of, spread,
+    Allocation, Inventory, Members, NoCapacity, NodeMemory, Placed, PlacementRequest, PortNeed, complete,
+    largest_shard, place, replacement, slots_of, spread,
 };
 pub use plugin::{
     Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginLogLine, PluginVersion,

@@ -1,6 +1,7 @@
 //! Data nodes and their reports.
 
 use core::net::SocketAddr;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
@@ -81,7 +82,7 @@ pub struct NodeReport {
     pub applied_generation: u64,
     /// Number of client connections that the node forwards.
     pub forwarded_clients: u64,
-    /// All replicas that the node hosts.
+    /// All replicas that the node hosts, ordered by stream.
     pub replicas: Table<ReplicaSeen>,
     /// Parts of the desired state that the node could not apply.
     pub refusals: Vec<Refusal>,
@@ -215,6 +216,19 @@ pub enum PluginStanding<'a> {
 }
 
 impl NodeReport {
+    /// Completes a partial report with the replicas of the previous one, except those that were `removed`.
+    pub fn complete(&mut self, previous: &Table<ReplicaSeen>, removed: &BTreeSet<StreamId>) {
+        let reported = std::mem::replace(&mut self.replicas, previous.clone());
+        if !removed.is_empty() {
+            self.replicas.delete(|seen| removed.contains(&seen.stream));
+        }
+        for seen in &reported {
+            if self.replicas.find(seen.stream, |known| known.stream) != Some(seen) {
+                self.replicas.put(*seen, |known| known.stream);
+            }
+        }
+    }
+
     /// Returns the load of the tenant with this number.
     pub fn load(&self, tenant: u64) -> Option<&TenantLoad> {
         self.loads.select(First, |load| load.tenant, tenant).next()

@@ -2,7 +2,7 @@
 //! replicas.
 //! Guarantees:
 //! - The same inventory and the same request always give the same plan, whatever the order of the rows.
-//! - No node is allocated more memory than it has, no port is assigned twice, and no node gets data that its engine cannot read.
+//! - No node is allocated more memory than it has, no port but the shared one is assigned twice, and no node gets data that its engine cannot read.
 //! - Members of a shard are on different nodes and, if there are enough, in different zones.
 //! - If a plan with these properties exists, one is found, provided that there are at least as many zones as members.
 //!
@@ -22,13 +22,13 @@ mod inventory;
 mod no_capacity;
 mod slots;
 
-use tenure_types::{NodeId, WallTime};
+use tenure_types::{ClusterMode, NodeId, WallTime};
 
 use crate::{Cluster, ClusterId, Expect, Replica, ReplicaState, Revision, ShardId, TenantKey, Write};
 
 use choice::{Order, Plan, Rank};
 pub use groups::spread;
-pub use inventory::{Inventory, NodeMemory};
+pub use inventory::{Allocation, Inventory, NodeMemory};
 pub use no_capacity::NoCapacity;
 pub use slots::slots_of;
 
@@ -49,12 +49,32 @@ pub struct PlacementRequest {
     pub may_share_zones: bool,
     /// Oldest engine version that reads the existing data. 0 if there is none.
     pub engine_min: u16,
+    /// Kind of port for each member.
+    pub port: PortNeed,
+}
+
+/// Kind of port that a member needs on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortNeed {
+    /// A port of its own, because clients in cluster mode are redirected to it.
+    Own,
+    /// A port of its own, for clients that read from replicas and send no name. The last quarter of a node's ports is left to members that
+    /// can't share one.
+    OwnWhileFree,
+    /// The port that replicas of the node share.
+    Shared,
 }
 
 impl PlacementRequest {
     /// Creates the request for a new, empty cluster.
     pub fn of(cluster: &Cluster) -> Self {
+        let is_standalone = cluster.spec.mode() == ClusterMode::Standalone && cluster.resharding.is_none();
         Self {
+            port: match (is_standalone, cluster.port) {
+                (false, _) => PortNeed::Own,
+                (true, Some(_)) => PortNeed::OwnWhileFree,
+                (true, None) => PortNeed::Shared,
+            },
             cluster: cluster.id,
             tenant: cluster.tenant,
             shards: cluster.spec.shards,
@@ -77,6 +97,8 @@ pub struct Placed {
     pub node: NodeId,
     /// Port on the node.
     pub port: u16,
+    /// Whether that is the port that replicas of the node share.
+    pub shares_port: bool,
     /// Reason for choosing the node, as a sentence, such as `zone b has no other replica of the shard; of 2 nodes there, this node has the
     /// lowest share of allocated memory (12 %)`.
     pub why: String,
@@ -94,6 +116,7 @@ impl Placed {
             shard,
             node: self.node,
             port: self.port,
+            shares_port: self.shares_port,
             state: ReplicaState::Wanted,
             why: self.why,
             since: now,
@@ -172,6 +195,7 @@ pub fn largest_shard(inventory: &Inventory, replicas: u8) -> u64 {
             memory_bytes: *memory_bytes,
             may_share_zones: false,
             engine_min: 0,
+            port: PortNeed::Shared,
         };
         place(inventory, &request).is_ok()
     };

@@ -61,7 +61,10 @@ pub fn check_quotas(
         // The size of its snapshots is unknown, but more data needs more space.
         (Quota::StoredBytes, more(|spec| spec.memory_bytes).min(1)),
     ];
-    for (quota, needed) in needs {
+    for (quota, needed) in needs
+        .into_iter()
+        .filter(|(quota, _)| tenant.spec.quota(*quota) < quota.unlimited())
+    {
         let reached = quota_use(world, &[], tenant, quota);
         if needed > 0 && reached.used.saturating_add(needed) > reached.max {
             let needed = match quota == Quota::StoredBytes {

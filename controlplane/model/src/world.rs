@@ -1,5 +1,5 @@
 //! World: the complete desired and reported state at one moment, with lookups.
-//! Guarantees that a lookup by key takes logarithmic time, except the first one after a change of its table, which sorts an index.
+//! Guarantees that a lookup by key takes logarithmic time, except the first one after a change of its table, which repairs an index.
 
 use std::time::Duration;
 

@@ -225,6 +225,7 @@ mod tests {
             engine_version: 2,
             metrics: "0.0.0.0:7431".to_owned(),
             crashes: Vec::new(),
+            generation: None,
         }
     }
 

@@ -1,6 +1,8 @@
-//! Desired state of a data node, computed from the whole database.
+//! Desired state of a data node, and the difference between two of them.
 //! The same database gives the same bytes. A cluster is included only once its certificate and all the data that it
 //! begins with are there, and no longer when it is being deleted. Every node learns the stable addresses of all these clusters.
+
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -13,7 +15,42 @@ use tenure_wire::control_v1 as wire;
 
 /// Returns the desired state of `node`.
 pub(crate) fn desired(world: &World, node: NodeId) -> wire::Desired {
-    let hosted: Vec<_> = world.clusters.iter().filter_map(|row| Hosted::of(world, row)).collect();
+    desired_of(world, node, world.clusters.iter())
+}
+
+/// Returns the change that leads from the desired state of `node` in one world to that in another. `None` if only their generations differ.
+pub(crate) fn change(before: &World, after: &World, node: NodeId) -> Option<wire::DesiredChange> {
+    let changed = after.changed_clusters(before);
+    let [mut old, mut new] =
+        [before, after].map(|world| desired_of(world, node, changed.iter().filter_map(|id| world.cluster(*id))));
+    let name = |cluster: &wire::Cluster| (cluster.tenant, cluster.name.clone());
+    let removed_clusters = subtract(&mut new.clusters, std::mem::take(&mut old.clusters), name);
+    let (old_gateway, gateway) = old.gateway.as_mut().zip(new.gateway.as_mut())?;
+    let removed_routes = subtract(&mut gateway.routes, std::mem::take(&mut old_gateway.routes), |route| {
+        route.stream
+    });
+    let is_same = old_gateway == gateway && new.clusters.len() + removed_clusters.len() + removed_routes.len() == 0;
+    let removed_clusters = removed_clusters
+        .into_iter()
+        .map(|(tenant, name)| wire::ClusterName { tenant, name });
+    (!is_same).then(|| wire::DesiredChange {
+        after: before.generation,
+        desired: Some(new),
+        removed_clusters: removed_clusters.collect(),
+        removed_routes,
+    })
+}
+
+/// Drops the items of `new` that `old` has, too. Returns the keys that only `old` has.
+fn subtract<T: PartialEq, K: Ord>(new: &mut Vec<T>, old: Vec<T>, key_of: impl Fn(&T) -> K) -> Vec<K> {
+    let mut old = BTreeMap::from_iter(old.into_iter().map(|item| (key_of(&item), item)));
+    new.retain(|item| old.remove(&key_of(item)).as_ref() != Some(item));
+    old.into_keys().collect()
+}
+
+/// Returns the desired state of `node` with only these clusters and their routes.
+fn desired_of<'a>(world: &'a World, node: NodeId, clusters: impl Iterator<Item = &'a Cluster>) -> wire::Desired {
+    let hosted: Vec<_> = clusters.filter_map(|row| Hosted::of(world, row)).collect();
     let here = hosted.iter().filter(|cluster| cluster.is_on(node));
     wire::Desired {
         generation: world.generation,
@@ -179,6 +216,7 @@ fn replica(world: &World, replica: &Replica) -> Option<wire::Replica> {
     Some(wire::Replica {
         node: replica.node.get(),
         address: stored.or_else(|| world.address_of(replica))?.to_string(),
+        shares_port: replica.shares_port,
     })
 }
 
@@ -232,6 +270,7 @@ mod tests {
         let at = |node, port: u16| wire::Replica {
             node,
             address: format!("127.0.0.1:{port}"),
+            shares_port: false,
         };
         let mut route = wire::Route {
             tenant: world.tenants[0].number.get(),

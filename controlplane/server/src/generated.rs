@@ -27,7 +27,8 @@ pub mod nodes_server {
             > + std::marker::Send
             + 'static;
         /// The node connects and sends a Hello first, then a Report at once, after every change, and at least once a second: the control plane
-        /// considers a node that is silent for longer to be dead. The control plane sends a Desired whenever the node's desired state has changed.
+        /// considers a node that is silent for longer to be dead. The control plane sends a Desired first, unless the node has it, and then
+        /// a DesiredChange whenever that state has changed.
         async fn session(
             &self,
             request: tonic::Request<tonic::Streaming<::tenure_wire::control_v1::Up>>,

@@ -7,13 +7,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_admin::{Latency, MetricsHistory, MetricsPoint};
-use tenure_control_model::{ClusterId, World};
+use tenure_control_model::{Cluster, ClusterId, World};
 use tenure_types::{NodeId, StreamId, WallTime};
 use tenure_wire::control_v1::{self as wire, ReplicaTraffic};
 use tokio::sync::watch;
 
+use crate::focus::Focus;
 use crate::observed::is_recent;
 use crate::shared::Shared;
+use crate::view::View;
 
 /// Time for which a report counts. Nodes report every two seconds, and a longer time would hide a failover.
 const REPORT_AGE_MAX: Duration = Duration::from_millis(3200);
@@ -49,6 +51,8 @@ struct Series {
     runs: VecDeque<(u64, u64, MetricsPoint)>,
     /// Current step, the number of its samples, and their mean.
     open: Option<(u64, u16, MetricsPoint)>,
+    /// First of the steps in which the cluster is not sampled because it is quiet. Their points are empty.
+    quiet_from: Option<u64>,
 }
 
 impl Range {
@@ -78,20 +82,23 @@ impl History {
         self.lock().traffic.insert(NodeId::new(report.node), (now, replicas));
     }
 
-    /// Adds a point to every cluster, and forgets deleted ones.
-    pub(crate) fn sample(&self, world: &World, now: WallTime) {
+    /// Adds a point to every cluster in focus, and forgets deleted ones. Returns those that need a point next time, too.
+    pub(crate) fn sample<'v>(&self, view: &'v View) -> Vec<&'v Cluster> {
         let Recorded { traffic, clusters } = &mut *self.lock();
-        traffic.retain(|_, (at, _)| is_recent(*at, now, UNKNOWN_AFTER));
-        clusters.retain(|id, _| world.cluster(*id).is_some());
-        for cluster in &world.clusters {
-            let Some(point) = point_of(world, cluster.id, traffic, now) else {
-                continue;
+        traffic.retain(|_, (at, _)| is_recent(*at, view.now, UNKNOWN_AFTER));
+        view.forget_deleted(clusters);
+        let is_in_use = |cluster: &&Cluster| {
+            let Some(point) = point_of(view, cluster.id, traffic, view.now) else {
+                return true;
             };
+            let is_quiet = point == MetricsPoint::default() && view.is_quiet(cluster);
             let series = clusters.entry(cluster.id).or_default();
             for range in [Range::FiveMinutes, Range::Hour] {
-                series[range as usize].add(range.steps(now), point);
+                series[range as usize].add(range.steps(view.now), point, is_quiet);
             }
-        }
+            !is_quiet
+        };
+        view.clusters_in_focus().filter(is_in_use).collect()
     }
 
     /// Returns the current point of a cluster.
@@ -123,8 +130,9 @@ impl History {
 
 impl Series {
     /// Adds a sample to the last of these steps, and drops what is outside of them.
-    fn add(&mut self, steps: std::ops::RangeInclusive<u64>, sample: MetricsPoint) {
+    fn add(&mut self, steps: std::ops::RangeInclusive<u64>, sample: MetricsPoint, is_quiet: bool) {
         let (oldest, current) = steps.into_inner();
+        let quiet_from = std::mem::replace(&mut self.quiet_from, is_quiet.then_some(current + 1));
         if let Some((step, count, mean)) = &mut self.open
             && *step == current
         {
@@ -132,10 +140,14 @@ impl Series {
             *mean = mean_with(mean, sample, *count);
             return;
         }
-        if let Some((step, _, point)) = self.open.replace((current, 1, sample)) {
+        let closed = self.open.replace((current, 1, sample));
+        let closed = closed.map(|(step, _, point)| (step, step, point));
+        let quiet = quiet_from.filter(|from| *from < current);
+        let quiet = quiet.map(|from| (from, current - 1, MetricsPoint::default()));
+        for (from, to, point) in closed.into_iter().chain(quiet) {
             match self.runs.back_mut() {
-                Some((_, last, equal)) if *last + 1 == step && *equal == point => *last = step,
-                Some(_) | None => self.runs.push_back((step, step, point)),
+                Some((_, last, equal)) if *last + 1 == from && *equal == point => *last = to,
+                Some(_) | None => self.runs.push_back((from, to, point)),
             }
         }
         // Steps are in the future if the clock was set back.
@@ -145,19 +157,23 @@ impl Series {
     fn at(&self, step: u64) -> Option<MetricsPoint> {
         let run = self.runs.get(self.runs.partition_point(|(_, last, _)| *last < step));
         let complete = run.filter(|(first, ..)| *first <= step).map(|run| run.2);
-        complete.or(self.open.filter(|open| open.0 == step).map(|open| open.2))
+        let open = self.open.filter(|open| open.0 == step).map(|open| open.2);
+        let quiet = self.quiet_from.filter(|from| *from <= step);
+        complete.or(open).or(quiet.map(|_| MetricsPoint::default()))
     }
 }
 
 /// Samples all clusters at the beginning of each step, forever.
 pub(crate) async fn record(shared: Shared, worlds: watch::Receiver<Option<Arc<World>>>) {
     let step_millis = Range::FiveMinutes.step_seconds() * 1000;
+    let mut focus = Focus::default();
     loop {
         let left_millis = step_millis - shared.now().as_unix_millis() % step_millis;
         tokio::time::sleep(Duration::from_millis(left_millis + 10)).await;
         let world = worlds.borrow().clone();
         if let Some(world) = world {
-            shared.history.sample(&world, shared.now());
+            let view = focus.next(&shared.view_of(World::clone(&world), Duration::ZERO));
+            focus.keep(shared.history.sample(&view));
         }
     }
 }
@@ -245,7 +261,7 @@ mod tests {
             }];
             history.receive(at(seconds), wire::Traffic { node, replicas });
         }
-        history.sample(world, at(seconds));
+        sample_at(history, world, seconds);
     }
 
     #[test]
@@ -274,7 +290,7 @@ mod tests {
         let (history, mut world) = (History::default(), world());
         sample(&history, &mut world, 0, Some(1.0));
         sample(&history, &mut world.clone(), 20, Some(1.0));
-        history.sample(&world, at(22));
+        sample_at(&history, &world, 22);
         let points = history.of(world.clusters[SHOP].id, Range::FiveMinutes, at(22)).points;
         assert!(matches!(points[..], [.., Some(_), None]));
     }
@@ -296,7 +312,30 @@ mod tests {
             sample(&history, &mut world, seconds, Some(0.0));
         }
         assert_eq!(runs(), [1, 1]);
-        history.sample(&World::default(), at(12_000));
+        sample_at(&history, &World::default(), 12_000);
         assert!(history.lock().clusters.is_empty());
+    }
+
+    fn sample_at(history: &History, world: &World, seconds: u64) {
+        history.sample(&View {
+            now: at(seconds),
+            ..View::of(world, &crate::Observed::default(), &crate::Options::default())
+        });
+    }
+
+    #[test]
+    fn the_steps_in_which_a_quiet_cluster_is_not_sampled_are_empty_and_not_gaps() {
+        let (mut series, empty) = (Series::default(), MetricsPoint::default());
+        let busy = MetricsPoint { keys: 1, ..empty };
+        series.add(0..=10, empty, true);
+        assert_eq!(
+            [9, 10, 15].map(|step| series.at(step)),
+            [None, Some(empty), Some(empty)]
+        );
+        series.add(0..=20, busy, false);
+        assert_eq!(
+            [19, 20, 21].map(|step| series.at(step)),
+            [Some(empty), Some(busy), None]
+        );
     }
 }

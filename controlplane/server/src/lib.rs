@@ -10,10 +10,12 @@
 //!                                     sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
 //! ```
 
+mod allocations;
 mod built_in;
 mod clients;
 mod convert;
 mod desired;
+mod focus;
 #[allow(missing_docs, clippy::all, unreachable_pub)]
 mod generated;
 mod history;
@@ -37,6 +39,7 @@ mod shared;
 mod show;
 mod sleep;
 mod snapshots;
+mod stall;
 #[cfg(test)]
 mod testing;
 mod timeline;

@@ -1,7 +1,7 @@
 //! Polls the state of every stream from the log, except while its shard sleeps.
 //! Answers older than 5 seconds are discarded, so that no decision depends on them. A log that does not answer is not an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use tenure_types::{StreamId, Timeline, WallTime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::focus::Focus;
 use crate::observed::{Observed, Unsaved, since};
 use crate::reconcile::fence_after;
 use crate::sessions::ReportBuffer;
@@ -39,17 +40,19 @@ pub(crate) async fn observe(
     let mut streams = BTreeMap::new();
     let mut unsaved = BTreeMap::new();
     let (mut log_members, mut newest_log_member) = (Vec::new(), None);
+    let mut focus = Focus::default();
     loop {
         let newest = world.borrow_and_update().clone();
-        let shards = newest.iter().flat_map(|world| &world.shards);
-        let now = shared.now();
-        let mut sleeps = |shard| {
-            newest
-                .as_ref()
-                .is_some_and(|world| confirm_asleep(&mut streams, world, shard, now))
-        };
-        let asked: Vec<_> = shards
-            .filter(|shard| !shard.is_retired() && !sleeps(shard))
+        let view = shared.view_of(newest.as_deref().cloned().unwrap_or_default(), Duration::ZERO);
+        let view = focus.next_until_quiet(&view);
+        let in_focus = BTreeSet::from_iter(view.shards_in_focus().map(|shard| shard.stream));
+        let is_quiet = |stream: &StreamId| view.focus.is_some() && !in_focus.contains(stream);
+        for (_, seen) in streams.iter_mut().filter(|(stream, _)| is_quiet(stream)) {
+            confirm(seen, view.now);
+        }
+        let asked: Vec<_> = view
+            .shards_in_focus()
+            .filter(|shard| !shard.is_retired() && !confirm_asleep(&mut streams, &view, shard, view.now))
             .map(|shard| shard.stream)
             .collect();
         let asked_count = asked.len();
@@ -75,11 +78,12 @@ pub(crate) async fn observe(
             .any(|seen| has_new_owner(streams.get(&seen.stream), seen));
         streams.extend(answered.into_iter().map(|seen| (seen.stream, seen)));
         let now = shared.now();
-        let exists = |stream| newest.as_ref().is_some_and(|world| world.shard_of(stream).is_some());
-        streams.retain(|stream, seen: &mut StreamSeen| exists(*stream) && !is_outdated(seen.at, now));
-        if let Some(world) = &newest {
-            unsaved = unsaved_streams(&unsaved, world, &streams, now);
-        }
+        // The streams of deleted clusters stay until all are in focus.
+        let exists = |stream: &StreamId| view.focus.is_some() || in_focus.contains(stream);
+        streams.retain(|stream, seen: &mut StreamSeen| exists(stream) && !is_outdated(seen.at, now));
+        let of_focus = unsaved_streams(&unsaved, &view, view.shards_in_focus(), &streams, now);
+        unsaved.retain(|stream, _| is_quiet(stream));
+        unsaved.extend(of_focus);
         if let Some(status) = &status {
             log_members = known_members(&log_members, &status.members);
             newest_log_member = status.newest_member;
@@ -109,9 +113,14 @@ fn confirm_asleep(streams: &mut BTreeMap<StreamId, StreamSeen>, world: &World, s
     };
     let is_true = asleep_in(world, shard, now).is_some_and(|known| Some(known) <= seen.owned.map(|(epoch, _)| epoch));
     if is_true {
-        (seen.silent, seen.at) = (seen.silent + since(seen.at, now), now);
+        confirm(seen, now);
     }
     is_true
+}
+
+/// Lets an answer count as from `now`.
+fn confirm(seen: &mut StreamSeen, now: WallTime) {
+    (seen.silent, seen.at) = (seen.silent + since(seen.at, now), now);
 }
 
 /// Runs one round.
@@ -185,9 +194,10 @@ fn seen(answer: &DescribeAnswer, at: WallTime) -> Option<StreamSeen> {
 
 /// Returns the streams with records that their newest snapshots lack. The time starts again with each newer snapshot.
 /// While the log does not answer for a stream, its entry stays.
-fn unsaved_streams(
+fn unsaved_streams<'a>(
     before: &BTreeMap<StreamId, Unsaved>,
     world: &World,
+    shards: impl Iterator<Item = &'a Shard>,
     streams: &BTreeMap<StreamId, StreamSeen>,
     now: WallTime,
 ) -> BTreeMap<StreamId, Unsaved> {
@@ -200,7 +210,6 @@ fn unsaved_streams(
         let lacks = seen.tail > newest.and_then(|newest| newest.lsn);
         lacks.then(|| known.unwrap_or(Unsaved { newest, since: now }))
     };
-    let shards = world.shards.iter();
     shards
         .filter_map(|shard| Some((shard.stream, unsaved(shard.stream)?)))
         .collect()
@@ -306,28 +315,31 @@ mod tests {
         let (mut world, mut streams) = (world(), observed().streams);
         // Shard 1 has 10 records, and so have both snapshots.
         world.saved = vec![saved(1, 10), saved(2, 10)].into();
-        let none = unsaved_streams(&BTreeMap::new(), &world, &streams, NOW);
+        let none = unsaved_streams(&BTreeMap::new(), &world, world.shards.iter(), &streams, NOW);
         assert!(none.is_empty(), "{none:?}");
         streams.get_mut(&stream(1)).unwrap().tail = Lsn::new(11);
         let since = |unsaved: &BTreeMap<_, Unsaved>| unsaved.get(&stream(1)).map(|unsaved| unsaved.since);
-        let first = unsaved_streams(&none, &world, &streams, before(90));
+        let first = unsaved_streams(&none, &world, world.shards.iter(), &streams, before(90));
         assert_eq!((first.len(), since(&first)), (1, Some(before(90))));
         streams.get_mut(&stream(1)).unwrap().tail = Lsn::new(20);
-        assert_eq!(unsaved_streams(&first, &world, &streams, before(50)), first);
+        assert_eq!(
+            unsaved_streams(&first, &world, world.shards.iter(), &streams, before(50)),
+            first
+        );
         let silent = BTreeMap::new();
         assert_eq!(
-            unsaved_streams(&first, &world, &silent, before(50)),
+            unsaved_streams(&first, &world, world.shards.iter(), &silent, before(50)),
             first,
             "the log does not answer"
         );
         world.saved[0] = saved(1, 15);
-        let second = unsaved_streams(&first, &world, &streams, before(20));
+        let second = unsaved_streams(&first, &world, world.shards.iter(), &streams, before(20));
         assert_eq!(since(&second), Some(before(20)));
         world.saved[0] = saved(1, 20);
-        assert!(unsaved_streams(&second, &world, &streams, NOW).is_empty());
+        assert!(unsaved_streams(&second, &world, world.shards.iter(), &streams, NOW).is_empty());
         world.saved.clear();
         assert_eq!(
-            unsaved_streams(&second, &world, &streams, NOW).len(),
+            unsaved_streams(&second, &world, world.shards.iter(), &streams, NOW).len(),
             2,
             "there is none at all"
         );

@@ -23,6 +23,9 @@ pub struct Options {
     pub replace_after: Duration,
     /// Time after which a replica on a lost node is replaced if its shard has no live replica. Default 10 s. Since 0.1.
     pub rescue_after: Duration,
+    /// Time for which a data node has to be back before primaries are handed over to it again. `None`: never. Default 1 min: a node that
+    /// crashes again has usually done so by then. Since 0.1.
+    pub spread_after: Option<Duration>,
     /// Percentage of lost data nodes from which this process suspects its own network. It then pauses between
     /// replacements, and replaces replicas of shards without a live replica first. Only nodes that host replicas or are
     /// alive count. Default 50. Since 0.1.
@@ -56,6 +59,7 @@ impl Default for Options {
             node_lease: Duration::from_secs(3),
             replace_after: Duration::from_secs(300),
             rescue_after: Duration::from_secs(10),
+            spread_after: Some(Duration::from_secs(60)),
             brake_percent: 50,
             sleep_overcommit: NonZeroU16::MIN,
             requests_per_second: 50,

@@ -1,12 +1,13 @@
 //! Reconcilers, one file each: compare the desired with the reported state and plan changes.
-//! Each pass starts from the whole state and takes no other input. Of several control planes, only the one with the `lease` reconciles;
-//! the others just read. A reconciler may run twice: each write expects the revision that was read, and epochs are won in the log. While
+//! Each pass starts from the whole state and takes no other input, but skips clusters that are out of its `focus`. Of several control planes,
+//! only the one with the `lease` reconciles; the others just read.
+//! A reconciler may run twice: each write expects the revision that was read, and epochs are won in the log. While
 //! the database or the log does not answer, only reconciliation stops.
 //!
 //! ```text
 //!   cleanup   epochs   gateway   moves   sleep   slots_crossed   snapshots   usage  pure: View → changes
 //!   certificates   expiry   generation   log_nodes   presence   quarantine
-//!   replace   snapshots   upgrades   the driver of operations                       with state between passes
+//!   replace   snapshots   spread   upgrades   the driver of operations              with state between passes
 //!   failover   forget   recovery   retired                                          with requests to the log or the database
 //! ```
 
@@ -27,6 +28,7 @@ mod replace;
 mod retired;
 mod slots_crossed;
 mod snapshots;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod upgrades;
@@ -43,6 +45,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
+use crate::focus::Focus;
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
@@ -75,6 +78,8 @@ pub(crate) struct Reconcilers {
 
 /// State of the reconcilers that run only under the lease. Begins anew with each lease, as after a restart.
 struct Leading {
+    focus: Focus,
+    spread: spread::Spread,
     recovery: recovery::Recovering,
     log_nodes: log_nodes::LogNodes,
     generation: generation::Generation,
@@ -164,6 +169,9 @@ impl Reconcilers {
         let passed = self.try_pass().await;
         if passed.is_err() {
             self.presence.reset();
+            self.leading
+                .iter_mut()
+                .for_each(|leading| leading.focus = Focus::default());
         }
         passed
     }
@@ -192,6 +200,7 @@ impl Reconcilers {
             self.presence.forget_states();
             return Ok(());
         };
+        let view = leading.focus.next_until_quiet(&view);
         // First, because the replicas wait only a sixth of a lease for it.
         let failover = leading.failover.act(&shared, &view);
         metrics.time_reconciler(Reconciler::Failover, clock, failover).await?;
@@ -208,6 +217,8 @@ impl Leading {
     fn new(shared: &Shared) -> Self {
         Self {
             driver: Driver::new(WORKFLOWS, Arc::clone(&shared.log), Arc::clone(&shared.wake)),
+            focus: Focus::default(),
+            spread: spread::Spread::default(),
             recovery: recovery::Recovering::default(),
             log_nodes: log_nodes::LogNodes::default(),
             generation: generation::Generation::default(),
@@ -253,11 +264,13 @@ impl Leading {
         changes.extend(self.upgrades.plan(view));
         if self.generation.may_change(view) {
             changes.extend(self.driver.plan(view));
+            changes.extend(self.spread.plan(view));
             self.retired.act(shared, view).await;
             changes.extend(self.retired.plan(view));
         } else {
             // No operation runs: one in an older copy of the database might delete what is in use again.
             self.driver.pause();
+            self.focus = Focus::default();
             changes.retain(|change| !change.changes_what_nodes_host());
         }
         let is_done = changes.is_empty();

@@ -37,8 +37,8 @@ use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
 use crate::shared::{BackupState, Shared};
 use crate::snapshots::Exchanges;
 
-/// Maximum size of a message from a node or snapshotter: a complete report.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of a message from a node or snapshotter: the desired state that a node returns for a recovery.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// Interval and timeout of HTTP/2 keepalives. The loss of a node's machine is noticed within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
@@ -130,6 +130,8 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         vocabulary: parts.vocabulary,
         waits: parts.waits,
         history: Arc::default(),
+        stalls: Arc::default(),
+        allocations: Arc::default(),
         wake: Arc::new(Notify::new()),
         supplied: parts.supplied,
         options: Arc::new(parts.options),
@@ -146,6 +148,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         world: world.clone(),
         engines,
         transfers: Transfers::default(),
+        ended: Arc::default(),
         service: Service::new(shared.clone()),
     };
     let port = Port {
@@ -235,6 +238,7 @@ fn serve_sessions(
     let exchanges = Exchanges {
         shared: sessions.shared.clone(),
         world: sessions.world.clone(),
+        sent: Arc::default(),
     };
     let exchanges = SnapshottersServer::new(exchanges).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let sessions = NodesServer::new(sessions).max_decoding_message_size(MESSAGE_BYTES_MAX);

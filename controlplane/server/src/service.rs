@@ -82,8 +82,6 @@ pub(crate) struct Service {
     pub(crate) running_callers: CallerPermits,
     /// Permits for changes.
     pub(crate) changes: Semaphore,
-    /// Held while a change is planned. Concurrent plans would conflict, and all but one would have to be repeated.
-    pub(crate) deciding: Semaphore,
     /// Permit to add up usage. That can take seconds, in which the reconcilers need the other connections to the database.
     pub(crate) summing: Semaphore,
     /// Permits for plugin checks.
@@ -129,7 +127,6 @@ impl Service {
             waiting_callers: CallerPermits::default(),
             running_callers: CallerPermits::default(),
             changes: Semaphore::new(CHANGES_MAX),
-            deciding: Semaphore::new(1),
             checks: Semaphore::new(CHECKS_MAX),
             modules: Semaphore::new(MODULES_MAX),
             pushing_callers: CallerPermits::default(),

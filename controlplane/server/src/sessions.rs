@@ -1,7 +1,8 @@
 //! gRPC service for sessions of data nodes: reports up, the desired state down.
 //! Guarantees that a node has the identity in its certificate, and that only the newest session of a node counts. A
-//! node is sent its desired state, the engines of all nodes and the loads of its tenants on other nodes, each only when it changes, and only
-//! the plugin modules in its desired state. Reports are in SQL within a fraction of a second, where the reconcilers read them.
+//! node is sent its desired state once and then the changes of that, the engines of all nodes and the loads of its tenants on other nodes
+//! when these change, and only the plugin modules in its desired state.
+//! Reports are in SQL within a fraction of a second, where the reconcilers read them.
 
 mod buffer;
 mod crashes;
@@ -10,25 +11,27 @@ mod plugin_logs;
 mod usage;
 pub(crate) mod users;
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use prost::Message;
-use sha2::{Digest, Sha256};
-use tenure_control_model::{Change, Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, Revision, World, Write};
+use tenure_control_model::{
+    Change, Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, ReplicaSeen, Revision, Table, World, Write,
+};
 use tenure_control_store::StoreError;
-use tenure_types::{Host, NodeId, NodeRole, TenantLoad, Timeline};
+use tenure_types::{Host, NodeId, NodeRole, StreamId, TenantLoad, Timeline};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use self::buffer::SessionEntry;
 pub(crate) use self::buffer::{ReportBuffer, store_reports};
 pub(crate) use self::module::Transfers;
 use crate::convert::{self, Registration};
-use crate::desired::desired;
+use crate::desired::{self, desired};
 use crate::generated::nodes_server::Nodes;
 use crate::identity::Peer;
 use crate::observed::is_recent;
@@ -39,7 +42,7 @@ use crate::shared::Shared;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of attempts to register a node while its row changes concurrently.
 const REGISTER_ATTEMPTS_MAX: u32 = 8;
-/// Capacity of the queue of messages to a node. A newer desired state replaces an older one, so one is enough.
+/// Capacity of the queue of messages to a node. The next change is computed when there is space, so one is enough.
 const DOWN_CAPACITY: usize = 1;
 
 /// gRPC service for data nodes.
@@ -52,6 +55,9 @@ pub(crate) struct Sessions {
     /// Engines of all nodes, which each node is sent. `None` before the first pass of the reconcilers.
     pub(crate) engines: watch::Receiver<Option<wire::Engines>>,
     pub(crate) transfers: Transfers,
+    /// Process of each node whose session has ended, and the desired state that it was sent. Otherwise a control plane that is too slow to
+    /// keep its sessions would have to send all states again and again.
+    pub(crate) ended: Arc<Mutex<BTreeMap<NodeId, (u64, Sent)>>>,
     /// Service for changes of users. Not that of the REST API, so that no client can use up the rate with which it would be revoked.
     pub(crate) service: Arc<Service>,
 }
@@ -81,6 +87,7 @@ impl Nodes for Sessions {
                 "the certificate does not name {expected}"
             )));
         }
+        let generation = hello.generation;
         let registration =
             convert::registration(hello).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         self.register(&registration).await.map_err(|error| {
@@ -95,7 +102,18 @@ impl Nodes for Sessions {
         info!(node = %registration.node, process = format!("{:016x}", registration.process), "a session began");
         let (downs, stream) = mpsc::channel(DOWN_CAPACITY);
         let entry = self.buffer.begin(registration.node);
-        tokio::spawn(self.clone().serve(entry, ups, downs));
+        let (this, node, process) = (self.clone(), registration.node, registration.process);
+        tokio::spawn(async move {
+            let ended = || this.ended.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_current = |(known, sent): &(u64, Sent)| *known == process && Some(sent.generation) == generation;
+            let mut sent = SentState {
+                newest: ended().remove(&node).filter(is_current).map(|(_, sent)| sent),
+                takes_changes: generation.is_some(),
+                ..SentState::default()
+            };
+            this.serve(entry, &mut sent, ups, downs).await;
+            ended().extend(sent.newest.map(|sent| (node, (process, sent))));
+        });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
@@ -243,15 +261,16 @@ impl Sessions {
     }
 
     async fn serve(
-        self,
+        &self,
         mut entry: SessionEntry,
+        sent: &mut SentState,
         mut ups: Streaming<wire::Up>,
         downs: mpsc::Sender<Result<wire::Down, Status>>,
     ) {
         let node = entry.node();
         let _counted = self.shared.metrics.track_session();
         // The first world may be from before the registration.
-        let (mut sent, mut has_existed) = (SentState::default(), false);
+        let (mut has_existed, mut replicas) = (false, Table::default());
         let mut world = self.world.clone();
         let mut engines = self.engines.clone();
         // The current values are sent, too.
@@ -266,7 +285,11 @@ impl Sessions {
                 message = ups.message() => match message {
                     Ok(Some(wire::Up { message: Some(up::Message::Report(report)) })) => {
                         let timeline = Timeline::of(report.generation);
-                        self.receive(&entry, &mut sent, report);
+                        if let Err(invalid) = self.receive(&entry, sent, &mut replicas, report) {
+                            // The next one might build on it.
+                            warn!(%node, %invalid, "a report is invalid, ending the session");
+                            return;
+                        }
                         if world.borrow().as_ref().is_some_and(|world| world.timeline() < timeline) {
                             warn!(%node, %timeline, "the node knows a later timeline, and has to find its control plane");
                             return;
@@ -331,14 +354,25 @@ impl Sessions {
         Ok(())
     }
 
-    fn receive(&self, entry: &SessionEntry, sent: &mut SentState, report: wire::Report) {
-        match convert::report(entry.node(), self.shared.now(), report) {
-            Ok(mut report) => {
-                report.generation = sent.effective_generation(report.generation);
-                entry.receive(report);
-            }
-            Err(invalid) => warn!(node = %entry.node(), %invalid, "an invalid report was ignored"),
+    /// Passes a report on. `replicas`: those that the node has reported in this session.
+    fn receive(
+        &self,
+        entry: &SessionEntry,
+        sent: &SentState,
+        replicas: &mut Table<ReplicaSeen>,
+        report: wire::Report,
+    ) -> Result<(), convert::InvalidField> {
+        let removed = BTreeSet::from_iter(report.removed.iter().copied().map(StreamId::from_bits));
+        let is_partial = report.is_partial;
+        let mut report = convert::report(entry.node(), self.shared.now(), report)?;
+        report.replicas.sort_by_key(|seen| seen.stream);
+        if is_partial {
+            report.complete(replicas, &removed);
         }
+        replicas.clone_from(&report.replicas);
+        report.generation = sent.effective_generation(report.generation);
+        entry.receive(report);
+        Ok(())
     }
 }
 
@@ -348,13 +382,20 @@ async fn send(downs: &mpsc::Sender<Result<wire::Down, Status>>, message: down::M
     downs.send(Ok(wire::Down { message })).await.is_ok()
 }
 
-/// Desired state that a session has sent to its node.
+/// Newest desired state that a node was sent.
+#[derive(Debug)]
+pub(crate) struct Sent {
+    generation: u64,
+    /// Newest world in which it is still the desired state.
+    world: World,
+}
+
+/// State that a session has sent to its node.
 #[derive(Debug, Default)]
 struct SentState {
-    /// Generation and SHA-256 of the newest desired state that was sent. With thousands of clusters, the state itself takes megabytes.
-    newest: Option<(u64, [u8; 32])>,
-    /// Newest generation for which `newest` is still the desired state.
-    valid_until: u64,
+    newest: Option<Sent>,
+    /// False if the node is of an earlier build.
+    takes_changes: bool,
     /// Whether the node was asked for the state that it has stored.
     has_recalled: bool,
     /// Newest loads that were sent.
@@ -387,33 +428,33 @@ impl SentState {
             let is_first = !std::mem::replace(&mut self.has_recalled, true);
             return is_first.then_some(down::Message::Recall(wire::Recall {}));
         }
-        let desired = self.update(world, node)?;
-        info!(%node, generation = desired.generation, "sent a node its new desired state");
-        Some(down::Message::Desired(desired))
+        let (message, generation) = (self.update(world, node)?, world.generation);
+        debug!(%node, generation, "sent a node its new desired state");
+        Some(message)
     }
 
-    /// Returns the desired state if it differs from the one that was sent, and always the first time.
-    fn update(&mut self, world: &World, node: NodeId) -> Option<wire::Desired> {
-        if self.newest.is_some() && world.generation == self.valid_until {
-            return None;
-        }
-        let mut new = desired(world, node);
-        self.valid_until = world.generation;
-        // Without the generation, which says nothing about the content.
-        new.generation = 0;
-        let sha256 = Sha256::digest(new.encode_to_vec()).into();
-        if self.newest.is_some_and(|(_, sent)| sent == sha256) {
-            return None;
-        }
-        new.generation = world.generation;
-        self.newest = Some((new.generation, sha256));
-        Some(new)
+    /// Returns the desired state the first time, and afterwards its change if there is one.
+    fn update(&mut self, world: &World, node: NodeId) -> Option<down::Message> {
+        let change = match &mut self.newest {
+            Some(sent) if sent.world.generation == world.generation => return None,
+            Some(sent) => Some(wire::DesiredChange {
+                after: sent.generation,
+                ..desired::change(&std::mem::replace(&mut sent.world, world.clone()), world, node)?
+            }),
+            None => None,
+        };
+        self.newest = Some(Sent {
+            generation: world.generation,
+            world: world.clone(),
+        });
+        let change = change.filter(|_| self.takes_changes);
+        Some(change.map_or_else(|| down::Message::Desired(desired(world, node)), down::Message::Change))
     }
 
     /// Returns the generation that a node has which reports `generation`: generations without a change for the node are not sent.
     fn effective_generation(&self, generation: u64) -> u64 {
-        match self.newest {
-            Some((sent, _)) if sent == generation => self.valid_until,
+        match &self.newest {
+            Some(sent) if sent.generation == generation => sent.world.generation,
             _ => generation,
         }
     }
@@ -425,22 +466,46 @@ mod tests {
     use crate::testing::{SHOP, TestDatabase, world};
 
     #[test]
-    fn a_node_is_sent_its_desired_state_only_when_it_changes() {
-        let (mut sent, mut world, node) = (SentState::default(), world(), NodeId::new(1));
-        assert_eq!(sent.update(&world, node).unwrap().generation, 7);
-        world.generation = 9;
-        assert_eq!(sent.update(&world, node), None, "a change for other nodes");
-        world.clusters[SHOP].spec.memory_bytes += 1;
-        world.generation = 10;
-        assert_eq!(sent.update(&world, node).unwrap().generation, 10);
-        world.gateway.nodes.push(crate::testing::gateway_node(4));
-        world.generation = 11;
-        assert_eq!(sent.update(&world, node).unwrap().generation, 11, "another node");
-        let mut nothing = SentState::default();
+    fn a_node_is_sent_its_desired_state_once_and_then_only_what_changes() {
+        let (mut world, node) = (world(), NodeId::new(1));
+        let mut sent = SentState {
+            takes_changes: true,
+            ..SentState::default()
+        };
         assert_eq!(
-            nothing.update(&world, NodeId::new(9)).unwrap().clusters,
-            [],
-            "an empty state is sent, too"
+            sent.update(&world, node),
+            Some(down::Message::Desired(desired(&world, node)))
+        );
+        // The two generations, and the numbers of changed clusters, changed routes, removed clusters and removed routes.
+        let mut next = |change: fn(&mut World)| {
+            change(&mut world);
+            world.generation += 1;
+            let down::Message::Change(change) = sent.update(&world, node)? else {
+                panic!("it is the whole state");
+            };
+            let new = change.desired.unwrap();
+            let changed = [new.clusters.len(), new.gateway.unwrap().routes.len()];
+            let removed = [change.removed_clusters.len(), change.removed_routes.len()];
+            Some((change.after, new.generation, changed, removed))
+        };
+        assert_eq!(next(|world| world.clusters[SHOP].is_protected = true), None);
+        let larger = next(|world| world.clusters[SHOP].spec.memory_bytes += 1);
+        assert_eq!(larger, Some((7, 9, [1, 0], [0, 0])));
+        let other_node = next(|world| world.gateway.nodes.push(crate::testing::gateway_node(4)));
+        assert_eq!(other_node, Some((9, 10, [0, 0], [0, 0])));
+        let other_port = next(|world| world.clusters[SHOP].port = Some(1));
+        assert_eq!(other_port, Some((10, 11, [0, 1], [0, 0])));
+        assert_eq!(next(|world| world.clusters.clear()), Some((11, 12, [0, 0], [1, 1])));
+    }
+
+    #[test]
+    fn a_node_of_an_earlier_build_is_sent_whole_states() {
+        let (mut sent, mut world, node) = (SentState::default(), world(), NodeId::new(1));
+        sent.update(&world, node);
+        (world.generation, world.clusters[SHOP].seed) = (8, 1);
+        assert_eq!(
+            sent.update(&world, node),
+            Some(down::Message::Desired(desired(&world, node)))
         );
     }
 
@@ -489,6 +554,7 @@ mod tests {
             engines: watch::channel(None).1,
             transfers: Transfers::default(),
             service: Service::new(database.shared.clone()),
+            ended: Arc::default(),
         };
         let register = |first, last| {
             let registration = Registration {

@@ -6,18 +6,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tenure_control_model::World;
 use tenure_control_store::{Store, StoreError};
 use tenure_identity::Supplied;
 use tenure_log::Log;
 use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
+use crate::allocations::Allocations;
 use crate::built_in::BuiltInPlugins;
 use crate::history::History;
 use crate::metrics::Metrics;
 use crate::observed::Observed;
 use crate::options::Options;
 use crate::plugin_check::PluginCheck;
+use crate::stall::Stalls;
 use crate::view::View;
 
 /// Dependencies that all parts of the control plane share. Clones refer to the same instances.
@@ -45,6 +48,10 @@ pub struct Shared {
     pub waits: fn(&[u8]) -> bool,
     /// Metrics of clusters in the last hour.
     pub history: Arc<History>,
+    /// Times in which this process could not store reports.
+    pub stalls: Arc<Stalls>,
+    /// Allocations of the clusters, as last computed.
+    pub allocations: Arc<Allocations>,
     /// Wakes the reconcilers for another pass.
     pub wake: Arc<Notify>,
     /// Certificate that the operator has supplied for clients.
@@ -72,18 +79,26 @@ impl Shared {
 
     /// Returns the current view. The caller knows for how long it has been watching.
     pub(crate) async fn view(&self, watching_for: Duration) -> Result<View, StoreError> {
-        let world = self.store.world().await?;
-        Ok(View {
+        Ok(self.view_of(self.store.world().await?, watching_for))
+    }
+
+    /// Returns the view of a world that is nearly current.
+    pub(crate) fn view_of(&self, world: World, watching_for: Duration) -> View {
+        let now = self.now();
+        View {
             world,
+            focus: None,
+            allocations: Arc::clone(&self.allocations),
+            stalled_from: self.stalls.from(now),
             observed: Arc::clone(&self.observed.borrow()),
             options: Arc::clone(&self.options),
             supplied: self.supplied.borrow().clone(),
             backed_up_at: self.backups.borrow().complete_at,
-            now: self.now(),
+            now,
             boot: self.clock.boot(),
             watching_for,
             silences: BTreeMap::new(),
-        })
+        }
     }
 }
 

@@ -2,10 +2,12 @@
 //! Guarantees that the log isn't asked about a shard whose replicas all report that they sleep. If the operator lets sleeping clusters
 //! overcommit memory, a replica that finds no room on its node moves to one that has some.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_control_model::{Change, Inventory, Node, Replica, ReplicaState, Shard, Standing, World};
+use tenure_control_model::{
+    Change, Cluster, ClusterState, Inventory, Node, Replica, ReplicaState, Shard, Standing, World,
+};
 use tenure_types::{Epoch, NodeId, WallTime};
 
 use crate::moves::{Planner, Target};
@@ -66,9 +68,20 @@ impl View {
             .div_ceil(if is_shared { factor.into() } else { 1 })
     }
 
-    /// Returns the resources of all nodes.
-    pub(crate) fn inventory(&self) -> Inventory {
-        Inventory::counting(self, |node| self.is_alive(node.id), |shard| self.promised_bytes(shard))
+    /// Whether nothing has to be done for a cluster until one of its rows or reports changes: it sleeps on live nodes, and the log agrees.
+    pub(crate) fn is_quiet(&self, cluster: &Cluster) -> bool {
+        let is_settled = |replica: &Replica| replica.state == ReplicaState::Wanted && replica.replaces.is_none();
+        let sleeps = |shard: &Shard| {
+            let released = self.last_stream(shard).filter(|seen| seen.released);
+            let released = released.and_then(|seen| seen.owned).map(|(epoch, _)| epoch);
+            self.can_sleep(shard)
+                && shard.give_up.is_none()
+                && asleep_in(self, shard, self.now).is_some_and(|known| Some(known) <= released)
+                && self.replicas_of(shard.id).all(is_settled)
+        };
+        cluster.state == ClusterState::Active
+            && self.all_shards_of(cluster.id).all(sleeps)
+            && self.operations_of(cluster.id).next().is_none()
     }
 
     /// Returns the memory that each replica of a shard needs now, in bytes.
@@ -83,15 +96,23 @@ impl View {
 
 /// Plans a move from a node on which more replicas are awake than it has memory for.
 pub(crate) fn plan(view: &View) -> Vec<Change> {
-    let live = view.nodes.iter().filter(|node| view.is_alive(node.id));
+    // Those that are out of focus sleep.
+    let mut replicas = BTreeMap::<NodeId, Vec<&Replica>>::new();
+    for replica in view.replicas_in_focus() {
+        replicas.entry(replica.node).or_default().push(replica);
+    }
+    let live = replicas.iter().filter(|(node, _)| view.is_alive(**node));
     // One at a time, because each move needs the next generation.
-    Vec::from_iter(live.filter_map(|node| relief(view, node)).take(1))
+    Vec::from_iter(
+        live.filter_map(|(node, replicas)| relief(view, view.node(*node)?, replicas))
+            .take(1),
+    )
 }
 
-fn relief(view: &View, node: &Node) -> Option<Change> {
+fn relief(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
     let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
     let staying = || {
-        let replicas = view.replicas_on(node.id).filter(stays);
+        let replicas = replicas.iter().copied().filter(stays);
         replicas.filter_map(|replica| Some((replica, view.shard(replica.shard)?)))
     };
     let needed = staying().map(|(_, shard)| view.needed_bytes(shard));

@@ -57,6 +57,9 @@ impl View {
             boot: BootTime::from_nanos(0),
             watching_for: Duration::MAX,
             silences: world.nodes.iter().map(silence).collect(),
+            allocations: Arc::default(),
+            focus: None,
+            stalled_from: None,
         }
     }
 }
@@ -369,6 +372,7 @@ pub(crate) fn replica_of(shard: u32, node: u64) -> Replica {
         since: before(900_000),
         revision: Revision::FIRST,
         replaces: None,
+        shares_port: false,
     }
 }
 

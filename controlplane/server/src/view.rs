@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{
-    Change, Cluster, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard, Standing,
-    StreamSeen, Tenant, World, quota_use,
+    Change, Cluster, ClusterId, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard,
+    Standing, StreamSeen, Tenant, World, quota_use,
 };
 use tenure_identity::Supplied;
 use tenure_types::{BootTime, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
+use crate::allocations::Allocations;
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
 
@@ -24,6 +25,11 @@ const OBSERVATION_AGE_MAX: Duration = Duration::from_millis(1500);
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     pub(crate) world: World,
+    /// Clusters that a loop has to look at; `None` for all. Lookups are not limited to them.
+    pub(crate) focus: Option<Arc<BTreeSet<ClusterId>>>,
+    pub(crate) allocations: Arc<Allocations>,
+    /// Time from which this process may lack reports that nodes have sent. `None` while it keeps up.
+    pub(crate) stalled_from: Option<WallTime>,
     /// Newest known state of the log.
     pub(crate) observed: Arc<Observed>,
     pub(crate) options: Arc<Options>,
@@ -69,7 +75,13 @@ impl View {
     /// Whether the node has reported within its lease.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         let seen_at = self.node(node).map(|node| node.seen_at);
-        seen_at.is_some_and(|seen_at| is_recent(seen_at, self.now, self.options.node_lease))
+        seen_at.is_some_and(|seen_at| self.is_within_lease(seen_at))
+    }
+
+    /// Whether a report from this time shows that its node is alive. A stall of this process doesn't count.
+    fn is_within_lease(&self, at: WallTime) -> bool {
+        let stalled = self.stalled_from.map_or(Duration::ZERO, |from| since(from, self.now));
+        is_recent(at, self.now, self.options.node_lease.saturating_add(stalled))
     }
 
     /// Whether the node is not alive, and this process has been waiting for it for a whole lease. Right after a start
@@ -98,7 +110,7 @@ impl View {
     pub(crate) fn report_of(&self, node: NodeId) -> Option<&NodeReport> {
         let report = self.last_report(node)?;
         // A node that has just reconnected may not have reported yet: this report is from its previous process.
-        let is_fresh = is_recent(report.at, self.now, self.options.node_lease);
+        let is_fresh = self.is_within_lease(report.at);
         (self.is_alive(node) && is_fresh).then_some(report)
     }
 

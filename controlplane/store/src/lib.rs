@@ -64,6 +64,9 @@ pub trait Store: Send + Sync {
     /// Applies a change, completely or not at all. Returns the generation of the desired states after it.
     async fn apply(&self, change: Change) -> Result<u64, StoreError>;
 
+    /// Applies the change that `plan` returns for the current world. No other writer comes between the two, in any process.
+    async fn decide(&self, plan: &mut (dyn FnMut(World) -> Change + Send)) -> Result<u64, StoreError>;
+
     /// Allocates `count` consecutive numbers, which are never allocated again, and returns the first.
     async fn allocate(&self, counter: Counter, count: u32) -> Result<u64, StoreError>;
 

@@ -17,6 +17,7 @@ SELECT
     since,
     replaces_node,
     replaces_generation,
+    shares_port,
     revision
 FROM replicas";
 
@@ -30,9 +31,10 @@ INSERT INTO replicas (
     since,
     replaces_node,
     replaces_generation,
+    shares_port,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, 1)";
 
 const UPDATE: &str = "
 UPDATE replicas
@@ -43,8 +45,9 @@ SET
     since = $6,
     replaces_node = $7,
     replaces_generation = $8,
+    shares_port = $9,
     revision = revision + 1
-WHERE shard = $1 AND node = $2 AND revision = $9";
+WHERE shard = $1 AND node = $2 AND revision = $10";
 
 const DELETE: &str = "
 DELETE FROM replicas
@@ -110,6 +113,7 @@ fn columns(replica: &Replica) -> Vec<Value> {
         replica.since,
         replica.replaces.map(|replaces| replaces.node),
         replica.replaces.map(|replaces| replaces.generation),
+        replica.shares_port,
     ]
 }
 
@@ -119,6 +123,7 @@ fn replica(row: &Row) -> Result<Replica, SqlError> {
         shard: row.get("shard")?,
         node: row.get("node")?,
         port: row.get("port")?,
+        shares_port: row.get("shares_port")?,
         state: row.get("state")?,
         replaces: replaces.map(|(node, generation)| Replaces { node, generation }),
         why: row.get("why")?,

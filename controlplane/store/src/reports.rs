@@ -1,12 +1,32 @@
-//! Latest reports of the data nodes.
+//! Latest reports of the data nodes. Their replicas are in pages, of which a new report writes only those that differ.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing};
+use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing, Table};
 use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 
 use crate::StoreError;
 use crate::column::List;
 use crate::sql::{Row, SqlError, Transaction, read, values};
+
+/// Number of consecutive streams in a page.
+const PAGE_STREAMS: u64 = 32;
+
+const PAGES: &str = "
+SELECT node, replicas
+FROM report_pages
+ORDER BY node, page";
+
+const PUT_PAGE: &str = "
+INSERT INTO report_pages (node, page, replicas)
+VALUES ($1, $2, $3)
+ON CONFLICT (node, page) DO UPDATE
+SET replicas = excluded.replicas";
+
+const DELETE_PAGE: &str = "
+DELETE FROM report_pages
+WHERE node = $1 AND page = $2";
 
 const ALL: &str = "
 SELECT
@@ -15,7 +35,6 @@ SELECT
     generation,
     applied_generation,
     forwarded_clients,
-    replicas,
     refusals,
     plugins,
     loads
@@ -28,12 +47,11 @@ INSERT INTO node_reports (
     generation,
     applied_generation,
     forwarded_clients,
-    replicas,
     refusals,
     plugins,
     loads
 )
-SELECT id, $2, $3, $4, $5, $6, $7, $8, $9
+SELECT id, $2, $3, $4, $5, $6, $7, $8
 FROM nodes
 WHERE id = $1
 ON CONFLICT (node) DO UPDATE
@@ -42,7 +60,6 @@ SET
     generation = excluded.generation,
     applied_generation = excluded.applied_generation,
     forwarded_clients = excluded.forwarded_clients,
-    replicas = excluded.replicas,
     refusals = excluded.refusals,
     plugins = excluded.plugins,
     loads = excluded.loads";
@@ -53,25 +70,54 @@ WHERE node = $1";
 
 /// Returns all reports, ordered by node.
 pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<NodeReport>, StoreError> {
+    let mut replicas = BTreeMap::<NodeId, Vec<_>>::new();
+    for row in sql.rows(PAGES, values![]).await? {
+        let (List(page), all) = (row.get("replicas")?, replicas.entry(row.get("node")?).or_default());
+        for stored in page {
+            all.push(StoredReplica::seen(stored).ok_or_else(|| SqlError::invalid("replicas"))?);
+        }
+    }
     let mut reports = read(&sql.rows(ALL, values![]).await?, report)?;
+    for report in &mut reports {
+        report.replicas = replicas.remove(&report.node).unwrap_or_default().into();
+    }
     reports.sort_by_key(|report| report.node);
     Ok(reports)
 }
 
-/// Replaces a report. Ignores a node that does not exist.
-pub(crate) async fn put(sql: &mut dyn Transaction, report: &NodeReport) -> Result<(), StoreError> {
+/// Replaces a report, which has the replicas `stored`. Ignores a node that does not exist.
+pub(crate) async fn put(
+    sql: &mut dyn Transaction,
+    report: &NodeReport,
+    stored: &Table<ReplicaSeen>,
+) -> Result<(), StoreError> {
     let values = values![
         report.node,
         report.at,
         report.generation,
         report.applied_generation,
         report.forwarded_clients,
-        List(report.replicas.iter().map(StoredReplica::of).collect()),
         List(report.refusals.iter().map(StoredRefusal::of).collect()),
         List(report.plugins.iter().map(StoredPlugin::of).collect()),
         List(report.loads.iter().copied().collect()),
     ];
-    sql.change(PUT, values).await?;
+    if sql.change(PUT, values).await? == 0 {
+        return Ok(());
+    }
+    let page_of = |seen: &ReplicaSeen| seen.stream.to_bits() / PAGE_STREAMS;
+    let changed = report.replicas.differences(stored, |seen| seen.stream);
+    for page in BTreeSet::from_iter(changed.into_iter().map(page_of)) {
+        let earlier = report.replicas.partition_point(|seen| page_of(seen) < page);
+        let replicas = report
+            .replicas
+            .iter()
+            .skip(earlier)
+            .take_while(|seen| page_of(seen) == page);
+        match Vec::from_iter(replicas.map(StoredReplica::of)) {
+            replicas if replicas.is_empty() => sql.change(DELETE_PAGE, values![report.node, page]).await?,
+            replicas => sql.change(PUT_PAGE, values![report.node, page, List(replicas)]).await?,
+        };
+    }
     Ok(())
 }
 
@@ -81,18 +127,16 @@ pub(crate) async fn delete(sql: &mut dyn Transaction, node: NodeId) -> Result<()
 }
 
 fn report(row: &Row) -> Result<NodeReport, SqlError> {
-    let List(replicas) = row.get("replicas")?;
     let List(refusals) = row.get("refusals")?;
     let List(plugins) = row.get("plugins")?;
     let loads: Option<List<TenantLoad>> = row.get("loads")?;
-    let replicas: Option<_> = replicas.into_iter().map(StoredReplica::seen).collect();
     Ok(NodeReport {
         node: row.get("node")?,
         at: row.get("at")?,
         generation: row.get("generation")?,
         applied_generation: row.get("applied_generation")?,
         forwarded_clients: row.get("forwarded_clients")?,
-        replicas: replicas.ok_or_else(|| SqlError::invalid("replicas"))?,
+        replicas: Table::default(),
         refusals: refusals.into_iter().map(StoredRefusal::refusal).collect(),
         plugins: plugins.into_iter().map(StoredPlugin::plugin).collect(),
         loads: loads.into_iter().flat_map(|List(loads)| loads).collect(),

@@ -92,6 +92,11 @@ const MIGRATIONS: Migrations = &[
         "resharding",
         include_str!("../migrations/sqlite/0027_resharding.sql"),
     ),
+    (
+        28,
+        "many clusters",
+        include_str!("../migrations/sqlite/0028_many_clusters.sql"),
+    ),
 ];
 
 impl SqliteStore {

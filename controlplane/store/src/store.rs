@@ -1,16 +1,18 @@
 //! Implementation of [`Store`] for any SQL database: combines the statements of the tables into transactions.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use async_trait::async_trait;
 use tenure_control_model::{
     ApiKey, ApiKeyId, AuditRow, Change, ClusterId, Event, FailoverAttempt, Hour, ListedSnapshot, Operation,
-    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, SignIn, TenantKey, UsageSum, World, Write,
+    OperationId, Plugin, PluginId, PluginLogLine, PluginVersion, Remembered, ReplicaSeen, SignIn, Table, TenantKey,
+    UsageSum, World, Write,
 };
-use tenure_types::WallTime;
+use tenure_types::{NodeId, WallTime};
 
-use crate::cache::Cache;
+use crate::cache::{Cache, Updating};
 use crate::counters::Versions;
 use crate::sql::{Engine, Transaction};
 use crate::{
@@ -42,25 +44,23 @@ impl<E> SqlStore<E> {
     pub fn changes_to_back_up(&self) -> u64 {
         self.changes_to_back_up.load(Relaxed)
     }
-}
 
-/// Runs code in a read transaction. The transaction is dropped at the end, since there is nothing to commit.
-macro_rules! reading {
-    ($store:expr, $sql:ident => $read:expr) => {{
-        let mut transaction = $store.engine.reading().await?;
-        let $sql: &mut dyn Transaction = transaction.as_mut();
-        $read
-    }};
-}
-
-#[async_trait]
-impl<E: Engine> Store for SqlStore<E> {
-    async fn apply(&self, change: Change) -> Result<u64, StoreError> {
-        let mut transaction = self.engine.writing().await?;
+    /// Writes a change in a transaction that has written nothing yet, and commits it.
+    async fn commit(&self, mut transaction: Box<dyn Transaction>, change: Change) -> Result<u64, StoreError> {
         let sql = transaction.as_mut();
         let before = counters::versions(sql).await?;
+        let mut reported = Reported::new();
+        if change.writes.iter().any(|write| matches!(write, Write::PutReport(_))) {
+            let world = self.world_in(sql, self.cache.update().await).await?;
+            reported.extend(
+                world
+                    .reports
+                    .iter()
+                    .map(|report| (report.node, report.replicas.clone())),
+            );
+        }
         for write in &change.writes {
-            apply(sql, write).await?;
+            apply(sql, write, &mut reported).await?;
         }
         let generation = if change.changes_what_nodes_host() {
             counters::next_generation(sql).await?
@@ -79,6 +79,39 @@ impl<E: Engine> Store for SqlStore<E> {
         Ok(generation)
     }
 
+    /// Returns the world as a transaction sees it that has written nothing.
+    async fn world_in(&self, sql: &mut dyn Transaction, updating: Updating<'_>) -> Result<World, StoreError> {
+        let (versions, (known, mut world)) = (counters::versions(sql).await?, updating.last());
+        if versions != known {
+            read_changed(sql, &mut world, &known, &versions).await?;
+            updating.set(versions, world.clone());
+            self.reloads.fetch_add(1, Relaxed);
+        }
+        Ok(world)
+    }
+}
+
+/// Runs code in a read transaction. The transaction is dropped at the end, since there is nothing to commit.
+macro_rules! reading {
+    ($store:expr, $sql:ident => $read:expr) => {{
+        let mut transaction = $store.engine.reading().await?;
+        let $sql: &mut dyn Transaction = transaction.as_mut();
+        $read
+    }};
+}
+
+#[async_trait]
+impl<E: Engine> Store for SqlStore<E> {
+    async fn apply(&self, change: Change) -> Result<u64, StoreError> {
+        self.commit(self.engine.writing().await?, change).await
+    }
+
+    async fn decide(&self, plan: &mut (dyn FnMut(World) -> Change + Send)) -> Result<u64, StoreError> {
+        let mut transaction = self.engine.writing().await?;
+        let change = plan(self.world_in(transaction.as_mut(), self.cache.update().await).await?);
+        self.commit(transaction, change).await
+    }
+
     async fn allocate(&self, counter: Counter, count: u32) -> Result<u64, StoreError> {
         let mut transaction = self.engine.writing().await?;
         let first = counters::allocate(transaction.as_mut(), counter, count).await?;
@@ -93,15 +126,7 @@ impl<E: Engine> Store for SqlStore<E> {
         }
         // The connection is returned first: whoever is updating may need it.
         let updating = self.cache.update().await;
-        reading!(self, sql => {
-            let (versions, (known, mut world)) = (counters::versions(sql).await?, updating.last());
-            if versions != known {
-                read_changed(sql, &mut world, &known, &versions).await?;
-                updating.set(versions, world.clone());
-                self.reloads.fetch_add(1, Relaxed);
-            }
-            Ok(world)
-        })
+        reading!(self, sql => self.world_in(sql, updating).await)
     }
 
     fn reloads(&self) -> u64 {
@@ -226,7 +251,10 @@ impl<E: Engine> Store for SqlStore<E> {
     }
 }
 
-async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreError> {
+/// Replicas in the stored report of each node.
+type Reported = BTreeMap<NodeId, Table<ReplicaSeen>>;
+
+async fn apply(sql: &mut dyn Transaction, write: &Write, reported: &mut Reported) -> Result<(), StoreError> {
     match write {
         Write::ExpectGeneration(expected) => counters::expect_generation(sql, *expected).await,
         Write::ExpectLeader(process) => control_planes::expect_leader(sql, *process).await,
@@ -258,11 +286,15 @@ async fn apply(sql: &mut dyn Transaction, write: &Write) -> Result<(), StoreErro
         Write::PutNode(node, expect) => nodes::put(sql, node, *expect).await,
         Write::PutNodePolicy(node, policy, revision) => nodes::put_policy(sql, *node, *policy, *revision).await,
         Write::DeleteNode(node, revision) => {
+            reported.remove(node);
             reports::delete(sql, *node).await?;
             nodes::delete(sql, *node, *revision).await
         }
         Write::RenewNode(node, at) => nodes::renew(sql, *node, *at).await,
-        Write::PutReport(report) => reports::put(sql, report).await,
+        Write::PutReport(report) => {
+            let stored = reported.insert(report.node, report.replicas.clone());
+            reports::put(sql, report, &stored.unwrap_or_default()).await
+        }
         Write::PutOperation(operation, expect) => operations::put(sql, operation, *expect).await,
         Write::PutSnapshotter(snapshotter) => snapshotters::put(sql, snapshotter).await,
         Write::PutObjectStore(name) => object_store::put(sql, name).await,

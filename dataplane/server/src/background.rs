@@ -18,3 +18,13 @@ pub(crate) fn drop_in_background<T: Send + 'static>(large: T) {
     // Each of the errors contains the value.
     let _ = HELPER.try_with(|helper| helper.try_send(Box::new(large)));
 }
+
+/// Task that is aborted when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Task(pub(crate) tokio::task::JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

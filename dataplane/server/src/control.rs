@@ -5,11 +5,12 @@
 //! to [`DataNode`]. Leaves certificates and the detection of dead connections to the caller, who creates the channels.
 //!
 //! ```text
-//!   session ── Desired ──▶ stored on disk ──▶ wanted ──▶ DataNode::apply ──▶ refused
+//!   session ── changes ──▶ stored on disk ──▶ wanted ──▶ DataNode::apply ──▶ refused
 //!      ▲                                                                       │
 //!      └───────── Report ◀── DataNode::report ◀────────────────────────────────┘
 //! ```
 
+mod changes;
 mod crashes;
 mod desired;
 mod desired_file;
@@ -30,7 +31,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -38,10 +39,10 @@ use futures::FutureExt;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_types::{Host, NodeId};
-use tenure_wire::control_v1::{self as wire, Desired};
+use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
 use tonic::transport::Channel;
-use tracing::{debug, error, info, warn};
+use tracing::{debug, error, warn};
 
 use self::crashes::Unreported;
 use self::desired::{Converted, convert};
@@ -51,7 +52,9 @@ use self::modules::ModuleId;
 pub use self::modules::Modules;
 use self::plugins::PendingModules;
 use self::usage::Usage;
+use crate::cluster_name::ClusterName;
 use crate::crash::CrashFile;
+use crate::layout::{ClusterLayout, Scope};
 use crate::metrics::{self, MeasuredControl};
 use crate::node::DataNode;
 use crate::replica::Refused;
@@ -103,6 +106,8 @@ struct Received {
     stored: Mutex<DesiredFile>,
     /// Desired state on disk. `None` before the first one.
     wanted: watch::Sender<Option<Arc<Desired>>>,
+    /// Part of it that has to be applied. Changed while `wanted` is locked.
+    unapplied: Mutex<Scope>,
     /// Error if the last received state was refused.
     refused: watch::Sender<Option<Outdated>>,
 }
@@ -146,6 +151,8 @@ struct Applied {
 struct Incomplete {
     /// Whether a later attempt may succeed.
     may_retry: bool,
+    /// Parts that the next attempt has to include.
+    scope: Scope,
     pending: PendingModules,
 }
 
@@ -158,12 +165,14 @@ enum Acceptance {
     Same,
     /// The state is older than the current one, or differs from it in spite of the same generation.
     Refused,
+    /// The message is a change of a state that the node doesn't have.
+    OutOfStep,
 }
 
 impl Control {
     /// Starts with the desired state on the node's disk, and the unreported usage beside it.
-    pub fn new(introduction: Introduction, desired_file: DesiredFile) -> Self {
-        let wanted = watch::Sender::new(desired_file.desired().cloned());
+    pub fn new(introduction: Introduction, mut desired_file: DesiredFile) -> Self {
+        let wanted = watch::Sender::new(desired_file.take());
         let source = watch::Sender::default();
         Self {
             introduction,
@@ -171,6 +180,7 @@ impl Control {
             received: Arc::new(Received {
                 stored: Mutex::new(desired_file),
                 wanted,
+                unapplied: Mutex::default(),
                 refused: watch::Sender::default(),
             }),
             applied: watch::Sender::default(),
@@ -255,14 +265,18 @@ impl Control {
     async fn apply_all(&self, node: &DataNode) -> Infallible {
         let (mut wanted, mut source) = (self.received.wanted.subscribe(), self.source.subscribe());
         let mut retry_after = RETRY_AFTER_MIN;
-        let mut fetched = BTreeSet::new();
+        let (mut fetched, mut scope) = (BTreeSet::new(), Scope::default());
         loop {
-            let newest = wanted.borrow_and_update().clone();
+            let newest = wanted.borrow_and_update().as_ref().map(|desired| {
+                scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
+                (changes::part(desired, &scope), plugins::needed(desired))
+            });
             let mut incomplete = Incomplete::default();
-            if let Some(desired) = newest {
-                incomplete = Box::pin(self.apply(node, &desired)).await;
+            if let Some((part, modules)) = newest {
+                incomplete = Box::pin(self.apply(node, part, &scope, modules)).await;
             }
-            let Incomplete { may_retry, pending } = incomplete;
+            let Incomplete { may_retry, pending, .. } = incomplete;
+            scope = incomplete.scope;
             source.mark_unchanged();
             let PendingModules { uncompiled, missing } = pending;
             if !uncompiled.is_empty() {
@@ -301,41 +315,67 @@ impl Control {
         }
     }
 
-    async fn apply(&self, node: &DataNode, desired: &Desired) -> Incomplete {
+    /// Applies the part of the desired state that is in scope. `modules`: those of the whole state.
+    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: BTreeSet<ModuleId>) -> Incomplete {
+        let generation = part.generation;
         let Converted {
             mut layout,
             mut refused,
-        } = convert(desired);
+        } = convert(&part);
+        drop(part);
         for Refused { cluster, reason, .. } in &refused {
             warn!(cluster = %cluster.name, reason, "ignoring an invalid part of the desired state");
         }
         self.crashes.turn_off(&mut layout);
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
-        let pending = self.add_modules(&mut layout, &mut refused).await;
-        let incomplete = node.apply(layout, &unchanged).await;
+        let pending = self.add_modules(&mut layout, modules, &mut refused).await;
+        let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
+        let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
+        let incomplete = node.apply_part(layout, scope, &unchanged).await;
         let may_retry = !incomplete.is_empty() || !pending.missing.is_empty();
         refused.extend(incomplete);
+        let mut scope = Scope::of(refused.iter().map(|refused| refused.cluster.clone()).chain(waiting), []);
+        // A refusal without a cluster is one of stable addresses.
+        scope
+            .routes
+            .take_if(|_| refused.iter().any(|refused| refused.cluster.name.is_empty()));
         let applied = Applied {
-            generation: desired.generation,
+            generation,
             refused,
             is_compiling: !pending.uncompiled.is_empty(),
         };
         self.applied.send_if_modified(|before| {
             let is_other = *before != applied;
             if before.generation != applied.generation {
-                info!(generation = applied.generation, "applying a new desired state");
+                debug!(generation = applied.generation, "applying a new desired state");
             }
             *before = applied;
             is_other
         });
-        Incomplete { may_retry, pending }
+        Incomplete {
+            may_retry,
+            scope,
+            pending,
+        }
     }
 
     /// Stores a new desired state, and then has it applied.
     async fn accept(&self, desired: Desired) -> Result<Acceptance, DesiredFileError> {
+        self.store(|received| received.accept(changes::sorted(desired))).await
+    }
+
+    /// Stores a change of the desired state, and then has it applied.
+    async fn accept_change(&self, change: DesiredChange) -> Result<Acceptance, DesiredFileError> {
+        self.store(|received| received.accept_change(change)).await
+    }
+
+    async fn store(
+        &self,
+        accept: impl FnOnce(&Received) -> Result<Acceptance, DesiredFileError> + Send + 'static,
+    ) -> Result<Acceptance, DesiredFileError> {
         let received = Arc::clone(&self.received);
-        let accepting = move || received.accept(desired);
+        let accepting = move || accept(&received);
         // Don't block this thread on a slow disk, because it also handles signals.
         match tokio::task::spawn_blocking(accepting).await {
             Ok(acceptance) => acceptance,
@@ -364,27 +404,46 @@ impl Received {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let (stored, generation) = (store.generation(), desired.generation);
         let may_lack_fields = store.is_of_other_version();
-        if !may_lack_fields && store.desired().is_some_and(|stored| **stored == desired) {
+        let known = self.wanted.borrow().clone();
+        if !may_lack_fields && known.as_deref() == Some(&desired) {
             debug!(generation, "the control plane sent the current state again");
             self.refused.send_replace(None);
             return Ok(Acceptance::Same);
         }
         // An upgraded control plane may write the same state in another way, for example with a new setting at its default.
-        let is_same = || {
-            store
-                .desired()
-                .is_some_and(|stored| convert(stored) == convert(&desired))
-        };
+        let is_same = || known.is_some_and(|known| convert(&known) == convert(&desired));
         if generation < stored || generation == stored && !may_lack_fields && !is_same() {
             self.refuse(stored, generation);
             return Ok(Acceptance::Refused);
         }
         // 1. Store the state. 2. Have it applied. After a crash in between, the restart applies it.
-        let desired = Arc::new(desired);
-        store.replace(Arc::clone(&desired))?;
-        self.wanted.send_replace(Some(desired));
+        store.replace(&desired)?;
+        self.wanted
+            .send_modify(|wanted| (*wanted, *self.unapplied()) = (Some(Arc::new(desired)), Scope::default()));
         self.refused.send_replace(None);
         Ok(Acceptance::Newer)
+    }
+
+    fn accept_change(&self, change: DesiredChange) -> Result<Acceptance, DesiredFileError> {
+        let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let follows = change.after == store.generation()
+            && change.desired.as_ref().is_some_and(|new| new.generation > change.after)
+            && self.refused.borrow().is_none();
+        let Some(before) = self.wanted.borrow().clone().filter(|_| follows) else {
+            return Ok(Acceptance::OutOfStep);
+        };
+        store.append(&before, &change)?;
+        // Otherwise the whole state would be copied.
+        drop(before);
+        self.wanted.send_modify(|wanted| {
+            let scope = changes::patch(Arc::make_mut(wanted.get_or_insert_default()), change);
+            self.unapplied().add(scope);
+        });
+        Ok(Acceptance::Newer)
+    }
+
+    fn unapplied(&self) -> MutexGuard<'_, Scope> {
+        self.unapplied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Refuses a state. Generations only increase, and each has one content. Otherwise the control plane has lost a part of its history.
@@ -404,7 +463,7 @@ impl Received {
 }
 
 impl Introduction {
-    fn hello(&self, engine_version: EngineVersion, crashes: Vec<wire::Crash>) -> wire::Hello {
+    fn hello(&self, engine_version: EngineVersion, crashes: Vec<wire::Crash>, generation: u64) -> wire::Hello {
         let port_range = |ports: &RangeInclusive<u16>| wire::PortRange {
             first: u32::from(*ports.start()),
             last: u32::from(*ports.end()),
@@ -420,6 +479,7 @@ impl Introduction {
             engine_version: engine_version.get().into(),
             metrics: self.metrics.map_or_else(String::new, |address| address.to_string()),
             crashes,
+            generation: Some(generation),
         }
     }
 }

@@ -13,7 +13,7 @@ mod client;
 mod counters;
 mod destinations;
 mod heartbeat;
-mod hello;
+pub(crate) mod hello;
 mod origin;
 mod pipes;
 mod resolver;
@@ -36,7 +36,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
@@ -45,6 +44,7 @@ pub(crate) use self::counters::{Counters, Refusal};
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
 pub(crate) use self::origin::Origin;
+use crate::background::Task;
 use crate::budget::Pools;
 use crate::client::MOVE_TIMEOUT;
 use crate::forwarded::Forwarded;
@@ -68,7 +68,7 @@ pub(crate) struct Gateway {
     runtime: Handle,
     forwarding: Arc<Forwarding>,
     /// Ports by number. `None`: the port could not be opened.
-    ports: Mutex<BTreeMap<u16, Option<OpenPort>>>,
+    ports: Mutex<BTreeMap<u16, Option<Task>>>,
     /// Whether it knows the stable addresses, and is neither drained nor stopping.
     is_open: AtomicBool,
 }
@@ -124,6 +124,11 @@ impl Gateway {
         self.forwarding.destinations.stream_at(port)
     }
 
+    /// Returns the stream to which the name of a cluster leads.
+    pub(crate) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
+        self.forwarding.destinations.stream_named(server_name)
+    }
+
     pub(crate) fn set_load_balancers(&self, networks: Vec<IpNet>) {
         self.forwarding.load_balancers.send_replace(networks);
     }
@@ -138,12 +143,18 @@ impl Gateway {
         async move { forwarding.destinations.observe().await }
     }
 
-    /// Replaces the stable addresses. Disturbs only connections whose address is gone, unless the gateway is closed. Another call tries
-    /// again to open the ports that could not be opened.
-    pub(crate) fn apply(&self, layout: GatewayLayout) -> Result<(), ClosedPorts> {
-        let is_closed = layout.is_closed;
-        let wanted: BTreeSet<u16> = layout.ports().filter(|_| !is_closed).collect();
-        self.forwarding.destinations.replace(layout);
+    /// Replaces the stable addresses of some streams, or of all. Disturbs only connections whose address is gone, unless the gateway is
+    /// closed. A call for all tries again to open the ports that could not be opened.
+    pub(crate) fn apply(&self, layout: GatewayLayout, streams: Option<&BTreeSet<StreamId>>) -> Result<(), ClosedPorts> {
+        let (is_closed, destinations) = (layout.is_closed, &self.forwarding.destinations);
+        if !destinations.replace(layout, streams) && self.is_open() && !is_closed {
+            return Ok(());
+        }
+        let wanted = if is_closed {
+            BTreeSet::new()
+        } else {
+            destinations.ports()
+        };
         let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
         ports.retain(|port, _| wanted.contains(port));
         self.forwarding.origin.set_stopping(is_closed);
@@ -170,7 +181,7 @@ impl Gateway {
         Err(error)
     }
 
-    fn open(&self, address: SocketAddr) -> io::Result<OpenPort> {
+    fn open(&self, address: SocketAddr) -> io::Result<Task> {
         let _entered = self.runtime.enter();
         let socket = match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -182,7 +193,7 @@ impl Gateway {
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG.into())?;
         let accepting = Arc::clone(&self.forwarding).accept_all(listener);
-        Ok(OpenPort(self.runtime.spawn(accepting)))
+        Ok(Task(self.runtime.spawn(accepting)))
     }
 
     /// Closes all ports. New clients reach other nodes from now on.
@@ -202,7 +213,7 @@ impl Gateway {
         self.forwarding.origin.set_stopping(true);
         wait_while(|| Arc::strong_count(&self.forwarding.arriving) > 1, GRACE * 2).await;
         wait_while(has_connections, MOVE_TIMEOUT + LINGER_TIMEOUT).await;
-        self.forwarding.destinations.replace(GatewayLayout::default());
+        self.forwarding.destinations.replace(GatewayLayout::default(), None);
         wait_while(has_connections, GRACE * 2).await;
     }
 }
@@ -211,16 +222,6 @@ async fn wait_while(condition: impl Fn() -> bool, at_most: Duration) {
     let deadline = Instant::now() + at_most;
     while condition() && Instant::now() < deadline {
         sleep(STOP_INTERVAL).await;
-    }
-}
-
-/// Task that accepts the clients of a port. Ends when this is dropped.
-#[derive(Debug)]
-struct OpenPort(JoinHandle<()>);
-
-impl Drop for OpenPort {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

@@ -83,7 +83,8 @@ pub mod nodes_client {
             self
         }
         /// The node connects and sends a Hello first, then a Report at once, after every change, and at least once a second: the control plane
-        /// considers a node that is silent for longer to be dead. The control plane sends a Desired whenever the node's desired state has changed.
+        /// considers a node that is silent for longer to be dead. The control plane sends a Desired first, unless the node has it, and then
+        /// a DesiredChange whenever that state has changed.
         pub async fn session(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = ::tenure_wire::control_v1::Up>,

@@ -1,7 +1,7 @@
 //! Layout of clusters: their shards, nodes, users and settings, as the control plane has assigned them.
 //! Plain data. A node calls [`ClusterLayout::check`] before it hosts a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tenure_types::{
 };
 
 use crate::access::Users;
+use crate::cluster_name::ClusterName;
 
 /// Clusters of a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -22,6 +23,44 @@ pub struct Layout {
     pub clusters: Vec<ClusterLayout>,
     /// Stable addresses of all clusters of the platform.
     pub gateway: GatewayLayout,
+}
+
+/// Part of a node that a layout replaces. A cluster or a stable address that is in the scope and not in the layout is removed.
+/// The default is the whole node.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Scope {
+    /// `None`: all clusters.
+    pub(crate) clusters: Option<BTreeSet<ClusterName>>,
+    /// Streams of the stable addresses. `None`: all.
+    pub(crate) routes: Option<BTreeSet<StreamId>>,
+}
+
+impl Scope {
+    /// Returns a scope with these clusters and stable addresses.
+    pub(crate) fn of(
+        clusters: impl IntoIterator<Item = ClusterName>,
+        routes: impl IntoIterator<Item = StreamId>,
+    ) -> Self {
+        Self {
+            clusters: Some(clusters.into_iter().collect()),
+            routes: Some(routes.into_iter().collect()),
+        }
+    }
+
+    pub(crate) fn has(&self, cluster: &ClusterName) -> bool {
+        self.clusters.as_ref().is_none_or(|clusters| clusters.contains(cluster))
+    }
+
+    /// Adds another scope.
+    pub(crate) fn add(&mut self, other: Self) {
+        fn union<T: Ord>(one: Option<BTreeSet<T>>, other: Option<BTreeSet<T>>) -> Option<BTreeSet<T>> {
+            let mut all = one?;
+            all.extend(other?);
+            Some(all)
+        }
+        self.clusters = union(self.clusters.take(), other.clusters);
+        self.routes = union(self.routes.take(), other.routes);
+    }
 }
 
 /// Ports at which the node accepts clients of all clusters, and forwards them to the primary.
@@ -184,6 +223,8 @@ pub struct ReplicaLayout {
     pub node: NodeId,
     /// Address at which others reach the replica.
     pub address: Address,
+    /// Whether other replicas of the node have the same port. A connection then names its shard, by a header or in the TLS handshake.
+    pub shares_port: bool,
 }
 
 /// Error in a layout.
@@ -263,14 +304,6 @@ impl Layout {
     pub fn of(clusters: Vec<ClusterLayout>) -> Self {
         let gateway = GatewayLayout::default();
         Self { clusters, gateway }
-    }
-}
-
-impl GatewayLayout {
-    /// Returns all ports.
-    pub(crate) fn ports(&self) -> impl Iterator<Item = u16> {
-        let of_routes = self.routes.iter().filter_map(|route| route.port);
-        self.shared_port.into_iter().chain(of_routes)
     }
 }
 
@@ -413,8 +446,11 @@ impl ShardLayout {
 
     /// Returns the address of the replica on a node.
     pub fn address_on(&self, node: NodeId) -> Option<Address> {
-        let replica = self.replicas.iter().find(|replica| replica.node == node)?;
-        Some(replica.address.clone())
+        Some(self.replica_on(node)?.address.clone())
+    }
+
+    pub(crate) fn replica_on(&self, node: NodeId) -> Option<&ReplicaLayout> {
+        self.replicas.iter().find(|replica| replica.node == node)
     }
 
     /// Returns the number of replicas that go before this node when the shard needs a new owner. The first choice goes first,
@@ -470,6 +506,7 @@ mod tests {
         let replica = |node| ReplicaLayout {
             node: NodeId::new(node),
             address: "127.0.0.1:1".parse().unwrap(),
+            shares_port: false,
         };
         let shard = ShardLayout {
             primary: NodeId::new(2),

@@ -1,4 +1,4 @@
-//! Port of one replica.
+//! Ways into one replica: its port if it has one, and its entrance.
 //!
 //! Guarantees that every new connection is accepted, and has a seat in the node's lobby until its login. Handshakes have a timeout. Errors
 //! of `accept` never cause a busy loop. After a stop it accepts no more connections, sends its clients away, and ends once they have left.
@@ -45,11 +45,11 @@ use crate::session::Table;
 pub(crate) const BACKLOG: u16 = 4096;
 
 /// Timeout of a TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout of the header with the client's address on a port without TLS, after which the connection counts as that of a
 /// client. A data node sends the header at once, so this is the time to repeat a lost packet.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pause after an error that the next `accept` would return as well, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -73,6 +73,8 @@ pub(crate) struct Listener {
     pub(crate) forwarders: Forwarders,
     /// Shared by all ports of a process.
     pub(crate) lobby: Lobby,
+    /// Gets the entrance when the replica has slept for a while without a connection. The listener has closed its port then.
+    pub(crate) on_unused: Option<Box<dyn Fn(Entrance)>>,
 }
 
 /// TLS configuration for new connections to the ports of a cluster. `None`: without TLS.
@@ -112,9 +114,9 @@ struct Arrival {
 }
 
 /// Ways by which clients come.
-struct Port {
-    listener: TcpListener,
-    entrance: Entrance,
+pub(crate) struct Port {
+    pub(crate) listener: Option<TcpListener>,
+    pub(crate) entrance: Entrance,
 }
 
 /// New connection.
@@ -130,19 +132,28 @@ impl Port {
     async fn next(&mut self) -> io::Result<(Source, Forwarded)> {
         tokio::select! {
             Some(offer) = self.entrance.next() => {
-                let addresses = offer.header.forwarded.ok_or(ErrorKind::ConnectionAborted)?;
+                let addresses = offer.addresses;
                 Ok((Source::Offered(offer), addresses))
             }
-            accepted = self.listener.accept() => {
-                let (stream, client) = accepted?;
-                // Has no peer if it was reset while it waited in the kernel's queue.
-                let connected = stream.peer_addr().and_then(|_| set_options(&stream));
-                let to = connected.and_then(|()| stream.local_addr()).map_err(|_| ErrorKind::ConnectionAborted)?;
-                let (client, to) = (canonical(client), canonical(to));
-                Ok((Source::Accepted(stream), Forwarded { client, to }))
+            Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => {
+                let (stream, addresses) = prepared(accepted)?;
+                Ok((Source::Accepted(stream), addresses))
             }
+            else => Err(ErrorKind::InvalidInput.into()),
         }
     }
+}
+
+/// Sets the options of a socket that was accepted. Returns it with its addresses.
+pub(crate) fn prepared(accepted: io::Result<(TcpStream, SocketAddr)>) -> io::Result<(TcpStream, Forwarded)> {
+    let (stream, client) = accepted?;
+    // Has no peer if it was reset while it waited in the kernel's queue.
+    let connected = stream.peer_addr().and_then(|_| set_options(&stream));
+    let to = connected
+        .and_then(|()| stream.local_addr())
+        .map_err(|_| ErrorKind::ConnectionAborted)?;
+    let (client, to) = (canonical(client), canonical(to));
+    Ok((stream, Forwarded { client, to }))
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -157,25 +168,26 @@ struct Running {
 
 impl Listener {
     /// Serves clients until `stop` is set, and then until every connection has ended. Dropping the future ends them at once.
-    pub(crate) async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
+    pub(crate) async fn serve(self, port: Port, stop: watch::Receiver<bool>) {
         let this = Rc::new(self);
         tokio::select! {
-            () = this.serve_until(listener, stop) => {}
+            () = this.serve_until(port, stop) => {}
             never = this.replica.see_off() => match never {},
             never = this.replica.frontend.expire_users() => match never {},
         }
     }
 
-    async fn serve_until(self: &Rc<Self>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
-        let entrance = self.forwarders.entrances().open(self.replica.stream());
-        let (mut port, mut running, mut stopping) =
-            (Some(Port { listener, entrance }), Running::default(), stop.clone());
+    async fn serve_until(self: &Rc<Self>, port: Port, mut stop: watch::Receiver<bool>) {
+        let (mut port, mut running, mut stopping) = (Some(port), Running::default(), stop.clone());
         let mut vacated = pin!(async {
             // A dropped sender counts as a stop, too.
             let _ = stopping.wait_for(|stop| *stop).await;
             self.replica.vacate(Change::Stop).await
         });
         loop {
+            let is_empty =
+                running.connections.is_empty() && running.headers.is_empty() && running.handshakes.is_empty();
+            let on_unused = self.on_unused.as_ref().filter(|_| is_empty && port.is_some());
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop), if port.is_some() => port = None,
@@ -192,6 +204,11 @@ impl Listener {
                     Err(error) if error.kind() == ErrorKind::InvalidInput => port = None,
                     Err(error) => pause_after(&error).await,
                 },
+                () = self.replica.slept(), if on_unused.is_some() => {
+                    if let Some((port, on_unused)) = port.take().zip(on_unused) {
+                        on_unused(port.entrance);
+                    }
+                }
             }
         }
         running.headers.shutdown().await;
@@ -300,11 +317,17 @@ impl Listener {
         let mut stream = match source {
             Source::Accepted(stream) => stream,
             Source::Offered(offer) => {
-                self.admit(&offer.header, arrival, heartbeats)?;
+                let header = offer.header;
+                if let Some(header) = header.filter(|header| header.forwarded.is_some()) {
+                    self.admit(&header, arrival, heartbeats)?;
+                }
                 let handed = offer.accept().await?;
                 arrival.is_open = Some(handed.is_open);
                 let (received, stream) = (handed.socket.received, TcpStream::from_std(handed.socket.stream).ok()?);
-                return Some(Replayed { received, stream });
+                return match header.filter(|header| header.forwarded.is_none()) {
+                    Some(header) => self.hear(&header, stream, heartbeats),
+                    None => Some(Replayed { received, stream }),
+                };
             }
         };
         // Errors are found again by whoever reads next.
@@ -312,13 +335,21 @@ impl Listener {
             return Some(stream.into());
         };
         if header.forwarded.is_none() {
-            self.forwarders.sender_of(&header)?;
-            heartbeats.connect(header.forwarder, stream);
-            return None;
+            return self.hear(&header, stream, heartbeats);
         }
         self.admit(&header, arrival, heartbeats)?;
         stream.write_u8(ACCEPTED).await.ok()?;
         Some(stream.into())
+    }
+
+    /// Takes a connection whose header names no client. Returns it unless it carries the heartbeats of a node.
+    fn hear(&self, header: &Header, stream: TcpStream, heartbeats: &Heartbeats) -> Option<Socket> {
+        if *header == Header::naming(self.replica.stream()) {
+            return Some(stream.into());
+        }
+        self.forwarders.sender_of(header)?;
+        heartbeats.connect(header.forwarder, stream);
+        None
     }
 
     /// Notes who a forwarded client is. Only a known node is believed. Returns `None` if the client belongs elsewhere: the port had another

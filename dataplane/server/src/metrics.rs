@@ -1,6 +1,7 @@
 //! Metrics of a data node: names, units and labels, in one place.
 //!
-//! Metrics that also exist in redis_exporter have the same names. A shard has series as long as it is on this node.
+//! Metrics that also exist in redis_exporter have the same names. A shard has series as long as it is on this node, but only three
+//! while it is dormant.
 //! Without scrapes, metrics only cost the counting: a number in the memory of the worker. A worker reports its numbers
 //! on request, between two turns.
 //! Leaves to the caller: who may scrape, and when.
@@ -10,13 +11,15 @@ mod gateway;
 mod lobby;
 mod plugins;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
 use tenure_ownership::{MeasuredOwner, Standing};
+use tenure_types::StreamId;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
@@ -26,6 +29,7 @@ pub(crate) use self::lobby::register_lobby;
 pub(crate) use self::plugins::register_plugins;
 use crate::access::Reason;
 use crate::commands::info::VERSION as REDIS_VERSION;
+use crate::layout::ClusterLayout;
 use crate::replica::Measured;
 use crate::statistics::CommandTotals;
 use crate::worker::{Order, WorkerHandle};
@@ -50,17 +54,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     gauge(
         "redis_instance_info",
         "Properties of the shard, as in INFO. The value is always 1.",
-        |shard, to| {
-            let role = if shard.is_primary() { "master" } else { "slave" };
-            let policy = shard.cluster.spec.eviction_policy.name();
-            let labels = [
-                ("role", role),
-                ("redis_version", REDIS_VERSION),
-                ("redis_mode", shard.cluster.mode().name()),
-                ("maxmemory_policy", policy),
-            ];
-            to.add_with(&labels, 1.0);
-        },
+        |shard, to| to.add_info(&shard.cluster, shard.is_primary()),
     ),
     gauge(
         "redis_start_time_seconds",
@@ -372,6 +366,32 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     ),
 ];
 
+/// Replica that sleeps without a worker.
+#[derive(Debug)]
+pub(crate) struct Dormant {
+    pub(crate) stream: StreamId,
+    pub(crate) cluster: Arc<ClusterLayout>,
+    pub(crate) shard: String,
+}
+
+/// Series that a dormant replica adds to the families of the same names. Alerts and dashboards need them to know that it exists.
+const DORMANT: Families<Dormant> = Families {
+    labels: &[
+        ("tenant", |shard| shard.cluster.tenant_name.clone()),
+        ("cluster", |shard| shard.cluster.name.clone()),
+        ("shard", |shard| shard.shard.clone()),
+    ],
+    names: &[
+        gauge("redis_up", "", |_, to| to.add(1.0)),
+        gauge("redis_instance_info", "", |shard, to| {
+            to.add_info(&shard.cluster, false)
+        }),
+        gauge("tenure_standing", "", |_, to| {
+            to.add_with(&[("standing", "asleep")], 1.0)
+        }),
+    ],
+};
+
 /// Name, help, and function that returns the value.
 type ControlFamily = (&'static str, &'static str, fn(&MeasuredControl) -> f64);
 
@@ -425,6 +445,16 @@ pub(crate) struct MeasuredControl {
 }
 
 impl Series<'_> {
+    fn add_info(&mut self, cluster: &ClusterLayout, is_primary: bool) {
+        let labels = [
+            ("role", if is_primary { "master" } else { "slave" }),
+            ("redis_version", REDIS_VERSION),
+            ("redis_mode", cluster.mode().name()),
+            ("maxmemory_policy", cluster.spec.eviction_policy.name()),
+        ];
+        self.add_with(&labels, 1.0);
+    }
+
     /// Adds a series for each command whose value isn't zero.
     fn add_by_command(&mut self, shard: &Measured, read: fn(&CommandTotals) -> f64) {
         for (name, command) in &shard.commands {
@@ -446,6 +476,7 @@ impl Series<'_> {
 #[derive(Clone)]
 pub struct Measurer {
     workers: watch::Receiver<Vec<WorkerHandle>>,
+    dormant: ListDormant,
     newest: Newest,
     count: IntGauge,
     silent: IntGauge,
@@ -455,12 +486,16 @@ pub struct Measurer {
 }
 
 /// Latest measurements.
-type Newest = Arc<Mutex<Vec<Measured>>>;
+type Newest = Arc<Mutex<(Vec<Measured>, Vec<Dormant>)>>;
+
+/// Function that returns the dormant replicas of the node.
+type ListDormant = Arc<dyn Fn() -> BoxFuture<'static, Vec<Dormant>> + Send + Sync>;
 
 impl Measurer {
     /// Registers the metrics of these workers. There are no measurements yet.
     pub(crate) fn register(
         workers: watch::Receiver<Vec<WorkerHandle>>,
+        dormant: ListDormant,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
         let count = IntGauge::new(
@@ -489,10 +524,18 @@ impl Measurer {
             names: SHARD_FAMILIES,
         };
         shards.register(registry, move |shards| {
-            shards.show(&shown.lock().unwrap_or_else(PoisonError::into_inner))
+            let (measured, dormant) = &*shown.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut families = shards.show(measured);
+            for mut more in DORMANT.show(dormant) {
+                if let Some(family) = families.iter_mut().find(|family| family.name() == more.name()) {
+                    family.mut_metric().extend(more.take_metric());
+                }
+            }
+            families
         })?;
         Ok(Self {
             workers,
+            dormant,
             newest,
             count,
             silent,
@@ -504,6 +547,8 @@ impl Measurer {
 
     /// Measures all shards. Waits a second at most, and omits the shards of workers that don't answer by then.
     pub async fn measure(&self) {
+        // Listed before and after, because a replica may pass between its worker and the node meanwhile.
+        let mut dormant = (self.dormant)().await;
         let mut workers = self.workers.borrow().clone();
         workers.retain(|worker| worker.orders.strong_count() > 0);
         let answers = join_all(workers.iter().map(ask)).await;
@@ -523,9 +568,12 @@ impl Measurer {
             self.memory_bytes.with_label_values(&tenant).add(bytes);
             self.reloads.with_label_values(&tenant).inc_by(watched.heap.reloads());
         }
-        let measured = answers.into_iter().flatten().flatten().collect();
+        let measured = Vec::from_iter(answers.into_iter().flatten().flatten());
+        let mut streams = BTreeSet::from_iter(measured.iter().map(|shard| shard.report.stream));
+        dormant.extend((self.dormant)().await);
+        dormant.retain(|shard| streams.insert(shard.stream));
         // A panic can't leave a part of the measurements behind, because they are replaced as a whole.
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = measured;
+        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = (measured, dormant);
     }
 }
 

@@ -5,13 +5,15 @@
 //! wait. Leaves to the caller the log, the clock, the compiler of scripts and signals.
 
 mod apply;
+mod dormant;
 mod host_error;
 mod hosted;
+mod port;
 mod service;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
@@ -22,6 +24,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use futures::FutureExt;
 use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
@@ -30,7 +33,7 @@ use tenure_types::{Clock, LeaseLength, NodeId, StreamId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
-use self::hosted::Inventory;
+use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
 use crate::access::UserChanges;
 use crate::budget::Pools;
@@ -47,9 +50,7 @@ use crate::plugin::{Attached, LogLine, PluginReport};
 use crate::replica::{Measured, ReplicaReport};
 use crate::room::Room;
 use crate::snapshots::Snapshots;
-use crate::worker::{
-    self, DEMOTE_AFTER, Order, Reports, Shared, Watched, WorkerHandle, WorkerId, WorkerParts, limit_heaps, watch_all,
-};
+use crate::worker::{DEMOTE_AFTER, Reports, Shared, WorkerHandle, limit_heaps, watch_all};
 
 /// Creates the node's client of the log. The first runtime is for data, the second for lease renewals and queries, so
 /// that large writes don't delay these.
@@ -63,9 +64,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Timeout for the removal of a replica whose stream is needed by another one. Longer than a removal may take.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(11);
-
-/// Maximum number of pending orders to a worker.
-const ORDERS_MAX: usize = 1024;
 
 /// Options of a data node.
 #[derive(Debug, Clone)]
@@ -142,16 +140,14 @@ pub enum StartError {
 pub struct DataNode {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
-    hosted: Mutex<Inventory>,
+    hosted: Arc<Mutex<Inventory>>,
     workers: watch::Sender<Vec<WorkerHandle>>,
-    /// Streams of its replicas, without those that are being removed.
+    /// Streams of its replicas, also of dormant ones, without those that are being removed.
     streams: watch::Sender<BTreeMap<StreamId, ClusterName>>,
     /// Plugins that run on the node.
     plugins: watch::Sender<Vec<Arc<Attached>>>,
     /// Closed when all workers have ended, since each has a sender.
     workers_alive: (mpsc::Sender<Infallible>, mpsc::Receiver<Infallible>),
-    /// Runtime that restarts workers.
-    supervisor: Handle,
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     /// Dropped after the workers, which need the log until they have ended.
@@ -160,10 +156,9 @@ pub struct DataNode {
 
 impl fmt::Debug for DataNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shared, hosted, .. } = self;
         f.debug_struct("DataNode")
-            .field("node", &shared.node)
-            .field("hosted", hosted)
+            .field("node", &self.shared.node)
+            .field("streams", &*self.streams.borrow())
             .finish_non_exhaustive()
     }
 }
@@ -217,55 +212,36 @@ impl DataNode {
         for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
         let (runtime, id) = (for_clients.runtime().clone(), ForwarderId(options.seed));
         let origin = Origin::new(options.node, options.listen, id, shared.forwarders.clone());
-        let gateway = Arc::new(Gateway::new(runtime, origin, &shared.watchers, &shared.pools));
+        let gateway = Arc::new(Gateway::new(runtime.clone(), origin, &shared.watchers, &shared.pools));
         let observing = Arc::clone(&gateway);
         for_clients.run(move || observing.observe());
+        let (stop, streams, workers_alive) = (watch::Sender::new(false), watch::Sender::default(), mpsc::channel(1));
+        let hosted = Inventory::new(Surroundings {
+            shared: Arc::clone(&shared),
+            workers_max: options.workers,
+            listen: options.listen,
+            runtime,
+            gateway: Arc::downgrade(&gateway),
+            supervisor: for_leases.runtime().clone(),
+            stop: stop.subscribe(),
+            alive: workers_alive.0.downgrade(),
+            workers: workers.clone(),
+            streams: streams.clone(),
+        });
+        let checked = Arc::downgrade(&hosted);
+        for_clients.run(move || dormant::check_all(checked.clone()).map(drop));
         Ok(Self {
             shared,
-            stop: watch::Sender::new(false),
+            stop,
             workers,
-            streams: watch::Sender::default(),
+            streams,
             plugins: watch::Sender::default(),
-            hosted: Mutex::new(Inventory::new(options.workers, options.listen)),
-            supervisor: for_leases.runtime().clone(),
-            workers_alive: mpsc::channel(1),
+            hosted,
+            workers_alive,
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             _services: [for_data, for_leases, for_clients],
         })
-    }
-
-    /// Starts a worker without replicas. Returns the channel for its orders.
-    fn start_worker(
-        &self,
-        inventory: &mut Inventory,
-        id: WorkerId,
-        tenant_name: &str,
-    ) -> Result<mpsc::Sender<Order>, StartError> {
-        let ((orders, received), watched) = (mpsc::channel(ORDERS_MAX), Watched::new(tenant_name));
-        let parts = WorkerParts {
-            id,
-            shared: Arc::clone(&self.shared),
-            watched: Arc::clone(&watched),
-            supervisor: self.supervisor.clone(),
-            stop: self.stop.subscribe(),
-            orders: received,
-            alive: self.workers_alive.0.clone(),
-        };
-        worker::start(parts).map_err(StartError::Thread)?;
-        let handle = WorkerHandle {
-            orders: orders.downgrade(),
-            watched,
-        };
-        inventory.handles.insert(id, handle);
-        inventory.workers.insert(id, orders.clone());
-        Ok(orders)
-    }
-
-    /// Publishes the streams and workers of the node.
-    fn publish(&self, inventory: &Inventory) {
-        self.workers.send_replace(inventory.handles.values().cloned().collect());
-        self.streams.send_replace(inventory.streams());
     }
 
     /// Returns the engine version of the records that the node writes, and the newest that it reads.
@@ -310,13 +286,20 @@ impl DataNode {
         self.shared.reports.list(&self.streams.borrow())
     }
 
+    /// Returns the reports that may have changed since the last call, and the streams whose replicas may be gone.
+    pub(crate) fn take_news(&self) -> (Vec<ReplicaReport>, Vec<StreamId>) {
+        self.shared.reports.take_news(&self.streams.borrow())
+    }
+
     /// Registers the metrics of its shards and plugins. Shards show their last measurements, see [`Measurer::measure`].
     pub fn register_metrics(&self, registry: &Registry) -> Result<Measurer, prometheus::Error> {
         let (plugins, clock) = (self.plugins.subscribe(), Arc::clone(&self.shared.clock));
         metrics::register_plugins(registry, move || reported(&plugins.borrow(), &clock))?;
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
         metrics::register_lobby(registry, self.shared.pools.lobby.clone())?;
-        Measurer::register(self.workers.subscribe(), registry)
+        let hosted = Arc::downgrade(&self.hosted);
+        let dormant = Arc::new(move || dormant::list(hosted.clone()).boxed());
+        Measurer::register(self.workers.subscribe(), dormant, registry)
     }
 
     /// Returns a function that tells whether the node accepts clients at the stable addresses: it knows them, and is neither drained nor
@@ -385,12 +368,9 @@ impl DataNode {
             // Subscribe before the check, so that no change is missed.
             let changed = std::pin::pin!(self.report_changed());
             streams.mark_unchanged();
-            let report = self.report();
-            let has_settled = |stream: &StreamId| {
-                let mut replicas = report.iter();
-                replicas.any(|replica| replica.stream == *stream && replica.has_settled)
-            };
-            if self.streams.borrow().keys().all(has_settled) {
+            let settled = self.report().into_iter().filter(|replica| replica.has_settled);
+            let settled = BTreeSet::from_iter(settled.map(|replica| replica.stream));
+            if self.streams.borrow().keys().all(|stream| settled.contains(stream)) {
                 return;
             }
             tokio::select! {
@@ -406,6 +386,7 @@ impl DataNode {
         // First, so that no client that is sent away comes back to this node.
         self.gateway.close_ports().await;
         self.stop.send_replace(true);
+        self.hosted.lock().await.close_ports();
         let (own, mut workers_alive) = self.workers_alive;
         drop(own);
         // Nothing is ever sent. The channel closes when all workers have ended.

@@ -39,7 +39,8 @@ use tokio_rustls::TlsConnector;
 use tracing::warn;
 
 use crate::budget::{Budget, Connected, Share};
-use crate::layout::{ClusterLayout, ShardLayout, limit};
+use crate::forwarded::Header;
+use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
 use crate::pubsub::{Origin, kind_name};
 use crate::replica::{Replica, error_chain};
 use crate::tls::{self, TlsError};
@@ -166,10 +167,10 @@ pub(crate) async fn tell_use(replica: &Replica) {
 
 /// Whether the replica that is named as the primary of a shard doesn't answer.
 pub(crate) async fn is_unreachable(replica: &Replica, shard: &ShardLayout) -> bool {
-    let (stream, Some(address)) = (shard.stream, shard.primary_address()) else {
+    let Some(primary) = shard.replica_on(shard.primary) else {
         return true;
     };
-    let answer = timeout(CALL_TIMEOUT, Peer { stream, address }.open(replica, PROBE)).await;
+    let answer = timeout(CALL_TIMEOUT, Peer::of(shard, primary).open(replica, PROBE)).await;
     !matches!(
         answer,
         Ok(Ok(_) | Err(LinkError::Refused(_) | LinkError::NoConnections))
@@ -185,10 +186,8 @@ fn peers(replica: &Replica) -> BTreeSet<Peer> {
         let own = shard
             .address_on(replica.config.node)
             .filter(|_| stream == replica.stream());
-        let others = all
-            .map(|other| other.address.clone())
-            .filter(|address| own.as_ref() != Some(address));
-        peers.extend(others.map(|address| Peer { stream, address }));
+        let others = all.filter(|other| own.as_ref() != Some(&other.address));
+        peers.extend(others.map(|other| Peer::of(shard, other)));
     }
     peers
 }
@@ -198,6 +197,7 @@ fn peers(replica: &Replica) -> BTreeSet<Peer> {
 struct Peer {
     stream: StreamId,
     address: Address,
+    shares_port: bool,
 }
 
 /// Reason why a link could not be opened, or has ended.
@@ -224,6 +224,14 @@ enum LinkError {
 }
 
 impl Peer {
+    fn of(shard: &ShardLayout, replica: &ReplicaLayout) -> Self {
+        Self {
+            stream: shard.stream,
+            address: replica.address.clone(),
+            shares_port: replica.shares_port,
+        }
+    }
+
     /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
     async fn keep_link(
         self,
@@ -267,9 +275,12 @@ impl Peer {
     async fn open(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
-        let socket = TcpStream::connect(self.address.to_string()).await?;
+        let mut socket = TcpStream::connect(self.address.to_string()).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
+        if self.shares_port {
+            socket.write_all(&Header::naming(self.stream).encode()).await?;
+        }
         let mut socket: Box<dyn Socket> = match &cluster.tls {
             Some(shown) => {
                 let connector = TlsConnector::from(tls::peer_config(shown)?);

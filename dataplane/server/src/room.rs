@@ -27,13 +27,13 @@ impl Room {
         Self { bytes, reservations }
     }
 
-    /// Replaces the reservations. `is_held` counts only for new replicas.
-    pub(crate) fn replace(&self, mut wanted: BTreeMap<StreamId, Reservation>) {
-        let mut known = self.lock();
-        for (stream, reservation) in &mut wanted {
-            reservation.is_held = known.get(stream).unwrap_or(reservation).is_held;
-        }
-        *known = wanted;
+    /// Sets the reservation of a replica. `is_held` counts only for a new one.
+    pub(crate) fn set(&self, stream: StreamId, wanted: Reservation) {
+        self.lock().entry(stream).or_insert(wanted).bytes = wanted.bytes;
+    }
+
+    pub(crate) fn remove(&self, stream: StreamId) {
+        self.lock().remove(&stream);
     }
 
     /// Takes the reservation of a replica. Returns false if it doesn't fit.
@@ -68,10 +68,9 @@ mod tests {
         let room = Room::new(100);
         let replace = |fixed_bytes| {
             let all = [(fixed, fixed_bytes, true), (small, 30, false), (large, 60, false)];
-            room.replace(
-                all.map(|(stream, bytes, is_held)| (stream, Reservation { bytes, is_held }))
-                    .into(),
-            );
+            for (stream, bytes, is_held) in all {
+                room.set(stream, Reservation { bytes, is_held });
+            }
         };
         replace(40);
         assert!(room.take(small) && room.take(small) && !room.take(large));

@@ -95,6 +95,7 @@ fn shard(name: &str, node: u64, first: u16, last: u16) -> ShardLayout {
         replicas: vec![ReplicaLayout {
             node,
             address: ELSEWHERE.parse().unwrap(),
+            shares_port: false,
         }],
         give_up: None,
         begins_with_snapshot: false,
@@ -193,9 +194,14 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         tls: Rc::new(TlsSettings::new(tls)),
         forwarders: forwarders.clone(),
         lobby: Pools::for_tests().lobby,
+        on_unused: None,
+    };
+    let port = crate::listener::Port {
+        listener: Some(socket),
+        entrance: forwarders.entrances().open(replica.stream()),
     };
     let (stop, stopped) = watch::channel(false);
-    let task = tokio::task::spawn_local(listener.serve(socket, stopped));
+    let task = tokio::task::spawn_local(listener.serve(port, stopped));
     Served {
         replica,
         clock,

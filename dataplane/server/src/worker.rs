@@ -39,7 +39,7 @@ use crate::budget::Pools;
 use crate::client::{ClientIds, End, LOGIN_TIMEOUT};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
-use crate::forwarded::Forwarders;
+use crate::forwarded::{Entrance, Forwarders};
 use crate::layout::{ClusterLayout, ShardLayout, limit};
 use crate::leases::{Leases, Watcher, Watchers};
 use crate::meter::Meters;
@@ -114,9 +114,16 @@ pub(crate) struct WorkerParts {
     pub(crate) alive: mpsc::Sender<Infallible>,
 }
 
-/// Replica to be added to a worker, with its bound port.
+/// Replica to be added to a worker.
 pub(crate) struct NewReplica {
-    pub(crate) listener: Arc<TcpListener>,
+    /// Bound port. `None` if all clients come through the entrance.
+    pub(crate) listener: Option<Arc<TcpListener>>,
+    /// Entrance at which clients may wait already.
+    pub(crate) entrance: Option<Entrance>,
+    /// Whether the node knows that the shard sleeps.
+    pub(crate) is_resting: bool,
+    /// Gets the entrance when the worker has dropped the replica, because it sleeps and has no connection.
+    pub(crate) unused: Option<oneshot::Sender<Entrance>>,
     pub(crate) cluster: Arc<ClusterLayout>,
     pub(crate) shard: ShardLayout,
     pub(crate) tls: Option<Arc<ServerConfig>>,

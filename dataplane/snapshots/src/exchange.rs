@@ -79,6 +79,7 @@ impl Snapshotter {
             memory_bytes: self.options.memory_bytes_max,
             streams: self.changes(),
             generation: self.outage.generation(),
+            orders_number: self.orders.borrow().number,
             store: self.store_name(),
             metrics: self
                 .options

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::{SLOTS, Slots};
@@ -23,14 +24,34 @@ pub(crate) struct Orders {
     pub(crate) platform: Option<String>,
     /// Random number that identifies the control plane's process.
     pub(crate) control_process: u64,
-    pub(crate) streams: BTreeMap<StreamId, Order>,
+    /// Number that the control plane has given them. 0 if they differ from what it has sent.
+    pub(crate) number: u64,
+    pub(crate) streams: Arc<BTreeMap<StreamId, Arc<Order>>>,
 }
 
 impl Orders {
+    /// Returns the orders after an answer. A partial one has to be a change of these orders.
+    pub(crate) fn after(&self, mut answer: wire::SnapshotterOrders) -> Self {
+        if !answer.is_partial {
+            return answer.into();
+        }
+        let mut streams = Arc::clone(&self.streams);
+        for stream in answer.withdrawn.drain(..) {
+            Arc::make_mut(&mut streams).remove(&StreamId::from_bits(stream));
+        }
+        let changed = Self::from(answer);
+        for (stream, order) in changed.streams.iter() {
+            Arc::make_mut(&mut streams).insert(*stream, Arc::clone(order));
+        }
+        Self { streams, ..changed }
+    }
+
     /// Returns the orders without anything that removes files. Without a control plane, nobody knows which of them a restore will need.
     pub(crate) fn removing_nothing(mut self) -> Self {
-        self.streams.retain(|_, order| !order.remove);
-        for order in self.streams.values_mut() {
+        let streams = Arc::make_mut(&mut self.streams);
+        streams.retain(|_, order| !order.remove);
+        self.number = 0;
+        for order in streams.values_mut().map(Arc::make_mut) {
             (order.window, order.archive_bytes_max, order.stored_bytes_max) = (FOREVER, None, None);
             // Nobody would tell that it has woken.
             order.asleep_in = None;
@@ -127,7 +148,8 @@ impl From<wire::SnapshotterOrders> for Orders {
             refusal: orders.refusal,
             platform: orders.platform,
             control_process: orders.control_process,
-            streams: streams.map(|order| (order.stream, order)).collect(),
+            number: orders.number,
+            streams: Arc::new(streams.map(|order| (order.stream, Arc::new(order))).collect()),
         }
     }
 }

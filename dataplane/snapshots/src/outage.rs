@@ -2,6 +2,7 @@
 //! Guarantees that no file is removed in that time, and that one snapshotter works, as far as a heartbeat in the store tells. Two that work
 //! at once only waste time.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tenure_types::{BootTime, Timeline};
 use tenure_wire::control_v1 as wire;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::exchange::MESSAGE_BYTES_MAX;
@@ -26,6 +27,9 @@ use crate::snapshotter::Snapshotter;
 
 /// Interval between heartbeats.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Pause after a step, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 50;
 
 /// Time without an answer of a control plane after which heartbeats begin.
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
@@ -40,10 +44,13 @@ const HEARTBEAT_BYTES_MAX: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct Outage {
     /// Time of the answer or of the start, and the orders if this snapshotter is the active one.
-    answer: watch::Sender<(BootTime, Option<Arc<wire::SnapshotterOrders>>)>,
+    answer: watch::Sender<(BootTime, Option<Kept>)>,
     /// Generation of the latest orders, from a control plane or from the store.
     generation: AtomicU64,
 }
+
+/// Order of each stream, without its sleep: that changes often, and means nothing in an outage.
+type Kept = Arc<BTreeMap<u64, Arc<wire::StreamOrder>>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Heartbeat {
@@ -54,8 +61,8 @@ struct Heartbeat {
 /// State between two steps.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// Orders that this process has stored last, with the name of the store.
-    stored: Option<(String, Arc<wire::SnapshotterOrders>)>,
+    /// Orders that this process has stored last, with the name of the store and their timeline.
+    stored: Option<(String, Timeline, Kept)>,
     /// Heartbeat in the store, and the time at which it was first read in this outage.
     heard: Option<(Option<Heartbeat>, BootTime)>,
 }
@@ -70,8 +77,22 @@ impl Outage {
 
     pub(crate) fn answered(&self, now: BootTime, orders: &wire::SnapshotterOrders) {
         self.generation.store(orders.generation, Relaxed);
-        self.answer
-            .send_replace((now, orders.works.then(|| Arc::new(orders.clone()))));
+        self.answer.send_modify(|(at, known)| {
+            let mut kept = known.take().filter(|_| orders.is_partial).unwrap_or_default();
+            for stream in &orders.withdrawn {
+                Arc::make_mut(&mut kept).remove(stream);
+            }
+            for order in &orders.streams {
+                let order = Arc::new(wire::StreamOrder {
+                    asleep_in_epoch: None,
+                    ..order.clone()
+                });
+                if kept.get(&order.stream) != Some(&order) {
+                    Arc::make_mut(&mut kept).insert(order.stream, order);
+                }
+            }
+            (*at, *known) = (now, orders.works.then_some(kept));
+        });
     }
 
     pub(crate) fn generation(&self) -> u64 {
@@ -103,6 +124,7 @@ impl Snapshotter {
         let (mut answers, mut memory, mut is_failing) = (self.outage.answer.subscribe(), Memory::default(), false);
         loop {
             let _ = timeout(INTERVAL, answers.changed()).await;
+            let began = Instant::now();
             let done = self.outage_step(&mut memory).await;
             match (&done, is_failing) {
                 (Err(error), false) => warn!(
@@ -113,26 +135,35 @@ impl Snapshotter {
                 (Ok(()), _) => {}
             }
             is_failing = done.is_err();
+            // The orders of thousands of shards take megabytes, and may change all the time.
+            sleep((began.elapsed() * PAUSE_FACTOR).min(INTERVAL)).await;
         }
     }
 
     pub(crate) async fn outage_step(&self, memory: &mut Memory) -> Result<(), ObjectError> {
         let (answered_at, orders) = self.outage.answer.borrow().clone();
         if let (Some(store), Some(orders)) = (self.rounds.accepted.accepted(), orders) {
-            let content =
-                |store: &String, orders: &wire::SnapshotterOrders| (store.clone(), Timeline::of(orders.generation));
-            let is_stored = |(name, stored): &(String, Arc<wire::SnapshotterOrders>)| {
-                content(name, stored) == content(&store, &orders) && stored.streams == orders.streams
+            let generation = self.outage.generation();
+            let content = (store.clone(), Timeline::of(generation), orders);
+            let is_stored = |(name, timeline, stored): &(String, Timeline, Kept)| {
+                (name, *timeline) == (&content.0, content.1)
+                    && (Arc::ptr_eq(stored, &content.2) || *stored == content.2)
             };
             if !memory.stored.as_ref().is_some_and(is_stored) {
+                let orders = wire::SnapshotterOrders {
+                    works: true,
+                    streams: content.2.values().map(|order| (**order).clone()).collect(),
+                    generation,
+                    ..wire::SnapshotterOrders::default()
+                };
                 let stored = wire::StoredOrders {
-                    store: store.clone(),
+                    store,
                     platform: self.options.platform.clone(),
-                    orders: Some((*orders).clone()),
+                    orders: Some(orders),
                 };
                 self.put(ORDERS, stored.encode_to_vec()).await?;
-                memory.stored = Some((store, orders));
             }
+            memory.stored = Some(content);
         } else {
             // Another snapshotter may store its orders meanwhile.
             memory.stored = None;

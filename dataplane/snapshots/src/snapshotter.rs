@@ -3,10 +3,11 @@
 //! - It works only while it is the active snapshotter. When another one becomes active, it abandons its current work, which is safe at any
 //!   point.
 //! - A stream that fails is paused.
+//! - A stream that sleeps and needs nothing is looked at once a minute, or when its order changes.
 //!
 //! `round` and `origin` create the snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
@@ -42,6 +43,9 @@ const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Interval between checks that the store still has the same name.
 const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Interval between looks at the streams that are out of focus.
+const ALL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum number of streams whose objects are listed concurrently.
 const LISTINGS_IN_FLIGHT: usize = 8;
@@ -95,9 +99,21 @@ pub struct Snapshotter {
     pub(crate) outage: Outage,
     pub(crate) orders: watch::Sender<Arc<Orders>>,
     streams: Mutex<BTreeMap<StreamId, StreamState>>,
+    /// Locked before `streams`.
+    focus: Mutex<Focus>,
     scheduler: Mutex<Scheduler>,
     /// Time of the last request for the state of all streams in the log. Locked while the state of the streams is updated.
     asked_at: tokio::sync::Mutex<BootTime>,
+}
+
+/// Streams that may need work, a question to the log or a report.
+#[derive(Default)]
+struct Focus {
+    streams: BTreeSet<StreamId>,
+    /// Orders whose changes they include.
+    orders: Arc<Orders>,
+    /// Time at which all streams were last added.
+    all_at: Option<BootTime>,
 }
 
 /// Running job of a tenant. Ends when it is dropped, also if its work was abandoned.
@@ -135,6 +151,7 @@ impl Snapshotter {
             rounds,
             orders: watch::Sender::new(Arc::default()),
             streams: Mutex::default(),
+            focus: Mutex::default(),
             asked_at: tokio::sync::Mutex::new(BootTime::from_nanos(0)),
         }
     }
@@ -216,6 +233,7 @@ impl Snapshotter {
             self.rounds.store.counts().works.store(u64::from(works), Relaxed);
             if !works {
                 // Another snapshotter may be active now, so the cached state becomes outdated.
+                *self.focus() = Focus::default();
                 self.lock().clear();
                 self.rounds.store.retain_cached_manifests(|_| false);
                 // Fails only if the sender was dropped, but this object owns it.
@@ -237,8 +255,7 @@ impl Snapshotter {
             let has_worked = if self.rounds.accepted.accepted().is_some() {
                 self.pass().await
             } else {
-                let orders = self.orders.borrow().clone();
-                self.refresh(&orders).await;
+                self.refresh(&self.take_orders()).await;
                 false
             };
             if !has_worked {
@@ -249,7 +266,7 @@ impl Snapshotter {
 
     /// Updates the state of all streams and does the next job. Returns false if none could begin.
     pub(crate) async fn pass(&self) -> bool {
-        let orders = self.orders.borrow().clone();
+        let orders = self.take_orders();
         self.refresh(&orders).await;
         let Some((job, order, task)) = self.begin_job(&orders) else {
             return false;
@@ -281,7 +298,45 @@ impl Snapshotter {
                 }
             }
         }
+        self.focus().streams.insert(stream);
         true
+    }
+
+    /// Returns the newest orders. Brings the streams whose orders have changed into focus, and forgets those without one.
+    fn take_orders(&self) -> Arc<Orders> {
+        let (mut focus, now) = (self.focus(), self.rounds.clock.boot());
+        let orders = self.orders.borrow().clone();
+        let before = std::mem::replace(&mut focus.orders, Arc::clone(&orders));
+        let is_all = focus.all_at.is_none_or(|at| now.elapsed_since(at) >= ALL_INTERVAL);
+        if !is_all && Arc::ptr_eq(&before, &orders) {
+            return orders;
+        }
+        let mut earlier = before.streams.iter().peekable();
+        let mut is_any_withdrawn = false;
+        for (stream, order) in orders.streams.iter() {
+            while earlier.next_if(|(other, _)| *other < stream).is_some() {
+                is_any_withdrawn = true;
+            }
+            let known = earlier.next_if(|(other, _)| *other == stream);
+            if is_all || known.is_none_or(|(_, known)| known != order) {
+                focus.streams.insert(*stream);
+            }
+        }
+        if is_all || is_any_withdrawn || earlier.next().is_some() {
+            let is_ordered = |stream: &StreamId| orders.streams.contains_key(stream);
+            focus.streams.retain(is_ordered);
+            self.lock().retain(|stream, _| is_ordered(stream));
+            self.rounds.store.retain_cached_manifests(is_ordered);
+        }
+        focus.all_at = is_all.then_some(now).or(focus.all_at);
+        orders
+    }
+
+    /// Returns the orders of the streams in focus.
+    fn in_focus<'a>(&self, orders: &'a Orders) -> Vec<&'a Order> {
+        let focus = self.focus();
+        let orders = focus.streams.iter().filter_map(|stream| orders.streams.get(stream));
+        orders.map(|order| &**order).collect()
     }
 
     async fn carry_out(&self, order: &Order, task: Task) -> Result<(), Failure> {
@@ -366,23 +421,21 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Updates the state of all streams: lists the files of new streams, and asks the log for the state of all streams.
+    /// Updates the state of the streams in focus: lists the files of new ones, and asks the log about all of them.
     /// Does nothing while an update is running.
     async fn refresh(&self, orders: &Orders) {
         let Ok(mut asked_before) = self.asked_at.try_lock() else {
             return;
         };
-        let is_ordered = |stream: &StreamId| orders.streams.contains_key(stream);
-        self.rounds.store.retain_cached_manifests(is_ordered);
+        let in_focus = self.in_focus(orders);
         let new: Vec<&Order> = {
             let mut streams = self.lock();
-            streams.retain(|stream, _| is_ordered(stream));
             let now = self.rounds.clock.boot();
             let is_new = |order: &&Order| {
                 let state = streams.entry(order.stream).or_default();
                 state.contents.is_none() && !state.is_paused(now)
             };
-            orders.streams.values().filter(is_new).collect()
+            in_focus.iter().copied().filter(is_new).collect()
         };
         let (now, has_new) = (self.rounds.clock.boot(), !new.is_empty());
         stream::iter(new)
@@ -395,15 +448,18 @@ impl Snapshotter {
         }
         *asked_before = now;
         let asked_at = self.rounds.clock.wall();
-        let asked = {
+        // A shard that sleeps may hold the space that others lack.
+        let is_short = |order: &&Order| self.with(order.stream, |state| state.short_of_room);
+        let is_short = in_focus.iter().any(is_short);
+        let asked = if is_short {
+            orders.streams.keys().copied().collect()
+        } else {
             let mut streams = self.lock();
-            // A shard that sleeps may hold the space that others lack.
-            let is_short = streams.values().any(|state| state.short_of_room);
             let is_asked = |order: &&Order| {
                 let state = streams.entry(order.stream).or_default();
-                is_short || !state.confirm_asleep(order.asleep_in, asked_at)
+                !state.confirm_asleep(order.asleep_in, asked_at)
             };
-            Vec::from_iter(orders.streams.values().filter(is_asked).map(|order| order.stream))
+            Vec::from_iter(in_focus.into_iter().filter(is_asked).map(|order| order.stream))
         };
         let mut answers = self.rounds.log.describe(asked);
         while let Some(answer) = answers.next().await {
@@ -412,6 +468,7 @@ impl Snapshotter {
                 self.with(answer.stream, |state| state.described(status, asked_at));
             }
         }
+        self.focus().all_at.take_if(|_| is_short);
     }
 
     async fn list(&self, order: &Order) {
@@ -432,11 +489,17 @@ impl Snapshotter {
 
     /// Begins the next job, and returns it with its stream and the most urgent work for that.
     fn begin_job<'a>(&'a self, orders: &'a Orders) -> Option<(Job<'a>, &'a Order, Task)> {
-        let streams = self.lock();
+        let in_focus = self.in_focus(orders);
+        let (mut focus, mut streams) = (self.focus(), self.lock());
         let (boot, now) = (self.rounds.clock.boot(), self.rounds.clock.wall());
-        let due = orders.streams.values().filter_map(|order| {
+        let is_current = std::ptr::eq(orders, &raw const *focus.orders);
+        let mut quiet = Vec::new();
+        let due = in_focus.into_iter().filter_map(|order| {
             let state = streams.get(&order.stream).filter(|state| !state.is_paused(boot))?;
-            let task = self.due(order, state, boot, now)?;
+            let Some(task) = self.due(order, state, boot, now) else {
+                quiet.extend(is_current.then_some(order));
+                return None;
+            };
             // The work begins with a snapshot, which may be from before the memory limit was lowered.
             let largest = |stream: StreamId| {
                 let contents = streams.get(&stream)?.contents.as_ref().filter(|_| !order.remove)?;
@@ -456,12 +519,19 @@ impl Snapshotter {
             })
         });
         let next = self.scheduler().begin(due);
+        for order in quiet {
+            let is_quiet = |state: &mut StreamState| state.confirm_asleep(order.asleep_in, now) && state.is_settled();
+            if streams.get_mut(&order.stream).is_some_and(is_quiet) {
+                focus.streams.remove(&order.stream);
+            }
+        }
 
         let counts = self.rounds.store.counts();
-        let failing = streams.values().filter(|state| state.is_failing()).count();
+        let states = || focus.streams.iter().filter_map(|stream| streams.get(stream));
+        let failing = states().filter(|state| state.is_failing()).count();
         counts.streams.store(streams.len() as u64, Relaxed);
         counts.streams_failing.store(failing as u64, Relaxed);
-        let stalest = streams.values().filter_map(behind_since).min().unwrap_or(now);
+        let stalest = states().filter_map(behind_since).min().unwrap_or(now);
         counts.stalest_at_millis.store(stalest.as_unix_millis(), Relaxed);
         let next = next?;
         let job = Job {
@@ -519,7 +589,8 @@ impl Snapshotter {
 
     pub(crate) fn changes(&self) -> Vec<wire::StreamSnapshots> {
         if self.orders.borrow().works {
-            stream_state::changes(&mut self.lock())
+            let focus = self.focus();
+            stream_state::changes(&mut self.lock(), &focus.streams)
         } else {
             Vec::new()
         }
@@ -530,13 +601,18 @@ impl Snapshotter {
         self.rounds.accepted.handle_answer(&report.store, orders.works);
         if orders.control_process != self.orders.borrow().control_process {
             stream_state::mark_all_unreported(&mut self.lock());
+            self.focus().all_at = None;
         }
         if orders.works {
             // The control plane ignores the reports of a snapshotter that is not active.
             stream_state::mark_answered(&mut self.lock(), &report.streams);
         }
         self.outage.answered(self.rounds.clock.boot(), &orders);
-        self.follow(Orders::from(orders));
+        let known = self.orders.borrow().clone();
+        // If an outage has replaced the orders meanwhile, the next report asks for complete ones.
+        if !orders.is_partial || known.number == report.orders_number {
+            self.follow(known.after(orders));
+        }
     }
 
     /// Replaces the orders.
@@ -557,6 +633,10 @@ impl Snapshotter {
     /// Locks the state. A panic cannot leave it inconsistent, so poisoning is ignored.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, StreamState>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn focus(&self) -> MutexGuard<'_, Focus> {
+        self.focus.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn scheduler(&self) -> MutexGuard<'_, Scheduler> {

@@ -2,7 +2,7 @@
 //! Guarantees that every change is reported until the control plane has answered, and that everything is reported again after the control
 //! plane has restarted. Reports have a limited size, and the passing of time alone rarely causes one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tenure_log::{Description, StreamStatus};
@@ -158,6 +158,21 @@ impl StreamState {
         self.contents = Some(contents);
     }
 
+    /// Whether nothing is wrong, and nothing has to be reported.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_failing() && !self.short_of_room && self.contents.is_some() && self.unreported().is_none()
+    }
+
+    /// Returns the summary if it differs from that in the last answered report.
+    fn unreported(&self) -> Option<Summary> {
+        let is_change = |summary: &Summary| {
+            self.answered
+                .as_ref()
+                .is_none_or(|previous| summary.is_change_after(previous))
+        };
+        self.summary().filter(is_change)
+    }
+
     /// Returns the summary for a report, or `None` if nothing is known yet.
     fn summary(&self) -> Option<Summary> {
         let failure = self.failed.as_ref().map(|failed| failed.failure.clone());
@@ -250,18 +265,17 @@ impl Summary {
     }
 }
 
-/// Returns the changes since the last answered report, limited to the size of one report.
-pub(crate) fn changes(streams: &mut BTreeMap<StreamId, StreamState>) -> Vec<wire::StreamSnapshots> {
+/// Returns the changes of some streams since the last answered report, limited to the size of one report.
+pub(crate) fn changes(
+    streams: &mut BTreeMap<StreamId, StreamState>,
+    of: &BTreeSet<StreamId>,
+) -> Vec<wire::StreamSnapshots> {
     let (mut reports, mut snapshots) = (Vec::new(), 0);
-    for (stream, state) in streams {
-        let summary = state.summary();
-        let is_change = |summary: &Summary| {
-            state
-                .answered
-                .as_ref()
-                .is_none_or(|previous| summary.is_change_after(previous))
-        };
-        let Some(summary) = summary.filter(is_change) else {
+    for stream in of {
+        let Some((summary, state)) = streams
+            .get_mut(stream)
+            .and_then(|state| Some((state.unreported()?, state)))
+        else {
             continue;
         };
         let report = state.report(*stream, summary.clone());
@@ -321,7 +335,8 @@ mod tests {
         let mut streams: BTreeMap<_, _> = (0..120).map(|number| (stream(number), state(1500))).collect();
         let mut previous = Vec::new();
         loop {
-            let reports = changes(&mut streams);
+            let all = streams.keys().copied().collect();
+            let reports = changes(&mut streams, &all);
             if reports.is_empty() {
                 break;
             }

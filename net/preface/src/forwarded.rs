@@ -69,6 +69,17 @@ impl Header {
     /// Length of every header.
     pub const BYTES: usize = SIGNATURE.len() + PROXY.len() + ADDRESSES_BYTES + IDS.len() + 24 + PROOF_BYTES;
 
+    /// Returns a header that only names a stream, for a port that replicas share. Its sender is no forwarding node.
+    pub const fn naming(stream: StreamId) -> Self {
+        Self {
+            forwarded: None,
+            stream,
+            forwarder: ForwarderId(0),
+            node: NodeId::new(0),
+            proof: [0; PROOF_BYTES],
+        }
+    }
+
     /// Returns the header with the proof of this key.
     #[must_use]
     pub fn signed(mut self, key: PeerKey) -> Self {

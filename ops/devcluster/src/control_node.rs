@@ -50,6 +50,8 @@ pub struct ControlNodeOptions {
     pub replace_after_seconds: Option<u64>,
     /// Validity of certificates in seconds. Default: that of the control plane.
     pub certificate_seconds: Option<u64>,
+    /// Further keys of the section `[limits]`, such as `sleep_overcommit`. Default none.
+    pub limits: BTreeMap<&'static str, u64>,
     /// Log filter, in the syntax of `TENURE_LOG`. Default: that of this process.
     pub log_filter: Option<String>,
 }
@@ -67,6 +69,7 @@ impl ControlNodeOptions {
             rescue_after_seconds: None,
             replace_after_seconds: None,
             certificate_seconds: None,
+            limits: BTreeMap::new(),
             log_filter: None,
         }
     }
@@ -140,6 +143,7 @@ impl ControlNode {
                 rescue_after_seconds: options.rescue_after_seconds,
                 replace_after_seconds: options.replace_after_seconds,
                 certificate_seconds: options.certificate_seconds,
+                others: options.limits,
             },
         };
         replace(&config_file(&folder), &toml::to_string(&config)?, PRIVATE)?;
@@ -224,4 +228,6 @@ struct Limits {
     rescue_after_seconds: Option<u64>,
     replace_after_seconds: Option<u64>,
     certificate_seconds: Option<u64>,
+    #[serde(flatten)]
+    others: BTreeMap<&'static str, u64>,
 }

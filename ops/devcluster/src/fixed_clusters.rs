@@ -4,7 +4,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::Result;
 use sha2::{Digest, Sha256};
@@ -101,7 +100,7 @@ pub(crate) fn write_desired(clusters: &[ClusterLayout], data_dir: &Path) -> Resu
         clusters: clusters.iter().map(cluster).collect::<Result<_>>()?,
         gateway: None,
     };
-    Ok(DesiredFile::open(data_dir)?.replace(Arc::new(desired))?)
+    Ok(DesiredFile::open(data_dir)?.replace(&desired)?)
 }
 
 fn cluster(cluster: &ClusterLayout) -> Result<wire::Cluster> {
@@ -133,6 +132,7 @@ fn shard(shard: &ShardLayout) -> wire::Shard {
     let replica = |replica: &ReplicaLayout| wire::Replica {
         node: replica.node.get(),
         address: replica.address.to_string(),
+        shares_port: false,
     };
     wire::Shard {
         name: shard.name.clone(),

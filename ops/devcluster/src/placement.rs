@@ -71,6 +71,7 @@ impl Placement {
                 Ok(ReplicaLayout {
                     node,
                     address: address.into(),
+                    shares_port: false,
                 })
             };
             let replicas = self.nodes_of(shard).map(replica).collect::<Result<Vec<_>>>()?;

@@ -166,6 +166,7 @@ impl<'s> Bench<'s> {
             | Scenario::Histories
             | Scenario::Neighbours
             | Scenario::Recovery
+            | Scenario::Clusters
             | Scenario::Simulation => Ok(KilledNode::Nothing),
         }
     }

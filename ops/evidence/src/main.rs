@@ -12,12 +12,14 @@
 //!       ├──────▶ histories ──▶ platform, clients of lib.rs
 //!       ├──────▶ neighbours ──▶ log nodes only: a quiet tenant next to busy ones ──▶ comparison   statistics over all rounds
 //!       ├──────▶ recovery ──▶ log nodes only: restart with a large log
+//!       ├──────▶ clusters ──▶ a platform of its own: creation, sleep, load, and a restart of a data node
 //!       ├──────▶ simulation ──▶ tenure-log-sim
 //!       └──────▶ results, saved one by one ──▶ report ──▶ ops/docs/design/evidence/<date>.md
 //! ```
 
 mod attempts;
 mod cluster_access;
+mod clusters;
 mod comparison;
 mod failover;
 mod histories;
@@ -62,7 +64,7 @@ const RELEASE: &str = if cfg!(debug_assertions) { "" } else { " --release" };
 #[command(name = "tenure-evidence")]
 struct Arguments {
     /// unplanned, planned, log-leader, without-control, histories, neighbours, simulation, or all of these. Or
-    /// recovery: see --gigabytes.
+    /// recovery: see --gigabytes. Or clusters: see --clusters.
     #[arg(value_name = "SCENARIO", value_parser = Selection::parse)]
     what: Selection,
     /// Number of runs of each failover scenario and of neighbours. Existing results of the same binary count.
@@ -75,6 +77,9 @@ struct Arguments {
     /// the disk.
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
     gigabytes: u32,
+    /// Number of clusters for the scenario clusters. A hundredth of them are busy.
+    #[arg(long, value_name = "NUMBER", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
+    clusters: u32,
     /// Number of seeds of the log simulation. Existing results of the same binary count.
     #[arg(long, value_name = "NUMBER", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: u64,
@@ -154,6 +159,7 @@ async fn measure(settings: &Settings, scenario: Scenario, arguments: &Arguments)
             Scenario::Histories => histories::record(settings, arguments.minutes).await,
             Scenario::Neighbours => neighbours::compare(settings, arguments.runs, arguments.log_groups).await,
             Scenario::Recovery => recovery::measure(settings, arguments.gigabytes).await,
+            Scenario::Clusters => clusters::measure(settings, arguments.clusters).await,
             Scenario::Simulation => simulation::run(settings, arguments.seeds).await,
             Scenario::Unplanned | Scenario::Planned | Scenario::LogLeader | Scenario::WithoutControl => {
                 failover::measure(settings, scenario, arguments.runs).await

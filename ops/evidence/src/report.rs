@@ -13,6 +13,7 @@ use clap::ValueEnum;
 use time::OffsetDateTime;
 
 use crate::RELEASE;
+use crate::clusters::Clusters;
 use crate::comparison::{Comparison, Cost, Neighbour, Ratio};
 use crate::machine::Machine;
 use crate::origin::Origin;
@@ -82,6 +83,7 @@ pub(crate) struct Report {
     histories: Vec<(Profile, Vec<Round>)>,
     neighbours: Vec<(Profile, Vec<Comparison>)>,
     recoveries: Vec<(Profile, Vec<Recovery>)>,
+    clusters: Vec<(Profile, Clusters)>,
     simulation: Vec<Seeds>,
     /// Reasons of failed measurements.
     mishaps: BTreeMap<(Scenario, Profile), Vec<String>>,
@@ -97,6 +99,7 @@ impl Report {
             histories: Vec::new(),
             neighbours: Vec::new(),
             recoveries: Vec::new(),
+            clusters: Vec::new(),
             simulation: Vec::new(),
             mishaps: BTreeMap::new(),
         };
@@ -132,6 +135,10 @@ impl Report {
                 mishaps.extend(unfinished.map(why));
                 self.simulation.extend(batches);
             }
+            Scenario::Clusters => {
+                let all = results.clusters(profile)?.into_iter();
+                self.clusters.extend(all.map(|clusters| (profile, clusters)));
+            }
             Scenario::Recovery => {
                 let recoveries = results.recoveries(profile)?;
                 if is_tried || !recoveries.is_empty() {
@@ -156,6 +163,7 @@ impl Report {
             ("histories", self.histories.is_empty()),
             ("neighbours", self.neighbours.is_empty()),
             ("recovery", self.recoveries.is_empty()),
+            ("many clusters", self.clusters.is_empty()),
             ("simulation", self.simulation.is_empty()),
         ];
         let present = parts.iter().filter(|(_, is_empty)| !is_empty);
@@ -188,7 +196,10 @@ impl Report {
         let runs = self.failovers.iter().flat_map(|(.., runs)| runs);
         let rounds = self.histories.iter().flat_map(|(_, rounds)| rounds);
         let no_seed_failed = self.simulation.iter().all(|seeds| seeds.failed.is_empty());
-        !runs.into_iter().any(Run::is_wrong) && !rounds.into_iter().any(Round::is_wrong) && no_seed_failed
+        !runs.into_iter().any(Run::is_wrong)
+            && !rounds.into_iter().any(Round::is_wrong)
+            && no_seed_failed
+            && self.clusters.iter().all(|(_, clusters)| clusters.lost == 0)
     }
 
     /// Writes the report to a folder. Replaces an earlier report of the same day.
@@ -262,6 +273,7 @@ impl Report {
                 | Scenario::Histories
                 | Scenario::Neighbours
                 | Scenario::Recovery
+                | Scenario::Clusters
                 | Scenario::Simulation => String::new(),
             };
             writeln!(
@@ -503,6 +515,9 @@ impl fmt::Display for Report {
         if !self.recoveries.is_empty() {
             self.write_recoveries(f)?;
         }
+        for (profile, clusters) in &self.clusters {
+            writeln!(f, "## {} clusters, {profile} profile\n\n{clusters}", clusters.count)?;
+        }
         if !self.simulation.is_empty() {
             self.write_simulation(f)?;
         }
@@ -624,6 +639,7 @@ mod tests {
                 vec![comparison(1.0), comparison(1.2), comparison(1.2), with_two_groups],
             )],
             recoveries: vec![(Profile::Fast, vec![recovery(11), recovery(14), recovery(12)])],
+            clusters: Vec::new(),
             simulation: vec![seeds(), seeds()],
             mishaps: [(
                 (Scenario::Unplanned, Profile::Fast),

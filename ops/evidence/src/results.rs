@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use crate::clusters::Clusters;
 use crate::comparison::Comparison;
 use crate::ledger::Counts;
 use crate::origin::Origin;
@@ -42,6 +43,7 @@ pub(crate) enum Entry {
     Round(Round),
     Comparison(Comparison),
     Recovery(Recovery),
+    Clusters(Clusters),
     Seeds(Seeds),
     /// A measurement failed. Contains the reason.
     Mishap(String),
@@ -161,9 +163,12 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Run(run) => Some(run),
-                Entry::Round(_) | Entry::Comparison(_) | Entry::Recovery(_) | Entry::Seeds(_) | Entry::Mishap(_) => {
-                    None
-                }
+                Entry::Round(_)
+                | Entry::Comparison(_)
+                | Entry::Recovery(_)
+                | Entry::Clusters(_)
+                | Entry::Seeds(_)
+                | Entry::Mishap(_) => None,
             })
             .collect())
     }
@@ -174,7 +179,12 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Round(round) => Some(round),
-                Entry::Run(_) | Entry::Comparison(_) | Entry::Recovery(_) | Entry::Seeds(_) | Entry::Mishap(_) => None,
+                Entry::Run(_)
+                | Entry::Comparison(_)
+                | Entry::Recovery(_)
+                | Entry::Clusters(_)
+                | Entry::Seeds(_)
+                | Entry::Mishap(_) => None,
             })
             .collect())
     }
@@ -185,7 +195,12 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Comparison(comparison) => Some(comparison),
-                Entry::Run(_) | Entry::Round(_) | Entry::Recovery(_) | Entry::Seeds(_) | Entry::Mishap(_) => None,
+                Entry::Run(_)
+                | Entry::Round(_)
+                | Entry::Recovery(_)
+                | Entry::Clusters(_)
+                | Entry::Seeds(_)
+                | Entry::Mishap(_) => None,
             })
             .collect())
     }
@@ -196,7 +211,28 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Recovery(recovery) => Some(recovery),
-                Entry::Run(_) | Entry::Round(_) | Entry::Comparison(_) | Entry::Seeds(_) | Entry::Mishap(_) => None,
+                Entry::Run(_)
+                | Entry::Round(_)
+                | Entry::Comparison(_)
+                | Entry::Clusters(_)
+                | Entry::Seeds(_)
+                | Entry::Mishap(_) => None,
+            })
+            .collect())
+    }
+
+    /// Returns the measured platforms with many clusters.
+    pub(crate) fn clusters(&self, profile: Profile) -> Result<Vec<Clusters>> {
+        let entries = self.entries(Scenario::Clusters, profile)?.into_iter();
+        Ok(entries
+            .filter_map(|entry| match entry {
+                Entry::Clusters(clusters) => Some(clusters),
+                Entry::Run(_)
+                | Entry::Round(_)
+                | Entry::Comparison(_)
+                | Entry::Recovery(_)
+                | Entry::Seeds(_)
+                | Entry::Mishap(_) => None,
             })
             .collect())
     }
@@ -207,7 +243,12 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Seeds(seeds) => Some(seeds),
-                Entry::Run(_) | Entry::Round(_) | Entry::Comparison(_) | Entry::Recovery(_) | Entry::Mishap(_) => None,
+                Entry::Run(_)
+                | Entry::Round(_)
+                | Entry::Comparison(_)
+                | Entry::Recovery(_)
+                | Entry::Clusters(_)
+                | Entry::Mishap(_) => None,
             })
             .collect())
     }
@@ -218,7 +259,12 @@ impl Results {
         Ok(entries
             .filter_map(|entry| match entry {
                 Entry::Mishap(why) => Some(why),
-                Entry::Run(_) | Entry::Round(_) | Entry::Comparison(_) | Entry::Recovery(_) | Entry::Seeds(_) => None,
+                Entry::Run(_)
+                | Entry::Round(_)
+                | Entry::Comparison(_)
+                | Entry::Recovery(_)
+                | Entry::Clusters(_)
+                | Entry::Seeds(_) => None,
             })
             .collect())
     }

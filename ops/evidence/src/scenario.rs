@@ -23,6 +23,8 @@ pub(crate) enum Scenario {
     Neighbours,
     /// Kill a log node with a large log with `kill -9`, and restart it.
     Recovery,
+    /// Create thousands of clusters, let them sleep, and keep some of them busy.
+    Clusters,
     /// Run the simulation of the log with many seeds.
     Simulation,
 }
@@ -50,11 +52,14 @@ pub(crate) enum Profile {
 pub(crate) struct Selection(Vec<Scenario>);
 
 impl Selection {
-    /// Parses the name of a scenario or `all`. `all` excludes `recovery`, which needs much disk space.
+    /// Parses the name of a scenario or `all`. `all` excludes `recovery` and `clusters`, which need much disk space and memory.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text == "all" {
             let all = Scenario::value_variants().iter().copied();
-            return Ok(Self(all.filter(|scenario| *scenario != Scenario::Recovery).collect()));
+            return Ok(Self(
+                all.filter(|scenario| !matches!(scenario, Scenario::Recovery | Scenario::Clusters))
+                    .collect(),
+            ));
         }
         Scenario::from_str(text, false).map(|scenario| Self(vec![scenario]))
     }
@@ -71,7 +76,7 @@ impl Scenario {
         match self {
             Self::Unplanned | Self::WithoutControl => Some(Figure::UntilAcknowledged),
             Self::Planned | Self::LogLeader => Some(Figure::LongestGap),
-            Self::Histories | Self::Neighbours | Self::Recovery | Self::Simulation => None,
+            Self::Histories | Self::Neighbours | Self::Recovery | Self::Clusters | Self::Simulation => None,
         }
     }
 
@@ -82,7 +87,7 @@ impl Scenario {
             (Self::Planned, Profile::Fast) => 200,
             (Self::LogLeader, Profile::Fast) => 1000,
             (Self::WithoutControl, Profile::Fast) => 5000,
-            (Self::Histories | Self::Neighbours | Self::Recovery | Self::Simulation, _)
+            (Self::Histories | Self::Neighbours | Self::Recovery | Self::Clusters | Self::Simulation, _)
             | (_, Profile::Conservative) => {
                 return None;
             }

@@ -128,6 +128,7 @@ impl Spec {
             password: password.to_owned(),
             archive_bytes_max: found.and_then(|found| found.spec.archive_bytes_max),
             deletion_protection: found.map(|found| found.deletion_protection),
+            own_port: None,
         })
     }
 }

@@ -26,6 +26,8 @@ pub struct Dial {
     address: SocketAddr,
     /// TLS, and the password of the user `default`.
     login: Option<(TlsConnector, String)>,
+    /// Name in the TLS handshake.
+    name: ServerName<'static>,
 }
 
 /// Connection to one server.
@@ -39,12 +41,26 @@ impl Dial {
     pub fn tls(address: SocketAddr, ca_pem: &str, password: &str) -> Result<Self> {
         let tls = TlsConnector::from(client_config(&Certificate::all_in(ca_pem)?)?);
         let login = Some((tls, password.to_owned()));
-        Ok(Self { address, login })
+        Ok(Self {
+            login,
+            ..Self::plain(address)
+        })
     }
 
     /// Connects without TLS and without a password.
     pub fn plain(address: SocketAddr) -> Self {
-        Self { address, login: None }
+        let name = ServerName::IpAddress(address.ip().into());
+        Self {
+            address,
+            login: None,
+            name,
+        }
+    }
+
+    /// Sends this name in the TLS handshake, and expects it in the certificate.
+    pub fn named(self, name: &str) -> Result<Self> {
+        let name = name.to_owned().try_into()?;
+        Ok(Self { name, ..self })
     }
 
     /// Connects and logs in. Fails after `within`.
@@ -55,8 +71,7 @@ impl Dial {
             let Some((tls, password)) = &self.login else {
                 return Ok(Connection(Box::new(stream)));
             };
-            let name = ServerName::IpAddress(self.address.ip().into());
-            let mut connection = Connection(Box::new(tls.connect(name, stream).await?));
+            let mut connection = Connection(Box::new(tls.connect(self.name.clone(), stream).await?));
             let reply = connection.ask(&["AUTH", password]).await?;
             if matches!(reply, Value::Simple(_)) {
                 Ok(connection)

@@ -3,6 +3,7 @@
 //! row.
 //! Messages that are sent rarely and never stored are not covered.
 
+mod changes;
 mod plugins;
 mod quotas;
 mod resharding;
@@ -51,6 +52,11 @@ fn messages_about_resharding_are_encoded_as_their_golden_bytes() {
 #[test]
 fn fields_about_sleep_are_encoded_as_their_golden_bytes() {
     check(&sleep::rows());
+}
+
+#[test]
+fn changes_are_encoded_as_their_golden_bytes() {
+    check(&changes::rows());
 }
 
 #[test]

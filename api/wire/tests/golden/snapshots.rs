@@ -76,6 +76,7 @@ pub(super) fn rows() -> Vec<Row> {
                 metrics: "[::]:1".to_owned(),
                 memory_bytes: 0,
                 generation: 0,
+                orders_number: 0,
             },
             "08 02  11 8877665544332211  1a 05 302e312e30  22 0b 092a000000030000003001  2a 05 3574307265  32 06 5b3a3a5d3a31",
         ),

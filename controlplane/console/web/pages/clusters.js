@@ -2,7 +2,7 @@
 
 import { NAME, act, newPassword } from "../action.js";
 import { path, send, watch, withQuery } from "../api.js";
-import { count, moment, parseSize, plural, rate, sentence, size, words } from "../format.js";
+import { count, moment, parseDuration, parseSize, plural, rate, sentence, size, words } from "../format.js";
 import { logins } from "../redis.js";
 import { local, navigate, update } from "../state.js";
 import { badge, button, card, copyable, empty, heading, html, meter, nothing, paged, table, when } from "../ui.js";
@@ -12,6 +12,8 @@ export const POLICIES = [
   ...["allkeys", "volatile"].flatMap((keys) => ["lru", "lfu", "s3fifo", "sieve", "gdsf", "random"].map((order) => `${keys}-${order}`)),
   "volatile-ttl",
 ];
+
+export const parseSleep = (text) => (text.trim() === "never" ? 0 : parseDuration(text));
 
 export const apiOf = ({ tenant, name }) => path`/v1/tenants/${tenant}/clusters/${name}`;
 export const pageOf = ({ tenant, name }) => path`/console/tenants/${tenant}/clusters/${name}`;
@@ -93,13 +95,17 @@ function createCluster(tenant) {
       replicas: { label: "Replicas", value: 1, options: [0, 1, 2, 3, 4, 5], hint: "For fast failovers." },
       eviction: { label: "Eviction", value: "noeviction", options: POLICIES, hint: "For a cache, choose allkeys-lru." },
       shards: { label: "Shards", value: 1, required: true, pattern: "[0-9]+", hint: "Several need a client for Redis Cluster." },
+      sleep: { label: "Sleep after", value: "never", required: true, hint: "Time without a data command, such as 10m." },
+      port: { label: "Port", value: "own", options: ["own", "shared"], hint: "Shared needs clients that send the host name." },
     },
-    command: ({ name, memory, replicas, eviction, shards }) => [
+    command: ({ name, memory, replicas, eviction, shards, sleep, port }) => [
       "cluster", "create", name || "NAME", "--memory", memory.replace(" ", ""), "--replicas", replicas,
-      ...(eviction === "noeviction" ? [] : ["--eviction", eviction]), ...(shards === "1" ? [] : ["--shards", shards]), "--tenant", tenant,
+      ...(eviction === "noeviction" ? [] : ["--eviction", eviction]), ...(shards === "1" ? [] : ["--shards", shards]),
+      ...(sleep === "never" ? [] : ["--sleep-after", sleep]), port === "shared" && "--shared-port", "--tenant", tenant,
     ],
-    body: ({ memory, replicas, eviction, shards }) => ({
+    body: ({ memory, replicas, eviction, shards, sleep, port }) => ({
       memory_bytes: parseSize(memory), replicas: Number(replicas), eviction_policy: eviction, shards: Number(shards),
+      sleep_after_seconds: parseSleep(sleep), own_port: port === "shared" ? false : undefined,
     }),
   });
 }

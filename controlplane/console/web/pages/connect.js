@@ -6,9 +6,11 @@ import { local, update } from "../state.js";
 import { card, choice, copyable, empty, html, nothing } from "../ui.js";
 import { urlOf } from "./clusters.js";
 
-// Functions from `{ url, hasCa, isCluster }` to code. A line that is `false` is left out.
+// Functions from `{ url, hasCa, isCluster, name }` to code. `name`: the host, if the client has to send it in TLS. A line that is `false` is left out.
 const CLIENTS = {
-  "redis-cli": ({ url, hasCa, isCluster }) => [shell("redis-cli", isCluster && "-c", "-u", url, hasCa ? ["--cacert", "ca.pem"] : [])],
+  "redis-cli": ({ url, hasCa, isCluster, name }) => [
+    shell("redis-cli", isCluster && "-c", "-u", url, hasCa ? ["--cacert", "ca.pem"] : [], name ? ["--sni", name] : []),
+  ],
   Python: ({ url, hasCa, isCluster }) => [
     "# pip install redis",
     "import redis",
@@ -24,13 +26,14 @@ const CLIENTS = {
     ")",
     'print(client.incr("visits"))',
   ],
-  "Node.js": ({ url, hasCa, isCluster }) => [
+  "Node.js": ({ url, hasCa, isCluster, name }) => [
     "// npm install ioredis",
     hasCa && 'import fs from "node:fs";',
     'import Redis from "ioredis";',
     "",
     `const url = "${url}";`,
-    `const options = { ${hasCa ? 'tls: { ca: fs.readFileSync("ca.pem") }, ' : isCluster && url.startsWith("rediss") ? "tls: {}, " : ""}connectTimeout: 2000, socketTimeout: 3000 };`,
+    url.startsWith("rediss") && `const tls = { ${[hasCa && 'ca: fs.readFileSync("ca.pem")', name && `servername: "${name}"`].filter(Boolean).join(", ")} };`,
+    `const options = { ${url.startsWith("rediss") ? "tls, " : ""}connectTimeout: 2000, socketTimeout: 3000 };`,
     isCluster && "const { username, password } = new URL(url);",
     isCluster
       ? "const client = new Redis.Cluster([url], { redisOptions: { ...options, username, password } });"
@@ -68,11 +71,13 @@ export function connectTab(cluster) {
   const [url, masked] = login
     ? [urlOf(cluster, login), urlOf(cluster, { ...login, password: "********" })]
     : Array(2).fill(urlOf(cluster, { user: "default", password: "PASSWORD" }));
-  const code = (url) => CLIENTS[shown.client]({ url, hasCa: Boolean(cluster.ca_pem), isCluster: cluster.spec.mode === "cluster" })
+  const name = cluster.url === cluster.sni_url && cluster.url.match(/\/\/([^:]+)/)[1];
+  const code = (url) => CLIENTS[shown.client]({ url, hasCa: Boolean(cluster.ca_pem), isCluster: cluster.spec.mode === "cluster", name })
     .filter((line) => line !== false).join("\n");
   const clients = Object.fromEntries(Object.keys(CLIENTS).map((name) => [name, name]));
   const advice = login ? "What you copy has the password." : "Put in the password of the user. If it is lost, replace it under Users.";
-  return html`${card("URL", html`<p>It stays the same through failovers and moves. ${advice}</p>${copyable("URL", url, masked)}`)}
+  const sharing = name ? html`<p>The port is shared with other clusters, so clients have to send the host name in TLS (SNI), as the code below does.</p>` : nothing;
+  return html`${card("URL", html`<p>It stays the same through failovers and moves. ${advice}</p>${copyable("URL", url, masked)}${sharing}`)}
     ${cluster.ca_pem ? authority(cluster) : nothing}
     ${card("Code", copyable("code", code(url), code(masked)), choice("Client", clients, shown.client, (client) => update(shown, { client })))}`;
 }

@@ -5,7 +5,7 @@ import { path, send } from "../api.js";
 import { exactDuration, exactSize, moment, parseDuration, parseSize, printable } from "../format.js";
 import { navigate } from "../state.js";
 import { button, card, facts, html } from "../ui.js";
-import { POLICIES, apiOf } from "./clusters.js";
+import { POLICIES, apiOf, parseSleep } from "./clusters.js";
 
 // Settings by their flags on the command line: the field of the API, and functions to and from text.
 const SETTINGS = {
@@ -27,7 +27,7 @@ const SETTINGS = {
   },
   "sleep-after": {
     label: "Sleep after", field: "sleep_after_seconds", absent: 0,
-    show: (seconds) => (seconds ? exactDuration(seconds) : "never"), parse: (text) => (text.trim() === "never" ? 0 : parseDuration(text)),
+    show: (seconds) => (seconds ? exactDuration(seconds) : "never"), parse: parseSleep,
     hint: "Time without a data command, such as 10m, or never. A sleeping cluster takes no memory, and wakes for the next one.",
   },
   "deletion-protection": {
@@ -44,7 +44,10 @@ export function settingsTab(cluster) {
     return html`<li><div><strong>${label}</strong><small>${hint}</small></div><code>${value}</code>${button(text, "admin", () => change(cluster, flag, setting, value))}</li>`;
   };
   const tags = Object.entries(cluster.tags).map(([key, value]) => printable(`${key}=${value}`));
-  const fixed = facts({ Created: moment(cluster.created_at), TLS: cluster.spec.tls ? "on" : "off", Tags: tags.join(", ") || "none", Id: html`<code>${cluster.id}</code>` });
+  const fixed = facts({
+    Created: moment(cluster.created_at), TLS: cluster.spec.tls ? "on" : "off", Port: cluster.url === cluster.sni_url ? "shared" : "own",
+    Tags: tags.join(", ") || "none", Id: html`<code>${cluster.id}</code>`,
+  });
   const deletion = html`<p>Its URL stops working at once. The data can be restored for 7 days, or for the restore window if that is longer.</p>`;
   return html`${card("Settings", html`<ul class="settings">${Object.entries(SETTINGS).map(row)}</ul>`)}
     ${card("About", fixed)}

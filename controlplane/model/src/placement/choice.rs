@@ -61,6 +61,8 @@ struct Candidate<'a> {
     zone: &'a str,
     /// Free ports, at most one for each shard of the request.
     ports_free: VecDeque<u16>,
+    /// Whether that is the shared port.
+    shares_port: bool,
     memory_bytes: u128,
     promised_bytes: u128,
     primaries: u128,
@@ -153,6 +155,7 @@ impl<'a> Plan<'a> {
         let placed = Placed {
             node: candidate.id,
             port,
+            shares_port: candidate.shares_port,
             why: chosen.why,
         };
         Some((chosen.candidate, placed))
@@ -317,11 +320,16 @@ impl<'a> Candidate<'a> {
     fn of(node: &'a NodeResources, request: &PlacementRequest) -> Self {
         let cluster_members = || node.members.iter().filter(|member| member.cluster == request.cluster);
         let tenant_members = node.members.iter().filter(|member| member.tenant == request.tenant);
+        let shared = node.port_to_share(request.port);
         Self {
             id: node.id,
+            shares_port: shared.is_some(),
             zone: &node.zone,
             // A node has at most one member of each shard.
-            ports_free: node.ports_free(request.shards).into(),
+            ports_free: shared.map_or_else(
+                || node.ports_free().take(request.shards.into()).collect(),
+                |port| [port].into(),
+            ),
             memory_bytes: node.memory_bytes.into(),
             promised_bytes: node.promised_bytes,
             primaries: cluster_members().filter(|member| member.is_primary).count() as u128,

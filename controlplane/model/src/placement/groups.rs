@@ -10,7 +10,12 @@ use crate::Shard;
 
 /// Returns a group for each of `count` new shards, given the existing shards. `number` selects the first group among equals. Empty if there
 /// are no groups.
-pub fn spread(groups: &[GroupId], shards: &[Shard], count: u16, number: u32) -> Vec<GroupId> {
+pub fn spread<'a>(
+    groups: &[GroupId],
+    shards: impl IntoIterator<Item = &'a Shard>,
+    count: u16,
+    number: u32,
+) -> Vec<GroupId> {
     let mut streams: BTreeMap<GroupId, usize> = groups.iter().map(|group| (*group, 0)).collect();
     for shard in shards {
         if let Some(streams) = streams.get_mut(&shard.stream.group()) {

@@ -1,11 +1,14 @@
 //! Resources of nodes, and their allocation.
 //! Guarantees that the resources of a replica count as allocated until its row is deleted, even while it is being removed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tenure_types::NodeId;
 
-use crate::{ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortRange, ReplicaState, Shard, TenantKey, World};
+use crate::{
+    Cluster, ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortNeed, PortRange, ReplicaState, Shard,
+    TenantKey, World,
+};
 
 /// Resources of all nodes, as input for placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub(super) struct NodeResources {
     /// Allocated memory. Can exceed the node's memory if that was reduced.
     pub(super) promised_bytes: u128,
     pub(super) ports_taken: BTreeSet<u16>,
+    /// Port that replicas share. `None` while none does.
+    shared_port: Option<u16>,
     /// Members that the node has to host. Replicas that are being removed only count for memory and ports.
     pub(super) members: Vec<Member>,
 }
@@ -61,6 +66,44 @@ pub(super) struct Member {
     pub(super) is_primary: bool,
 }
 
+/// Resources that one replica holds on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Allocation {
+    node: NodeId,
+    port: u16,
+    shares_port: bool,
+    bytes: u64,
+    /// `None` if the replica is being removed or replaced.
+    member: Option<Member>,
+}
+
+impl Allocation {
+    /// Returns the allocations of a cluster, given the memory that is allocated to each replica of a shard.
+    pub fn of(world: &World, cluster: &Cluster, bytes_of: impl Fn(&Shard) -> u64) -> Vec<Self> {
+        // Shards that are being replaced don't make a node less fit for their children.
+        let replaced = world.stages_of(cluster.id).map(|(parents, _)| parents);
+        let mut all = Vec::new();
+        for shard in world.all_shards_of(cluster.id) {
+            let (bytes, stays) = (
+                bytes_of(shard),
+                replaced != Some(shard.lineage.stage) && !shard.is_retired(),
+            );
+            all.extend(world.replicas_of(shard.id).map(|replica| Self {
+                node: replica.node,
+                port: replica.port,
+                shares_port: replica.shares_port,
+                bytes: bytes.saturating_add(world.excess_bytes(shard, replica.node)),
+                member: (stays && replica.state == ReplicaState::Wanted).then_some(Member {
+                    cluster: cluster.id,
+                    tenant: cluster.tenant,
+                    is_primary: shard.preferred == replica.node,
+                }),
+            }));
+        }
+        all
+    }
+}
+
 impl Inventory {
     /// Creates the inventory of a world. `alive` tells which nodes are alive.
     pub fn of(world: &World, alive: impl Fn(&Node) -> bool) -> Self {
@@ -69,49 +112,52 @@ impl Inventory {
 
     /// Like [`Inventory::of`], with the memory that is allocated to each replica of a shard.
     pub fn counting(world: &World, alive: impl Fn(&Node) -> bool, bytes_of: impl Fn(&Shard) -> u64) -> Self {
-        let mut nodes: BTreeMap<NodeId, NodeResources> = world
-            .nodes
-            .iter()
-            .map(|node| (node.id, NodeResources::empty(node, alive(node))))
-            .collect();
-        for replica in &world.replicas {
-            let Some(node) = nodes.get_mut(&replica.node) else {
-                continue;
-            };
-            node.ports_taken.insert(replica.port);
-            let shard = world.shard(replica.shard);
-            let Some((shard, cluster)) = shard.and_then(|shard| Some((shard, world.cluster(shard.cluster)?))) else {
-                continue;
-            };
-            node.promised_bytes += u128::from(bytes_of(shard));
-            node.promised_bytes += u128::from(world.excess_bytes(shard, node.id));
-            // Shards that are being replaced don't make a node less fit for their children.
-            let is_replaced = world
-                .stages_of(cluster.id)
-                .is_some_and(|(parents, _)| parents == shard.lineage.stage);
-            if replica.state == ReplicaState::Wanted && !is_replaced && !shard.is_retired() {
-                node.members.push(Member {
-                    cluster: cluster.id,
-                    tenant: cluster.tenant,
-                    is_primary: shard.preferred == node.id,
-                });
-            }
-        }
-        Self {
-            nodes: nodes.into_values().collect(),
-        }
+        let clusters = world.clusters.iter();
+        Self::with(
+            world,
+            alive,
+            clusters.flat_map(|cluster| Allocation::of(world, cluster, &bytes_of)),
+        )
+    }
+
+    /// Creates the inventory of the nodes of a world, with these allocations.
+    pub fn with(world: &World, alive: impl Fn(&Node) -> bool, allocations: impl Iterator<Item = Allocation>) -> Self {
+        let mut nodes = Vec::from_iter(world.nodes.iter().map(|node| NodeResources::empty(node, alive(node))));
+        nodes.sort_by_key(|node| node.id);
+        let mut inventory = Self { nodes };
+        allocations.for_each(|allocation| inventory.allocate(allocation));
+        inventory
     }
 
     /// Allocates the resources of a member that was placed for this request.
     pub fn reserve(&mut self, request: &PlacementRequest, placed: &Placed) {
-        for node in self.nodes.iter_mut().filter(|node| node.id == placed.node) {
-            node.promised_bytes += u128::from(request.memory_bytes);
-            node.ports_taken.insert(placed.port);
-            node.members.push(Member {
+        self.allocate(Allocation {
+            node: placed.node,
+            port: placed.port,
+            shares_port: placed.shares_port,
+            bytes: request.memory_bytes,
+            member: Some(Member {
                 cluster: request.cluster,
                 tenant: request.tenant,
                 is_primary: false,
-            });
+            }),
+        });
+    }
+
+    /// Returns a free port of a node.
+    pub fn free_port(&self, node: NodeId) -> Option<u16> {
+        self.nodes.iter().find(|known| known.id == node)?.ports_free().next()
+    }
+
+    fn allocate(&mut self, allocation: Allocation) {
+        let at = self.nodes.binary_search_by_key(&allocation.node, |node| node.id);
+        if let Some(node) = at.ok().and_then(|at| self.nodes.get_mut(at)) {
+            node.promised_bytes += u128::from(allocation.bytes);
+            node.members.extend(allocation.member);
+            if node.shared_port != Some(allocation.port) {
+                node.ports_taken.insert(allocation.port);
+                node.shared_port = node.shared_port.or(allocation.shares_port.then_some(allocation.port));
+            }
         }
     }
 
@@ -153,17 +199,27 @@ impl NodeResources {
             availability,
             promised_bytes: 0,
             ports_taken: BTreeSet::new(),
+            shared_port: None,
             members: Vec::new(),
         }
     }
 
-    /// Returns free ports in the node's order, at most `ports_max`.
-    pub(super) fn ports_free(&self, ports_max: u16) -> Vec<u16> {
-        let mut seen = self.ports_taken.clone();
+    /// Returns the free ports in the node's order.
+    pub(super) fn ports_free(&self) -> impl Iterator<Item = u16> {
+        let mut seen = BTreeSet::new();
         let all = self.ports.iter().flat_map(|range| range.first..=range.last);
         // Port ranges may overlap.
-        all.filter(|port| seen.insert(*port))
-            .take(usize::from(ports_max))
-            .collect()
+        all.filter(move |port| !self.ports_taken.contains(port) && seen.insert(*port))
+    }
+
+    /// Returns the shared port if a member with this need gets it. The first such member makes a free port the shared one.
+    pub(super) fn port_to_share(&self, need: PortNeed) -> Option<u16> {
+        let all: usize = self.ports.iter().map(|range| (range.first..=range.last).len()).sum();
+        let shares = match need {
+            PortNeed::Own => false,
+            PortNeed::OwnWhileFree => all.saturating_sub(self.ports_taken.len()) <= (all / 4).max(1),
+            PortNeed::Shared => true,
+        };
+        shares.then(|| self.shared_port.or_else(|| self.ports_free().next()))?
     }
 }

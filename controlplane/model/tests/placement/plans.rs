@@ -2,7 +2,8 @@
 
 use tenure_control_model::ReplicaState::{Leaving, Wanted};
 use tenure_control_model::{
-    Inventory, NodePolicy, Placed, PlacementRequest, PortRange, TenantKey, World, largest_shard, place, replacement,
+    Inventory, NodePolicy, Placed, PlacementRequest, PortNeed, PortRange, TenantKey, World, largest_shard, place,
+    replacement,
 };
 use tenure_types::NodeId;
 
@@ -39,6 +40,31 @@ fn primaries_and_members_are_distributed_evenly() {
     assert_eq!(
         placed(&world(&["a", "b", "c"]), &request(3, 1, 10)),
         [[1, 2], [3, 1], [2, 3]]
+    );
+}
+
+#[test]
+fn replicas_share_a_port_once_three_quarters_are_taken_and_leave_the_rest_to_those_that_cannot() {
+    let mut world = World::default();
+    world.nodes.push(node(1, "a", 1000, 8));
+    let mut inventory = inventory(&world);
+    let mut next = |port| {
+        let request = PlacementRequest {
+            port,
+            ..request(1, 0, 1)
+        };
+        let placed = place(&inventory, &request).ok()?.concat().remove(0);
+        inventory.reserve(&request, &placed);
+        Some((placed.port - world.nodes[0].ports[0].first, placed.shares_port))
+    };
+    for own in 0..6 {
+        assert_eq!(next(PortNeed::OwnWhileFree), Some((own, false)));
+    }
+    assert_eq!(next(PortNeed::OwnWhileFree), Some((6, true)));
+    assert_eq!([PortNeed::Own; 2].map(&mut next), [Some((7, false)), None]);
+    assert_eq!(
+        [PortNeed::OwnWhileFree, PortNeed::Shared].map(next),
+        [Some((6, true)); 2]
     );
 }
 

@@ -1,8 +1,8 @@
 //! Helpers that build a world row by row.
 
 use tenure_control_model::{
-    Beginning, Cluster, ClusterId, ClusterState, Inventory, Name, Node, NodePolicy, PlacementRequest, PortRange,
-    Replica, ReplicaState, Revision, Shard, ShardId, TenantKey, World,
+    Beginning, Cluster, ClusterId, ClusterState, Inventory, Name, Node, NodePolicy, PlacementRequest, PortNeed,
+    PortRange, Replica, ReplicaState, Revision, Shard, ShardId, TenantKey, World,
 };
 use tenure_types::{ClusterSpec, GroupId, NodeId, StreamId, WallTime};
 
@@ -80,6 +80,7 @@ pub(crate) fn put(
             since: AT,
             revision: Revision::FIRST,
             replaces: None,
+            shares_port: false,
         });
     }
 }
@@ -121,6 +122,7 @@ pub(crate) fn request(shards: u16, replicas: u8, memory_mib: u64) -> PlacementRe
         memory_bytes: memory_mib * MIB,
         may_share_zones: false,
         engine_min: 0,
+        port: PortNeed::Own,
     }
 }
 

@@ -227,6 +227,9 @@ pub async fn renew_expired(listener: TcpListener, world: World, options: Options
         boot: BootTime::from_nanos(0),
         watching_for: Duration::ZERO,
         silences: BTreeMap::new(),
+        allocations: Arc::default(),
+        focus: None,
+        stalled_from: None,
     };
     let renew = async |socket: TcpStream, ip: IpAddr| {
         let Incoming::Enrolling(mut caller) = own.accept(socket).await? else {

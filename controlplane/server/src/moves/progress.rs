@@ -11,9 +11,9 @@ use crate::show::data_node;
 use crate::view::View;
 
 pub(crate) fn plan(view: &View) -> Vec<Change> {
-    let added = view.replicas.iter().filter(|replica| replica.replaces.is_some());
+    let added = view.replicas_in_focus().filter(|replica| replica.replaces.is_some());
     let moves = added.filter_map(|new| Some(step(view, view.shard(new.shard)?, new)?.1));
-    let orders = view.shards.iter().filter(|shard| is_order_over(view, shard));
+    let orders = view.shards_in_focus().filter(|shard| is_order_over(view, shard));
     let orders = orders.map(|shard| vec![Write::shard(withdrawn(view, shard))]);
     let changes = moves.chain(orders).filter(|writes| !writes.is_empty());
     changes.map(|writes| Change { writes }).collect()

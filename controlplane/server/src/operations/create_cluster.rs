@@ -1,5 +1,5 @@
 //! Operation that creates a cluster, with no data or with restored data.
-//! A cluster is created as a whole or not at all. Each replica gets a node and a port that no other replica has. The
+//! A cluster is created as a whole or not at all. Each replica gets a node and a port. The
 //! reconcilers issue its certificate, and the nodes create its streams.
 
 pub(super) mod body;
@@ -116,7 +116,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     let old_port = source.filter(|source| source.name == new.requested.name);
     let old_port = old_port.and_then(|source| source.port);
     let cluster = &Cluster {
-        port: client_port(view, &new.cluster, old_port)?,
+        port: client_port(view, new, old_port)?,
         ..new.cluster.clone()
     };
     let plans = restore::shard_plans(tenant, &new.requested, source, cluster, &new.tails)?;
@@ -233,9 +233,17 @@ fn request_message(spec: &ClusterSpec, restore: Option<&Restore>) -> String {
     }
 }
 
-/// Returns the port for clients of a new cluster. `None` if all are in use, and it has its name on the port that all clusters share.
-fn client_port(view: &View, cluster: &Cluster, preferred: Option<u16>) -> Result<Option<u16>, ApiError> {
-    let clients = &view.options.clients;
+/// Returns the port for clients of a new cluster. `None` on request or if all are in use: it then has its name on the port that all share.
+fn client_port(view: &View, new: &New, preferred: Option<u16>) -> Result<Option<u16>, ApiError> {
+    let (clients, own_port) = (&view.options.clients, new.requested.own_port);
+    let has_name = clients.shared().is_some() && new.cluster.spec.tls;
+    if own_port == Some(false) {
+        let rule = "true, unless the cluster has TLS and the platform has a shared port: [clients] shared_port in the configuration of the \
+                    control plane";
+        return has_name
+            .then_some(None)
+            .ok_or_else(|| ApiError::invalid_field("/own_port", rule));
+    }
     let of_clusters: BTreeSet<_> = view.clusters.iter().filter_map(|cluster| cluster.port).collect();
     // Nodes may have registered before these ports were configured.
     let is_of_node = |port| {
@@ -247,8 +255,7 @@ fn client_port(view: &View, cluster: &Cluster, preferred: Option<u16>) -> Result
         .filter(|port| !is_taken(*port))
         .map(|port| port.saturating_sub(1));
     let port = free_client_port(&clients.ports, after.unwrap_or(view.gateway.last_port), is_taken);
-    let has_name = clients.shared().is_some() && cluster.spec.tls;
-    if port.is_some() || has_name {
+    if port.is_some() || has_name && own_port.is_none() {
         return Ok(port);
     }
     let detail = "every port for clients belongs to a cluster already: delete a cluster, or add ports to [clients] ports in the \

@@ -304,7 +304,7 @@ mod tests {
 
     /// Sets the plugin that nodes 1 and 2 report.
     fn report_on_both(world: &mut World, seen: PluginSeen) {
-        for report in &mut world.reports[..2] {
+        for report in world.reports.iter_mut().take(2) {
             report.plugins = vec![seen.clone()].into();
         }
     }

@@ -3,6 +3,8 @@
 
 mod plan;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, MoveKind};
 use tenure_control_model::{Change, ClusterId, Lock, Role, Shard, ShardId, World, Write};
@@ -80,6 +82,22 @@ struct Planned {
     shard: ShardId,
     from: NodeId,
     to: NodeId,
+}
+
+impl Rebalance {
+    /// Plans handovers to these nodes, of primaries that a failover has taken from their preferred nodes.
+    pub(crate) fn of_primaries(view: &View, to: &BTreeSet<NodeId>) -> Self {
+        Self {
+            moves: plan::displaced_primaries(view, to, PLANNED_MAX),
+            begun: 0,
+            parallel: PARALLEL_DEFAULT,
+        }
+    }
+
+    /// Returns the target of each move.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = NodeId> {
+        self.moves.iter().map(|planned| planned.to)
+    }
 }
 
 impl Workflow for Rebalance {

@@ -19,7 +19,7 @@ use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
     Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Shard, Write, size,
 };
-use tenure_types::{Allowed, ClusterSpec, StreamId, User};
+use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 
 use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
@@ -44,7 +44,7 @@ const EVICT: &str = "evict keys";
 
 const GROWN: &str = "it needed more memory than its node had";
 
-const TLS: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
+const PART_OF_URL: &str = "cannot be changed, since it is part of the URL: a fork can have the other value";
 
 const IF_NONE_MATCH: Argument = Argument(
     "If-None-Match",
@@ -78,12 +78,12 @@ pub(crate) const PATCH: Request = Request {
 };
 
 async fn patch(call: &Call) -> Result<Answer, ApiError> {
-    let fixed = [Field {
-        name: "tls",
+    let fixed = ["tls", "own_port"].map(|name| Field {
+        name,
         optional: true,
-        rule: TLS,
+        rule: PART_OF_URL,
         is_valid: |_| false,
-    }];
+    });
     let requested: api::UpdateCluster = call.read(&[settings::FIELDS, &fixed].concat())?;
     // Looked up first, so that a wrong name of a cluster is reported as such.
     call.cluster(&call.view)?;
@@ -147,8 +147,12 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
         if new.tls != old.tls {
             return Err(ApiError::invalid_field(
                 "/tls",
-                format!("{TLS}; the cluster has {}", old.tls),
+                format!("{PART_OF_URL}; the cluster has {}", old.tls),
             ));
+        }
+        if requested.own_port == Some(before.port.is_none()) {
+            let rule = format!("{PART_OF_URL}; the cluster has {}", before.port.is_some());
+            return Err(ApiError::invalid_field("/own_port", rule));
         }
         let hash = settings::hash(&requested.password);
         if let Some(user) = after
@@ -302,6 +306,9 @@ fn plan(
         after.held_memory_bytes = Some(old.memory_bytes);
         after.revision = after.revision.next();
         change.writes.push(Write::cluster(after.clone()));
+    }
+    if new.mode() == ClusterMode::Cluster {
+        change.writes.extend(replicas::own_ports(&view.after(&change), &after)?);
     }
     if new.replicas > old.replicas {
         change.writes.extend(replicas::additions(&view.after(&change), &after)?);

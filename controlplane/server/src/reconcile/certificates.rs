@@ -11,20 +11,22 @@ use tenure_identity::{IdentityError, Key};
 use tenure_types::{BootTime, Host};
 use tracing::error;
 
+use crate::focus::Focus;
 use crate::identity::active;
 use crate::view::View;
 
 /// Maximum number of certificates in one pass. When the host of all URLs changes, other reconcilers must not wait for thousands of them.
 const ISSUED_MAX: usize = 50;
 
-/// Maximum interval between checks while the desired state does not change.
+/// Maximum interval between checks of a cluster that does not change.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// State between two passes.
 #[derive(Default)]
 pub(super) struct Certificates {
-    /// Generation, source of certificates, and time of the last check that found nothing to do.
-    idle: Option<(u64, [u8; 32], BootTime)>,
+    focus: Focus,
+    /// Source of certificates, and time of the last check of all clusters.
+    checked: Option<([u8; 32], BootTime)>,
     /// Revision of each cluster whose certificate names its hosts, and these hosts. Parsing a certificate costs more than all else in a pass.
     named: BTreeMap<ClusterId, (Revision, BTreeSet<String>)>,
 }
@@ -43,23 +45,20 @@ impl Certificates {
             return Vec::new();
         };
         let interval = INTERVAL.min(view.options.certificate_lifetime / 10);
-        let is_recent = |(generation, known, at)| {
-            (generation, known) == (view.generation, source) && view.boot.elapsed_since(at) < interval
-        };
-        if self.idle.is_some_and(is_recent) {
-            return Vec::new();
+        let is_recent = |(known, at)| known == source && view.boot.elapsed_since(at) < interval;
+        if !self.checked.is_some_and(is_recent) {
+            (self.focus, self.checked) = (Focus::default(), Some((source, view.boot)));
         }
-        self.named.retain(|id, _| view.cluster(*id).is_some());
-        let with_tls = view
-            .clusters
-            .iter()
+        let view = &self.focus.next(view);
+        view.forget_deleted(&mut self.named);
+        let mut with_tls = view
+            .clusters_in_focus()
             .filter(|cluster| cluster.spec.tls && cluster.state != ClusterState::Deleting);
-        let due = Vec::from_iter(
-            with_tls
-                .filter(|cluster| !self.is_current(view, cluster, source))
-                .take(ISSUED_MAX),
-        );
-        self.idle = due.is_empty().then_some((view.generation, source, view.boot));
+        let due = with_tls
+            .by_ref()
+            .filter(|cluster| !self.is_current(view, cluster, source));
+        let due = Vec::from_iter(due.take(ISSUED_MAX));
+        self.focus.keep(due.iter().copied().chain(with_tls));
         let change = |cluster: &Cluster| {
             let certificate = certificate(view, cluster, source)
                 .inspect_err(|failed| error!(cluster = %cluster.name, error = crate::error_chain(failed), "cannot issue a certificate"));
@@ -148,8 +147,7 @@ mod tests {
     use crate::testing::{SHOP, observed, world};
 
     /// Plans after a change of the desired state.
-    fn plan(certificates: &mut Certificates, mut view: View) -> Vec<Change> {
-        view.world.generation = certificates.idle.map_or(0, |(generation, ..)| generation + 1);
+    fn plan(certificates: &mut Certificates, view: View) -> Vec<Change> {
         certificates.plan(&view)
     }
 
@@ -158,6 +156,8 @@ mod tests {
         let mut certificates = Certificates::default();
         let mut view = View::of(&world(), &observed(), &Options::default());
         view.world.clusters[SHOP].spec.tls = true;
+        // Otherwise the nodes would be lost at the later time, which is a change.
+        view.world.reports.clear();
         view = view.after(&certificates.plan(&view)[0]);
         assert_eq!(certificates.plan(&view), []);
         view.now = view.clusters[SHOP].certificate.as_ref().unwrap().not_after;

@@ -6,7 +6,7 @@ use crate::view::View;
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
     let is_leaving = |replica: &&Replica| replica.state == ReplicaState::Leaving;
-    let leaving = view.replicas.iter().filter(is_leaving);
+    let leaving = view.replicas_in_focus().filter(is_leaving);
     // Replicas of a deleted cluster are removed with the cluster.
     let remaining = leaving.filter(|replica| {
         let shard = view.shard(replica.shard);

@@ -6,7 +6,9 @@ use crate::show::data_node;
 use crate::view::View;
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
-    view.shards.iter().filter_map(|shard| updated(view, shard)).collect()
+    view.shards_in_focus()
+        .filter_map(|shard| updated(view, shard))
+        .collect()
 }
 
 fn updated(view: &View, shard: &Shard) -> Option<Change> {

@@ -52,8 +52,7 @@ impl Failover {
         self.begun
             .retain(|shard, epoch| owned(shard).is_some_and(|known| known < *epoch));
         let free = view
-            .shards
-            .iter()
+            .shards_in_focus()
             .filter(is_settled)
             .filter(|shard| !self.begun.contains_key(&shard.id));
         let attempts: Vec<_> = free.filter_map(|shard| attempt(view, shard)).collect();

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tenure_control_model::{Change, Event, Node, Write};
+use tenure_control_model::{Change, Event, Node, Table, Write};
 use tenure_types::{BootTime, NodeId, WallTime};
 
 use crate::show::data_node;
@@ -29,7 +29,7 @@ pub(super) struct Presence {
 
 impl Presence {
     /// Returns for how long each node has been silent.
-    pub(super) fn silences(&mut self, nodes: &[Node], now: BootTime) -> BTreeMap<NodeId, Duration> {
+    pub(super) fn silences(&mut self, nodes: &Table<Node>, now: BootTime) -> BTreeMap<NodeId, Duration> {
         let was_suspended = self.last_pass.is_none_or(|last| now.elapsed_since(last) > PASS_GAP_MAX);
         if was_suspended {
             self.seen.clear();
@@ -94,7 +94,7 @@ mod tests {
         let mut nodes = world().nodes;
         nodes.truncate(1);
         let mut presence = Presence::default();
-        let silent = |presence: &mut Presence, nodes: &[Node], millis| {
+        let silent = |presence: &mut Presence, nodes: &Table<Node>, millis| {
             let silences = presence.silences(nodes, at(millis));
             silences[&nodes[0].id].as_millis()
         };
@@ -122,7 +122,7 @@ mod tests {
             if fails {
                 presence.reset();
             }
-            presence.silences(&[], at(millis));
+            presence.silences(&Table::default(), at(millis));
             presence.watching_for(at(millis)).as_millis()
         };
         assert_eq!(watching_for(0, false), 0, "it has just started");

@@ -156,7 +156,7 @@ mod tests {
         world.attachments.push(attachment("ratelimit", 1));
         set(&mut world, Some("it trapped"));
         assert_eq!(events_of(&mut quarantine, &world).len(), 1);
-        let attached = world.attachments.pop().unwrap();
+        let attached = world.attachments.remove(0);
         assert!(events_of(&mut quarantine, &world).is_empty());
         world.attachments.push(attached);
         set(&mut world, None);

@@ -45,7 +45,7 @@ impl Replace {
         if !has_dead || self.is_braked && is_pausing {
             return changes;
         }
-        let lost = view.shards.iter().filter_map(|shard| {
+        let lost = view.shards_in_focus().filter_map(|shard| {
             let cluster = view.cluster(shard.cluster)?;
             let is_present = cluster.state != ClusterState::Deleting && !shard.has_ended();
             Some((shard, lost(view, shard).filter(|_| is_present)?))

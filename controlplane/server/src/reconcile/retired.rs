@@ -33,7 +33,7 @@ impl Retired {
     /// Deletes the streams that may still exist. If the log does not answer, the next pass tries again.
     pub(super) async fn act(&mut self, shared: &Shared, view: &View) {
         self.0.retain(|stream| view.shard_of(*stream).is_some());
-        let retired = view.shards.iter().filter(|shard| shard.is_retired());
+        let retired = view.shards_in_focus().filter(|shard| shard.is_retired());
         let streams = Vec::from_iter(
             retired
                 .map(|shard| shard.stream)

@@ -13,7 +13,8 @@ use crate::view::View;
 const INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
-    let seen = view.reports.iter().flat_map(|report| &report.replicas);
+    let seen = view.replicas_in_focus();
+    let seen = seen.filter_map(|replica| view.last_seen(view.shard(replica.shard)?, replica.node));
     let mut streams = BTreeMap::new();
     for (stream, at) in seen.filter_map(|seen| Some((seen.stream, seen.slots_crossed_at?))) {
         let newest = streams.entry(stream).or_insert(at);

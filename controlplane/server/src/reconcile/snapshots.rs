@@ -11,8 +11,7 @@ use crate::view::View;
 /// Plans the changes for restored shards.
 pub(super) fn plan(view: &View) -> Vec<Change> {
     let creating = view
-        .clusters
-        .iter()
+        .clusters_in_focus()
         .filter(|cluster| cluster.state == ClusterState::Creating);
     let restored = creating.map(|cluster| restored(view, cluster));
     restored.filter(|change| !change.writes.is_empty()).collect()
@@ -50,15 +49,18 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
-        self.fresh.retain(|id, _| view.cluster(*id).is_some());
+        view.forget_deleted(&mut self.fresh);
         self.short.retain(|id| view.cluster(*id).is_some());
         let mut changes = Vec::new();
         let mut idle = None;
-        for cluster in view
+        let is_active = |cluster: &&Cluster| cluster.state == ClusterState::Active;
+        // Any cluster shows whether a snapshotter is active.
+        let any = view
             .clusters
             .iter()
-            .filter(|cluster| cluster.state == ClusterState::Active)
-        {
+            .find(is_active)
+            .filter(|any| !view.is_in_focus(any.id));
+        for cluster in view.clusters_in_focus().filter(is_active).chain(any) {
             let shards = view.shards_of(cluster.id);
             let short = short_window(view, cluster, shards.clone(), view.now);
             changes.extend(self.window_event(view, cluster, short));

@@ -164,6 +164,8 @@ impl Platform {
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
+            allocations: Arc::default(),
+            stalls: Arc::default(),
         };
         let (world_sender, _) = watch::channel(None);
         let (engines, _) = watch::channel(None);

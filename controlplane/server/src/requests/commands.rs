@@ -139,7 +139,12 @@ fn primary(view: &View, cluster: &Cluster, name: Option<&str>) -> Result<String,
     let shard = shard.ok_or_else(|| ApiError::not_found("shard", name.unwrap_or_default()))?;
     let owner = view.owned(shard).map(|(_, owner)| owner.node);
     let primary = view.replicas_of(shard.id).find(|replica| Some(replica.node) == owner);
-    let address = primary.and_then(|primary| view.address_of(primary)).map(String::from);
+    let address = primary.and_then(|primary| {
+        let address = view.address_of(primary)?;
+        // The port of the cluster leads to the replica without a name.
+        let port = cluster.port.filter(|_| primary.shares_port).unwrap_or(address.port);
+        Some(address.host.at(port).to_string())
+    });
     address.ok_or_else(|| ApiError::new(Code::ClusterUnreachable, "the shard has no primary yet"))
 }
 
@@ -149,7 +154,8 @@ async fn log_in(view: &View, cluster: &Cluster, address: &str, asked: &RunComman
     socket.set_nodelay(true).map_err(failed)?;
     let mut connection = match cluster.spec.tls {
         true => {
-            let (connector, name) = tls(view).ok_or_else(|| unreachable(address, &"no authority is known for it"))?;
+            let (connector, name) =
+                tls(view, cluster).ok_or_else(|| unreachable(address, &"no authority is known for it"))?;
             Connection::new(connector.connect(name, socket).await.map_err(failed)?)
         }
         false => Connection::new(socket),
@@ -166,7 +172,7 @@ async fn log_in(view: &View, cluster: &Cluster, address: &str, asked: &RunComman
 }
 
 /// Returns what applications trust, and the name that they expect.
-fn tls(view: &View) -> Option<(TlsConnector, rustls::pki_types::ServerName<'static>)> {
+fn tls(view: &View, cluster: &Cluster) -> Option<(TlsConnector, rustls::pki_types::ServerName<'static>)> {
     static PUBLIC: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
         let found = rustls_native_certs::load_native_certs().certs;
         found.iter().flat_map(Certificate::from_der).collect()
@@ -175,7 +181,14 @@ fn tls(view: &View) -> Option<(TlsConnector, rustls::pki_types::ServerName<'stat
         Some(pem) => client_config(&Certificate::all_in(&pem).ok()?),
         None => client_config(&PUBLIC),
     };
-    Some((config.ok()?.into(), view.options.clients.host(view)?.try_into().ok()?))
+    let clients = &view.options.clients;
+    let name = match cluster.port {
+        Some(_) => clients.host(view)?,
+        None => clients
+            .shared()?
+            .server_name(&view.tenant_name(cluster.tenant), cluster)?,
+    };
+    Some((config.ok()?.into(), name.try_into().ok()?))
 }
 
 fn unreachable(address: &str, why: &dyn std::fmt::Display) -> ApiError {

@@ -1,7 +1,7 @@
 //! Limits on connections: their number, age and stalls.
 //! Guarantees that a new connection is never refused. It counts for its source address until it shows an API key, and then for its caller.
 //! At the limit of either kind, the address or caller with the most connections loses the one that has been unused for longest. Every
-//! connection ends after a maximum time, even if the peer does not read its responses.
+//! connection ends after a maximum time, even if the peer does not read its responses. A client is asked to close it well before.
 //! `serve` limits how long a request may take to arrive.
 
 use std::future::{Future, Ready, ready};
@@ -11,12 +11,14 @@ use std::task::{Context, Poll, ready as when_ready};
 use std::time::Duration;
 
 use axum::Extension;
+use axum::http::{HeaderValue, header};
 use axum::middleware::AddExtension;
+use axum::response::Response;
 use axum_server::accept::Accept;
 use tenure_lobby::{Lobby, Seat, Seated};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 use tower::Layer;
 
 use crate::service::rate::Caller;
@@ -72,6 +74,7 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
             let connection = Connection {
                 seat: seat.clone(),
                 callers: self.callers.clone(),
+                retires_at: Instant::now() + self.bounds.life_max / 2,
             };
             let stream = BoundedStream::new(Seated { stream, seat }, &self.bounds);
             (stream, Extension(connection).layer(service))
@@ -84,6 +87,16 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
 pub(super) struct Connection {
     seat: Seat,
     callers: Lobby<Caller>,
+    retires_at: Instant,
+}
+
+/// Makes a response the last one of an old connection, so that the maximum age cuts off no request.
+pub(super) async fn retire(Extension(connection): Extension<Connection>, mut response: Response) -> Response {
+    if Instant::now() >= connection.retires_at {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
+    response
 }
 
 impl Connection {

@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tower::Layer;
 
-use super::connection::{Bounds, Connection, ConnectionLimiter};
+use super::connection::{Bounds, Connection, ConnectionLimiter, retire};
 use crate::service::{ApiError, Code};
 
 /// Timeout for the head of a request, also for the next one on the same connection.
@@ -92,6 +92,7 @@ pub(super) async fn serve(
         // Otherwise a body is copied, and no longer counts as unsent.
         .writev(true)
         .max_buf_size(HEAD_BYTES_MAX);
+    let router = router.layer(axum::middleware::map_response(retire));
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     let mut served = pin!(server.http1_only().serve(service));
     tokio::select! {

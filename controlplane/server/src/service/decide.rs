@@ -1,24 +1,18 @@
 //! Plans a change and writes it: the only way in which a request changes the database.
-//! A plan whose basis was changed concurrently is repeated, at most 8 times. The rows and the stored response are
-//! written in one transaction.
-
-use std::time::Duration;
+//! A plan that depends on the desired states is completed while other writers wait, so such plans never conflict. One whose own rows were
+//! changed concurrently is repeated, at most 8 times. The rows and the stored response are written in one transaction.
 
 use tenure_admin::{ClusterChange, Move, Moves};
-use tenure_control_model::{Change, ClusterId, Expect, Operation, Write};
+use tenure_control_model::{Change, ClusterId, Expect, Operation, World, Write};
 use tenure_control_store::StoreError;
 
 use super::answer::to_json;
-use super::concurrency::acquire;
 use super::{Answer, ApiError, Call, Code, DRY_RUN};
 use crate::show;
 use crate::view::View;
 
 /// Maximum number of attempts to plan and write a change.
 const ATTEMPTS_MAX: usize = 8;
-
-/// Timeout for the permit to plan.
-const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Size of a response from which it is stored without its shards, users and authorities for an idempotency key. A tenant could
 /// otherwise fill the database.
@@ -75,7 +69,7 @@ impl Call {
     /// Plans a change from the current view, and writes it. A dry run only plans, and has the status 200.
     pub(crate) async fn decide(
         &self,
-        plan: impl Fn(&View) -> Result<Decision, ApiError> + Send,
+        plan: impl Fn(&View) -> Result<Decision, ApiError> + Send + Sync,
     ) -> Result<Answer, ApiError> {
         if self.is_dry_run() {
             let Decision { change, answer } = plan(&self.view)?;
@@ -86,49 +80,59 @@ impl Call {
         if !self.request.is_change {
             return Err(ApiError::internal());
         }
-        let Call { service, input, .. } = self;
-        let mut permit = service.deciding.try_acquire().ok();
+        let shared = &self.service.shared;
         for _ in 0..ATTEMPTS_MAX {
-            let view = service.view().await?;
-            let Decision { mut change, answer } = plan(&view)?;
-            if change.writes.is_empty() {
-                return Ok(answer);
-            }
-            check_locks(&view, &change)?;
-            // A change that only starts an operation counts too: it was planned from the desired state, and will change it.
-            let has_operation = change
-                .writes
-                .iter()
-                .any(|write| matches!(write, Write::PutOperation(..)));
-            let has_tenant = change
-                .writes
-                .iter()
-                .any(|write| matches!(write, Write::PutTenant(..) | Write::DeleteTenant(..)));
-            if has_tenant || has_operation || change.changes_what_nodes_host() {
-                check_current(&view, &change)?;
-            }
-            if has_operation || change.changes_what_nodes_host() {
-                // Only such changes wait for each other, so that no placement delays the revocation of a key.
-                if permit.is_none() {
-                    permit = Some(acquire(&service.deciding, PERMIT_TIMEOUT).await?);
-                    continue;
+            let view = self.service.view().await?;
+            let Decision { mut change, answer } = self.checked(&view, plan(&view)?)?;
+            let mut outcome = Ok(answer);
+            let written = match change.writes.first() {
+                None => return outcome,
+                Some(Write::ExpectGeneration(_)) => {
+                    let mut current = |world: World| {
+                        if world.generation != view.generation {
+                            let view = shared.view_of(world, view.watching_for);
+                            (change, outcome) = match plan(&view).and_then(|planned| self.checked(&view, planned)) {
+                                Ok(Decision { change, answer }) => (change, Ok(answer)),
+                                Err(error) => (Change::default(), Err(error)),
+                            };
+                        }
+                        std::mem::take(&mut change)
+                    };
+                    self.store().decide(&mut current).await
                 }
-                change.writes.insert(0, Write::ExpectGeneration(view.generation));
-            } else {
-                permit = None;
-            }
-            let remember = input.idempotency.as_ref().map(|key| key.remember(self, &answer));
-            change.writes.extend(remember);
-            match self.store().apply(change).await {
+                Some(_) => self.store().apply(change).await,
+            };
+            match written {
                 Ok(_) => {
-                    service.shared.wake.notify_one();
-                    return Ok(answer);
+                    shared.wake.notify_one();
+                    return outcome;
                 }
                 Err(StoreError::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
         Err(ApiError::conflict())
+    }
+
+    /// Checks that a decision may be written, and adds what it expects of the database.
+    fn checked(&self, view: &View, mut decision: Decision) -> Result<Decision, ApiError> {
+        let Decision { change, answer } = &mut decision;
+        if change.writes.is_empty() {
+            return Ok(decision);
+        }
+        check_locks(view, change)?;
+        let has = |is_it: fn(&Write) -> bool| change.writes.iter().any(is_it);
+        // A change that only starts an operation counts too: it was planned from the desired state, and will change it.
+        let concerns_nodes = has(|write| matches!(write, Write::PutOperation(..))) || change.changes_what_nodes_host();
+        if concerns_nodes || has(|write| matches!(write, Write::PutTenant(..) | Write::DeleteTenant(..))) {
+            check_current(view, change)?;
+        }
+        if concerns_nodes {
+            change.writes.insert(0, Write::ExpectGeneration(view.generation));
+        }
+        let remember = self.input.idempotency.as_ref().map(|key| key.remember(self, answer));
+        change.writes.extend(remember);
+        Ok(decision)
     }
 
     /// Returns the decision to make a change and to start an operation that makes these moves.

@@ -148,11 +148,12 @@ fn is_changed(before: &NodeReport, after: &NodeReport) -> bool {
     (before.generation, before.applied_generation) != (after.generation, after.applied_generation)
         || before.refusals != after.refusals
         || before.plugins != after.plugins
-        || !before
-            .replicas
-            .iter()
-            .map(lasting)
-            .eq(after.replicas.iter().map(lasting))
+        || before.replicas != after.replicas
+            && !before
+                .replicas
+                .iter()
+                .map(lasting)
+                .eq(after.replicas.iter().map(lasting))
 }
 
 /// Writes reports and leases to the database, forever.
@@ -167,8 +168,9 @@ pub(crate) async fn store_reports(
         let is_idle = world.borrow().as_ref().is_some_and(|world| world.operations.is_empty());
         let interval = if is_idle { IDLE_INTERVAL } else { INTERVAL };
         let _ = timeout(interval, buffer.changed.notified()).await;
-        let reports = buffer.take_new();
+        let (until, reports) = (shared.now(), buffer.take_new());
         if reports.is_empty() {
+            shared.stalls.note_stored(until, until);
             continue;
         }
         match write(&*shared.store, &reports).await {
@@ -195,6 +197,7 @@ pub(crate) async fn store_reports(
             }
         }
         is_failing = false;
+        shared.stalls.note_stored(until, shared.now());
         shared.wake.notify_one();
     }
 }

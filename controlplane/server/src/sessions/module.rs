@@ -177,6 +177,8 @@ mod tests {
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
+            allocations: Arc::default(),
+            stalls: Arc::default(),
         };
         (shared, PluginId::new(1), folder)
     }

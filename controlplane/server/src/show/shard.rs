@@ -79,6 +79,7 @@ fn show_replica(view: &View, cluster: &Cluster, shard: &Shard, replica: &Replica
         node: data_node(replica.node),
         zone: view.zone_of(replica.node).unwrap_or_default().to_owned(),
         address: address(view, replica),
+        shares_port: replica.shares_port,
         role: role(view, shard, replica),
         lsn,
         lag_records: tail.saturating_sub(lsn),

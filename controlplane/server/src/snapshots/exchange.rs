@@ -1,6 +1,6 @@
 //! gRPC service for snapshotters.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tenure_control_model::{Change, Snapshotter, World, Write};
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use super::orders::{orders, works};
+use super::orders::{Sent, works};
 use super::refusal;
 use super::report::{self, Report, StreamReport};
 use crate::generated::snapshotters_server::Snapshotters;
@@ -31,6 +31,7 @@ pub(crate) struct Exchanges {
     pub(crate) shared: Shared,
     /// Newest state that was read from the database. `None` before the first read.
     pub(crate) world: watch::Receiver<Option<Arc<World>>>,
+    pub(crate) sent: Arc<Mutex<Sent>>,
 }
 
 #[tonic::async_trait]
@@ -46,7 +47,7 @@ impl Snapshotters for Exchanges {
 
 impl Exchanges {
     async fn answer(&self, peer: &Peer, report: wire::SnapshotterReport) -> Result<wire::SnapshotterOrders, Status> {
-        let (now, known) = (self.shared.now(), report.generation);
+        let (now, known, number) = (self.shared.now(), report.generation, report.orders_number);
         let report =
             report::read(report, peer.ip, now).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
         let id = report.snapshotter.id;
@@ -77,19 +78,21 @@ impl Exchanges {
                 "the database of the control plane may lack shards that nodes host",
             ));
         }
-        let streams = if works {
-            orders(&world, self.shared.now())
-        } else {
-            Vec::new()
-        };
+        let orders = works.then(|| {
+            let view = self.shared.view_of(World::clone(&world), Duration::ZERO);
+            self.sent
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .next(&view, number)
+        });
         Ok(wire::SnapshotterOrders {
             works,
-            streams,
             // The snapshotter names its store next, so there is nothing to warn about.
             refusal: refusal.filter(|_| !is_unnamed),
             platform,
             control_process: self.shared.process,
             generation: world.generation,
+            ..orders.unwrap_or_default()
         })
     }
 
@@ -167,6 +170,7 @@ mod tests {
             metrics: String::new(),
             memory_bytes: 0,
             generation: 0,
+            orders_number: 0,
         }
     }
 
@@ -188,6 +192,7 @@ mod tests {
             Exchanges {
                 shared: self.shared.clone(),
                 world: watch::channel(Some(world)).1,
+                sent: Arc::default(),
             }
         }
 

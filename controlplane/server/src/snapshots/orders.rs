@@ -1,18 +1,21 @@
-//! Orders for the active snapshotter, computed from the whole database.
+//! Orders for the active snapshotter. It gets all of them once, and then their changes.
 //! The same database gives the same orders, sorted by stream. No stream is removed while a new cluster still has to be restored from it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 
 use tenure_control_model::{
     Beginning, Cluster, ClusterId, ClusterState, Moment, Origin, Phase, Removal, Shard, SlotRange, Snapshotter, Stage,
     TenantKey, World, removals_over_quota, stored_share,
 };
-use tenure_types::{Lsn, StreamId, WallTime};
+use tenure_types::{Lsn, Quota, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::{lacking, refusal, responding};
+use crate::focus::Focus;
 use crate::operations::create_snapshots::CreateSnapshots;
 use crate::operations::delete_cluster::DeleteCluster;
+use crate::view::View;
 use crate::workflow::running;
 
 /// Step in which the restore window of a source grows while a restore from it waits, so that orders do not change all the time.
@@ -24,20 +27,77 @@ pub(super) fn works(world: &World, snapshotter: &Snapshotter, now: WallTime) -> 
     others.all(|other| other.id >= snapshotter.id)
 }
 
-/// Returns the orders for the active snapshotter.
+/// Orders that were sent last.
+#[derive(Debug, Default)]
+pub(crate) struct Sent {
+    number: u64,
+    focus: Focus,
+    orders: Orders,
+    has_removals: bool,
+}
+
+/// Order of each stream, with its cluster unless that was deleted.
+type Orders = BTreeMap<u64, (Option<ClusterId>, wire::StreamOrder)>;
+
+impl Sent {
+    /// Returns the current orders for a snapshotter that follows those with this number.
+    pub(super) fn next(&mut self, view: &View, number: u64) -> wire::SnapshotterOrders {
+        let view = self.focus.next_until_quiet(view);
+        let current = orders_of(&view, view.clusters_in_focus(), view.now);
+        let is_withdrawn = |stream: &u64, (cluster, _): &mut (Option<ClusterId>, _)| {
+            cluster.is_none_or(|cluster| view.is_in_focus(cluster)) && !current.contains_key(stream)
+        };
+        let had_removals = std::mem::replace(
+            &mut self.has_removals,
+            current.values().any(|(cluster, _)| cluster.is_none()),
+        );
+        let mut withdrawn = Vec::new();
+        if had_removals || view.focus.as_ref().is_none_or(|clusters| !clusters.is_empty()) {
+            withdrawn.extend(self.orders.extract_if(.., is_withdrawn).map(|(stream, _)| stream));
+        }
+        let is_new = |(stream, order): &(u64, _)| self.orders.get(stream) != Some(order);
+        let changed = Orders::from_iter(current.into_iter().filter(is_new));
+        let is_partial = number != 0 && number == self.number;
+        if !withdrawn.is_empty() || !changed.is_empty() || self.number == 0 {
+            self.number = rand::random::<NonZeroU64>().get();
+        }
+        self.orders.extend(changed.clone());
+        let streams = if is_partial { &changed } else { &self.orders };
+        wire::SnapshotterOrders {
+            number: self.number,
+            is_partial,
+            streams: streams.values().map(|(_, order)| order.clone()).collect(),
+            withdrawn: if is_partial { withdrawn } else { Vec::new() },
+            ..wire::SnapshotterOrders::default()
+        }
+    }
+}
+
+/// Returns all orders.
+#[cfg(test)]
 pub(crate) fn orders(world: &World, now: WallTime) -> Vec<wire::StreamOrder> {
-    let index = Index::of(world, now);
-    let made = world.shards.iter().filter_map(|shard| index.order(shard));
+    let orders = orders_of(world, world.clusters.iter(), now);
+    orders.into_values().map(|(_, order)| order).collect()
+}
+
+/// Returns the orders for these clusters, for those that are being restored from, and for deleted ones.
+fn orders_of<'a>(world: &'a World, clusters: impl Iterator<Item = &'a Cluster>, now: WallTime) -> Orders {
+    let index = Index::of(world, clusters, now);
+    let made = index
+        .shards
+        .iter()
+        .filter_map(|shard| Some((Some(shard.cluster), index.order(shard)?)));
     let removed = world.removals.iter().filter(|removal| index.can_remove(removal, now));
-    let mut orders: Vec<_> = made.chain(removed.map(removal_of)).collect();
-    orders.sort_by_key(|order| order.stream);
-    orders
+    let all = made.chain(removed.map(|removal| (None, removal_of(removal))));
+    all.map(|(cluster, order)| (order.stream, (cluster, order))).collect()
 }
 
 /// Facts about all streams that the order for each one depends on.
 struct Index<'a> {
     world: &'a World,
     now: WallTime,
+    /// Shards that get orders. The other fields may lack the rest.
+    shards: Vec<&'a Shard>,
     /// Earliest begin of the snapshots that were requested of a cluster.
     requested_from: BTreeMap<ClusterId, WallTime>,
     /// The same for clusters that are being deleted, and wait for their final snapshot.
@@ -55,7 +115,7 @@ struct Index<'a> {
 }
 
 impl<'a> Index<'a> {
-    fn of(world: &'a World, now: WallTime) -> Self {
+    fn of(world: &'a World, clusters: impl Iterator<Item = &'a Cluster>, now: WallTime) -> Self {
         let requested = running::<CreateSnapshots>(world);
         let requested_from =
             requested.filter_map(|(operation, snapshots)| Some((operation.cluster?, snapshots.begun_from)));
@@ -66,21 +126,6 @@ impl<'a> Index<'a> {
             );
             lacking(world, cluster, from).next().map(|_| (cluster, from))
         });
-        let mut due_at = BTreeMap::new();
-        for seen in world.reports.iter().flat_map(|report| &report.replicas) {
-            // A snapshot that is ordered for a later time would count for every request until then.
-            if let Some(at) = seen.snapshot_due_at.filter(|at| *at <= now) {
-                // A child that can't replay the records of its parents needs newer snapshots of them.
-                let parents = world
-                    .shard_of(seen.stream)
-                    .into_iter()
-                    .flat_map(|shard| world.parents_of(shard));
-                for stream in parents.map(|parent| parent.stream).chain([seen.stream]) {
-                    let newest = due_at.entry(stream).or_insert(at);
-                    *newest = at.max(*newest);
-                }
-            }
-        }
         let is_abandoned = |cluster: &&Cluster| {
             cluster.state == ClusterState::Creating && world.operations_of(cluster.id).next().is_none()
         };
@@ -99,11 +144,42 @@ impl<'a> Index<'a> {
                 *longest = seconds.max(*longest);
             }
         }
-        let tenants = world.tenants.iter();
+        let sources = needed
+            .keys()
+            .filter_map(|stream| world.cluster(world.shard_of(*stream)?.cluster));
+        let clusters = BTreeSet::from_iter(clusters.chain(sources).map(|cluster| (cluster.tenant, cluster.id)));
+        let shards = Vec::from_iter(clusters.iter().flat_map(|(_, cluster)| world.all_shards_of(*cluster)));
+        let mut due_at = BTreeMap::new();
+        let reported = |shard: &&'a Shard| {
+            let stream = shard.stream;
+            world.reports.iter().filter_map(move |report| report.replica(stream))
+        };
+        for seen in shards.iter().flat_map(reported) {
+            // A snapshot that is ordered for a later time would count for every request until then.
+            if let Some(at) = seen.snapshot_due_at.filter(|at| *at <= now) {
+                // A child that can't replay the records of its parents needs newer snapshots of them.
+                let parents = world
+                    .shard_of(seen.stream)
+                    .into_iter()
+                    .flat_map(|shard| world.parents_of(shard));
+                for stream in parents.map(|parent| parent.stream).chain([seen.stream]) {
+                    let newest = due_at.entry(stream).or_insert(at);
+                    *newest = at.max(*newest);
+                }
+            }
+        }
+        // Spares the sums of tenants whose quotas are far away.
+        let stored = world.saved.iter().map(|saved| saved.stored_bytes);
+        let stored = stored.chain(world.removals.iter().map(|removal| removal.stored_bytes));
+        let stored_bytes = stored.fold(0, u64::saturating_add);
+        let tenants = BTreeSet::from_iter(clusters.iter().map(|(tenant, _)| *tenant));
+        let tenants = tenants.into_iter().filter_map(|tenant| world.tenant(tenant));
+        let tenants = tenants.filter(|tenant| stored_bytes >= tenant.spec.quota(Quota::StoredBytes) / 2);
         let shares = tenants.filter_map(|tenant| Some((tenant.id, stored_share(world, tenant)?)));
         Self {
             world,
             now,
+            shards,
             shares: shares.collect(),
             requested_from: requested_from.collect(),
             final_from: final_from.collect(),
@@ -258,6 +334,28 @@ mod tests {
         );
         world.snapshotters.clear();
         assert!(is_chosen(&world, 9), "the first snapshotter of the platform");
+    }
+
+    #[test]
+    fn a_snapshotter_that_has_the_last_orders_gets_only_their_changes() {
+        let (mut sent, mut world) = (Sent::default(), world());
+        let mut next = |world: &World, number| {
+            let view = View::of(world, &crate::testing::observed(), &crate::Options::default());
+            let orders = sent.next(&view, number);
+            (
+                orders.number,
+                (orders.is_partial, orders.streams.len(), orders.withdrawn.len()),
+            )
+        };
+        let (first, sizes) = next(&world, 0);
+        assert_eq!(sizes, (false, 2, 0));
+        assert_eq!(next(&world, first), (first, (true, 0, 0)));
+        world.shards.remove(1);
+        let (second, sizes) = next(&world, first);
+        assert_eq!(sizes, (true, 0, 1));
+        assert_eq!(next(&world, first), (second, (false, 1, 0)), "the answer was lost");
+        world.clusters[SHOP].spec.memory_bytes += 1;
+        assert_eq!(next(&world, second).1, (true, 1, 0));
     }
 
     #[test]

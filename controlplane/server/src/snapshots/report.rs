@@ -132,6 +132,7 @@ mod tests {
             metrics: "0.0.0.0:7403".to_owned(),
             memory_bytes: 0,
             generation: 0,
+            orders_number: 0,
         }
     }
 

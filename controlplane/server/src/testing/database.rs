@@ -52,6 +52,8 @@ impl TestDatabase {
             supplied: watch::channel(None).1,
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
+            allocations: Arc::default(),
+            stalls: Arc::default(),
         };
         Self {
             store,

@@ -74,6 +74,13 @@ impl Store for FaultyStore {
         self.inner.apply(change).await
     }
 
+    async fn decide(&self, plan: &mut (dyn FnMut(World) -> Change + Send)) -> Result<u64, StoreError> {
+        if self.interceptor.lock().unwrap().is_none() {
+            return self.inner.decide(plan).await;
+        }
+        self.apply(plan(self.inner.world().await?)).await
+    }
+
     async fn allocate(&self, counter: Counter, count: u32) -> Result<u64, StoreError> {
         self.inner.allocate(counter, count).await
     }

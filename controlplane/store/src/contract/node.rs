@@ -29,6 +29,11 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
     let store = under_test.store();
     apply_base(&store).await;
     apply(&store, single(Write::PutReport(report(2)))).await;
+    let mut changed = report(2);
+    changed.replicas.remove(4);
+    changed.replicas[0].keys += 1;
+    apply(&store, single(Write::PutReport(changed.clone()))).await;
+    assert_eq!(store.world().await.unwrap().reports, [changed]);
     let short = NodeReport {
         node: NodeId::new(2),
         at: at(1),
@@ -106,5 +111,6 @@ pub async fn a_node_is_deleted_with_its_report_once_nothing_refers_to_it(under_t
     )
     .await;
     let world = store.world().await.unwrap();
-    assert_eq!((&*world.nodes, &*world.reports), (&vec![node(1)], &vec![report(1)]));
+    assert_eq!(world.nodes, [node(1)]);
+    assert_eq!(world.reports, [report(1)]);
 }

@@ -192,12 +192,15 @@ pub(super) fn replica(shard: &Shard, node: u64) -> Replica {
         since: at(9),
         revision: Revision::FIRST,
         replaces: None,
+        shares_port: false,
     }
 }
 
 pub(super) fn report(node: u64) -> NodeReport {
-    let seen = |standing, lsn| ReplicaSeen {
-        stream: StreamId::new(GroupId::new(0), 7),
+    // Far enough apart for several pages.
+    let mut numbers = (7..).step_by(20);
+    let mut seen = |standing, lsn| ReplicaSeen {
+        stream: StreamId::new(GroupId::new(0), numbers.next().unwrap()),
         standing,
         incarnation: Incarnation::new(u64::MAX).unwrap(),
         epoch: Epoch::new(2),

@@ -68,6 +68,7 @@ fn replica(node: u64) -> ReplicaLayout {
     ReplicaLayout {
         node: NodeId::new(node),
         address,
+        shares_port: false,
     }
 }
 

@@ -280,6 +280,7 @@ fn replicas(shard: &str, wire: &[wire::Replica]) -> Result<Vec<ReplicaLayout>, I
         Ok(ReplicaLayout {
             node: node("a replica's node", replica.node)?,
             address: replica.address.parse().map_err(|_| invalid())?,
+            shares_port: replica.shares_port,
         })
     });
     let replicas: Vec<ReplicaLayout> = replicas.collect::<Result<_, Invalid>>()?;
@@ -355,6 +356,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
                 .map(|(node, port)| wire::Replica {
                     node,
                     address: format!("127.0.0.1:{port}"),
+                    shares_port: false,
                 })
                 .into(),
             give_up_epoch: None,
@@ -397,6 +399,7 @@ mod tests {
         let replica = |node, port| ReplicaLayout {
             node: NodeId::new(node),
             address: format!("127.0.0.1:{port}").parse().unwrap(),
+            shares_port: false,
         };
         let expected = ClusterLayout {
             name: "c".to_owned(),
@@ -568,7 +571,12 @@ mod tests {
                 }),
             });
             let gateway = &converted.layout.gateway;
-            assert_eq!(gateway.ports().collect::<Vec<_>>(), [7600, 7601, 7603], "{reason}");
+            let ports = gateway.routes.iter().filter_map(|route| route.port);
+            assert_eq!(
+                Vec::from_iter(gateway.shared_port.into_iter().chain(ports)),
+                [7600, 7601, 7603],
+                "{reason}"
+            );
             assert_eq!((converted.layout.clusters.len(), gateway.peers.len()), (1, 2));
             let [refused] = &converted.refused[..] else {
                 panic!("{reason}: {:?}", converted.refused);

@@ -3,7 +3,7 @@
 //! replica of a grow-only counter (Shapiro et al., "A comprehensive study of convergent and commutative replicated data types", 2011).
 //! Reads no clock, file or network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tenure_types::{StreamId, WallTime};
@@ -25,10 +25,14 @@ const TOTALS_MAX: usize = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// Entries by hour, stream and process.
-    entries: BTreeMap<(u32, u64, u64), Entry>,
+    entries: BTreeMap<Key, Entry>,
+    /// Entries that may differ from what the control plane has. A round looks at no others.
+    unconfirmed: BTreeSet<Key>,
     /// Time of the last collection, in milliseconds since the Unix epoch.
     now_millis: u64,
 }
+
+type Key = (u32, u64, u64);
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -46,6 +50,7 @@ impl Ledger {
         for total in totals {
             ledger.entries.entry(key(&total)).or_default().total = total;
         }
+        ledger.unconfirm();
         ledger
     }
 
@@ -70,10 +75,13 @@ impl Ledger {
                 log_bytes: total.log_bytes.saturating_add(amounts.log_bytes),
                 memory_byte_hours: total.memory_byte_hours.saturating_add(amounts.memory_byte_hours),
             };
+            self.unconfirmed.insert(key(total));
         }
         let oldest = hour.saturating_sub(HOURS_KEPT);
-        self.entries
-            .retain(|_, entry| entry.total.hour >= oldest || entry.total != entry.stored);
+        let is_stored = |_: &Key, entry: &mut Entry| entry.total == entry.stored;
+        self.entries.extract_if(..(oldest, 0, 0), is_stored).for_each(drop);
+        let differs = |key: &Key| self.entries.get(key).is_some_and(|entry| entry.total != entry.stored);
+        self.unconfirmed.retain(differs);
         while self.entries.len() > TOTALS_MAX {
             let dropped = self.entries.pop_first().map(|(_, entry)| entry.total);
             error!(
@@ -92,7 +100,8 @@ impl Ledger {
                 || total.processor_micros - stored.processor_micros >= micros(Duration::from_secs(1));
             total != stored && (is_last || is_urgent || self.now_millis.abs_diff(entry.stored_at_millis) >= IDLE_MILLIS)
         };
-        let mut due = Vec::from_iter(self.entries.values().filter(is_due));
+        let entries = self.unconfirmed.iter().filter_map(|key| self.entries.get(key));
+        let mut due = Vec::from_iter(entries.filter(is_due));
         due.sort_by_key(|entry| entry.stored_at_millis);
         due.into_iter().map(|entry| entry.total).collect()
     }
@@ -111,10 +120,11 @@ impl Ledger {
         for entry in self.entries.values_mut() {
             entry.stored = UsageTotal::default();
         }
+        self.unconfirmed = self.entries.keys().copied().collect();
     }
 }
 
-fn key(total: &UsageTotal) -> (u32, u64, u64) {
+fn key(total: &UsageTotal) -> Key {
     (total.hour, total.stream, total.process)
 }
 

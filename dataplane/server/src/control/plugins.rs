@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::TenantId;
+use tenure_wire::control_v1::Desired;
 use tracing::{info, warn};
 
 use super::Control;
@@ -28,16 +29,25 @@ impl PendingModules {
     }
 }
 
+/// Returns the modules of all plugins in a desired state.
+pub(super) fn needed(desired: &Desired) -> BTreeSet<ModuleId> {
+    let plugins = desired.clusters.iter().flat_map(|cluster| &cluster.plugins);
+    plugins.filter_map(|plugin| plugin.sha256[..].try_into().ok()).collect()
+}
+
 impl Control {
     /// Adds the compiled modules to the layout, and the plugins that can't run to `refused`, with the reasons. Returns the modules that
-    /// must be compiled or fetched.
-    pub(super) async fn add_modules(&self, layout: &mut Layout, refused: &mut Vec<Refused>) -> PendingModules {
+    /// must be compiled or fetched. `needed`: the modules of all clusters, also of those that the layout lacks.
+    pub(super) async fn add_modules(
+        &self,
+        layout: &mut Layout,
+        needed: BTreeSet<ModuleId>,
+        refused: &mut Vec<Refused>,
+    ) -> PendingModules {
         let mut pending = PendingModules::default();
-        let mut needed = BTreeSet::new();
         for cluster in &mut layout.clusters {
             let of = ClusterName::of(cluster);
             for plugin in &mut cluster.plugins {
-                needed.insert(plugin.sha256);
                 let reason = match &self.modules {
                     None => "this node runs no plugins".to_owned(),
                     Some(modules) => match modules.get(plugin) {

@@ -1,6 +1,6 @@
 //! Sessions with the control plane, one at a time, with any of its processes that answers.
-//! Guarantees that the node introduces itself, and then reports at once, after every change and several times per second. A desired state
-//! is on disk before the next message is read. The number of queued messages is limited. When a session ends, another one is started.
+//! Guarantees that the node introduces itself, and then reports at once, after every change and several times per second. Only the first report has
+//! the dormant replicas that have not changed. A desired state is on disk before the next message is read. The number of queued messages is limited. When a session ends, another one is started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -18,8 +18,9 @@ use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::fetch::Source;
-use super::{Control, DesiredFileError};
+use super::{Acceptance, Control, DesiredFileError};
 use crate::generated::nodes_client::NodesClient;
+use crate::layout::Scope;
 use crate::node::DataNode;
 use crate::plugin::PluginReport;
 use crate::replica::{Refused, ReplicaReport, error_chain};
@@ -33,8 +34,8 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Maximum number of queued messages. The introduction and the first report are sent before the control plane has answered.
 const OUTBOX_MAX: usize = 4;
 
-/// Maximum size of a message, in both directions. A desired state has up to 512 KiB of users for each tenant.
-const MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of a message, in both directions. A desired state has about 2 KiB for each cluster, and up to 512 KiB of users for each tenant.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 /// Pause before another session is started. Doubles after each session that failed or ended early, because the cause would probably end
 /// the next one, too.
@@ -59,6 +60,9 @@ pub(super) enum Ended {
     /// The desired state could not be stored, so the control plane must send it again.
     #[error("the desired state cannot be stored")]
     NotStored(#[from] DesiredFileError),
+    /// The node needs the whole desired state, which the next session begins with.
+    #[error("the control plane sent a change of a desired state that this node doesn't have")]
+    OutOfStep,
 }
 
 impl Control {
@@ -104,7 +108,13 @@ impl Control {
     pub(super) async fn send_reports(&self, node: &DataNode, ups: &mpsc::Sender<Up>) {
         let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
         let mut refused = self.received.refused.subscribe();
-        let hello = self.introduction.hello(node.engine_version(), self.crashes.to_wire());
+        let crashes = self.crashes.to_wire();
+        let needs_whole = refused.borrow().is_some() || !crashes.is_empty();
+        let generation = if needs_whole { 0 } else { self.generation() };
+        let (hello, mut is_partial) = (
+            self.introduction.hello(node.engine_version(), crashes, generation),
+            false,
+        );
         if ups.send(up(up::Message::Hello(hello))).await.is_err() {
             return;
         }
@@ -114,9 +124,14 @@ impl Control {
             wanted.mark_unchanged();
             applied.mark_unchanged();
             refused.mark_unchanged();
-            if ups.send(up(up::Message::Report(self.report(node)))).await.is_err() {
+            if ups
+                .send(up(up::Message::Report(self.report(node, is_partial))))
+                .await
+                .is_err()
+            {
                 return;
             }
+            is_partial = true;
             let sent_at = Instant::now();
             tokio::select! {
                 () = changed => {}
@@ -152,8 +167,17 @@ impl Control {
                     Ok(acceptance) => {
                         debug!(?acceptance, "received the desired state");
                         // The control plane stores the crashes of a node before it sends anything.
-                        self.received.wanted.send_if_modified(|_| self.crashes.forget());
+                        if self.crashes.forget() {
+                            self.received
+                                .wanted
+                                .send_modify(|_| *self.received.unapplied() = Scope::default());
+                        }
                     }
+                    Err(error) => return Ended::NotStored(error),
+                },
+                Some(down::Message::Change(change)) => match self.accept_change(change).await {
+                    Ok(Acceptance::Newer) => {}
+                    Ok(Acceptance::Same | Acceptance::Refused | Acceptance::OutOfStep) => return Ended::OutOfStep,
                     Err(error) => return Ended::NotStored(error),
                 },
                 Some(down::Message::Engines(engines)) => {
@@ -178,7 +202,7 @@ impl Control {
         Ended::ByControlPlane
     }
 
-    fn report(&self, node: &DataNode) -> wire::Report {
+    fn report(&self, node: &DataNode, is_partial: bool) -> wire::Report {
         let refusal = |refused: &Refused| wire::Refusal {
             stream: refused.stream.map_or(0, tenure_types::StreamId::to_bits),
             cluster: refused.cluster.name.clone(),
@@ -195,9 +219,12 @@ impl Control {
             tenant: 0,
         });
         let applied = self.applied.borrow();
-        let replicas = node.report();
+        let news = node.take_news();
+        let (replicas, removed) = if is_partial { news } else { (node.report(), Vec::new()) };
         let troubles = replicas.iter().filter_map(|replica| replica.trouble.as_ref());
         wire::Report {
+            is_partial,
+            removed: removed.into_iter().map(tenure_types::StreamId::to_bits).collect(),
             generation: self.generation(),
             applied_generation: Some(applied.generation),
             forwarded_clients: node.forwarded_clients(),

@@ -156,6 +156,39 @@ async fn a_node_serves_the_desired_state_and_after_a_restart_it_needs_no_control
 }
 
 #[tokio::test]
+async fn changes_count_only_in_their_order_and_outlive_a_restart() {
+    let (world, [stays, goes, comes]) = (
+        World::new(),
+        [cluster("stays", 1), cluster("goes", 2), cluster("comes", 3)],
+    );
+    let change = |after| DesiredChange {
+        after,
+        desired: Some(desired(5, [comes.clone()])),
+        removed_clusters: vec![wire::ClusterName {
+            tenant: goes.tenant,
+            name: goes.name.clone(),
+        }],
+        removed_routes: Vec::new(),
+    };
+    let control = world.control();
+    assert_eq!(control.accept_change(change(0)).await.unwrap(), Acceptance::OutOfStep);
+    control.accept(desired(3, [stays.clone(), goes.clone()])).await.unwrap();
+    for (after, outcome) in [
+        (2, Acceptance::OutOfStep),
+        (3, Acceptance::Newer),
+        (3, Acceptance::OutOfStep),
+    ] {
+        assert_eq!(control.accept_change(change(after)).await.unwrap(), outcome);
+    }
+    drop(control);
+    let whole = Desired {
+        gateway: Some(wire::Gateway::default()),
+        ..desired(5, [stays, comes])
+    };
+    assert_eq!(world.control().accept(whole).await.unwrap(), Acceptance::Same);
+}
+
+#[tokio::test]
 async fn older_generations_and_different_states_with_the_same_generation_are_refused() {
     let world = World::new();
     let control = world.control();
@@ -463,6 +496,7 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
             engine_version: ENGINE_VERSION.get().into(),
             metrics: "0.0.0.0:7431".to_owned(),
             crashes: Vec::new(),
+            generation: Some(0),
         };
         let message = Some(up::Message::Hello(expected));
         assert_eq!(hello, Some(Up { message }));

@@ -1,4 +1,4 @@
-//! Transfer of a client's socket from the gateway to a replica in the same process, so that no byte has to be copied.
+//! Transfer of a client's socket from the gateway or a shared port to a replica in the same process, so that no byte has to be copied.
 //! Guarantees that the socket has one owner at any moment: it is sent only after the replica has accepted the client, and in one step. So a
 //! gateway that gives up on a replica can try another one, and no request is executed twice.
 
@@ -11,7 +11,7 @@ use tenure_lobby::Replayed;
 use tenure_types::StreamId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Header;
+use super::{Forwarded, Header};
 
 /// Maximum number of offers that wait for a replica. More wait in the gateway.
 const OFFERS_MAX: usize = 64;
@@ -19,7 +19,10 @@ const OFFERS_MAX: usize = 64;
 /// Client that a replica may accept. Dropping the offer refuses it.
 #[derive(Debug)]
 pub(crate) struct Offer {
-    pub(crate) header: Header,
+    /// Header of a forwarding node. `None` for a client that has come by itself.
+    pub(crate) header: Option<Header>,
+    /// Addresses of the socket.
+    pub(crate) addresses: Forwarded,
     accepted: oneshot::Sender<oneshot::Sender<Handed>>,
 }
 
@@ -39,6 +42,8 @@ pub(crate) struct Entrances(Arc<Mutex<BTreeMap<StreamId, mpsc::Sender<Box<Offer>
 #[derive(Debug)]
 pub(crate) struct Entrance {
     offers: mpsc::Receiver<Box<Offer>>,
+    /// Offer that [`Entrance::knocked`] has taken from the channel.
+    first: Option<Box<Offer>>,
     stream: StreamId,
     all: Entrances,
 }
@@ -58,13 +63,30 @@ impl Entrances {
         let (sender, offers) = mpsc::channel(OFFERS_MAX);
         self.lock().insert(stream, sender);
         let all = self.clone();
-        Entrance { offers, stream, all }
+        Entrance {
+            offers,
+            first: None,
+            stream,
+            all,
+        }
     }
 
-    /// Offers a client to the replica of the header's stream. Returns the channel for its socket, or `None` if it is not accepted.
-    pub(crate) async fn offer(&self, header: Header) -> Option<oneshot::Sender<Handed>> {
-        let (offers, (accepted, answer)) = (self.lock().get(&header.stream)?.clone(), oneshot::channel());
-        offers.send(Box::new(Offer { header, accepted })).await.ok()?;
+    /// Offers a client to the replica of a stream. Returns the channel for its socket, or `None` if it is not accepted.
+    pub(crate) async fn offer(
+        &self,
+        stream: StreamId,
+        header: Option<Header>,
+        addresses: Forwarded,
+    ) -> Option<oneshot::Sender<Handed>> {
+        let (offers, (accepted, answer)) = (self.lock().get(&stream)?.clone(), oneshot::channel());
+        offers
+            .send(Box::new(Offer {
+                header,
+                addresses,
+                accepted,
+            }))
+            .await
+            .ok()?;
         answer.await.ok()
     }
 
@@ -86,7 +108,18 @@ impl Entrances {
 impl Entrance {
     /// Waits for the next offer. Returns `None` if the entrance was closed or replaced.
     pub(crate) async fn next(&mut self) -> Option<Box<Offer>> {
-        self.offers.recv().await
+        match self.first.take() {
+            Some(first) => Some(first),
+            None => self.offers.recv().await,
+        }
+    }
+
+    /// Resolves when an offer waits.
+    pub(crate) async fn knocked(&mut self) {
+        self.first = self.next().await;
+        if self.first.is_none() {
+            std::future::pending().await
+        }
     }
 }
 

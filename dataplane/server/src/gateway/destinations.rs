@@ -2,18 +2,18 @@
 //! Guarantees that a connection learns of every change that concerns it, and no other connection is disturbed. Many new streams at once
 //! don't delay the queries that replicas depend on: the set of watched streams changes at most ten times a second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tenure_types::{NodeId, StreamId, TenantId};
+use tenure_types::{NodeId, StreamId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::counters::Refusal;
 use super::heartbeat::Heartbeats;
 use crate::budget::{Account, Pool, Pools};
-use crate::layout::{GatewayLayout, ReplicaLayout};
+use crate::layout::{GatewayLayout, ReplicaLayout, RouteLayout};
 use crate::leases::{Observed, Watcher, Watchers};
 
 /// Time for which a stream is watched after its last client has left. Clients with short connections soon come back.
@@ -40,8 +40,7 @@ struct Table {
     shared_port: Option<u16>,
     ports: BTreeMap<u16, StreamId>,
     server_names: BTreeMap<String, StreamId>,
-    /// Tenant of each stream, and its location without a primary.
-    shards: BTreeMap<StreamId, (TenantId, Location)>,
+    routes: BTreeMap<StreamId, RouteLayout>,
     used: BTreeMap<StreamId, Used>,
 }
 
@@ -101,39 +100,51 @@ impl Destinations {
         }
     }
 
-    /// Replaces the stable addresses. Connections end if theirs is missing.
-    pub(super) fn replace(&self, layout: GatewayLayout) {
-        let mut table = self.lock();
-        table.shared_port = layout.shared_port;
-        (table.ports, table.server_names, table.shards) = Default::default();
+    /// Replaces the stable addresses of some streams, or of all. Connections end if theirs is missing. Returns whether the ports may have changed.
+    pub(super) fn replace(&self, layout: GatewayLayout, streams: Option<&BTreeSet<StreamId>>) -> bool {
+        let table = &mut *self.lock();
+        let shared_port = std::mem::replace(&mut table.shared_port, layout.shared_port);
+        if streams.is_none() {
+            (table.ports, table.server_names, table.routes) = Default::default();
+        }
+        let mut old_ports = BTreeSet::new();
+        for old in streams
+            .into_iter()
+            .flatten()
+            .filter_map(|stream| table.routes.remove(stream))
+        {
+            old_ports.extend(old.port.filter(|port| table.ports.remove(port).is_some()));
+            old.server_name.map(|name| table.server_names.remove(&name));
+        }
+        let new_ports = BTreeSet::from_iter(layout.routes.iter().filter_map(|route| route.port));
         for route in layout.routes {
             table.ports.extend(route.port.map(|port| (port, route.stream)));
             table
                 .server_names
-                .extend(route.server_name.map(|name| (name, route.stream)));
-            let location = Location {
-                replicas: Some(route.replicas.into()),
-                any_replica: route.any_replica,
-                sleeps: route.sleeps,
-                primary: Primary::Unknown,
-            };
-            table.shards.insert(route.stream, (route.tenant, location));
+                .extend(route.server_name.clone().map(|name| (name, route.stream)));
+            table.routes.insert(route.stream, route);
         }
         for (stream, used) in &table.used {
-            let shard = table.shards.get(stream);
-            used.destination.update(|location| match shard {
-                Some((_, new)) => {
-                    *location = Location {
-                        primary: location.primary,
-                        ..new.clone()
-                    }
-                }
+            used.destination.update(|location| match table.routes.get(stream) {
+                Some(route) => *location = Location::of(route, location.primary),
                 None => location.replicas = None,
             });
         }
         table
             .used
             .retain(|_, used| used.destination.location.borrow().replicas.is_some());
+        streams.is_none() || old_ports != new_ports || shared_port != table.shared_port
+    }
+
+    /// Returns all ports.
+    pub(super) fn ports(&self) -> BTreeSet<u16> {
+        let table = self.lock();
+        table.ports.keys().copied().chain(table.shared_port).collect()
+    }
+
+    /// Returns the stream to which the name of a cluster leads.
+    pub(super) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
+        self.lock().server_names.get(server_name).copied()
     }
 
     /// Returns the stream to which the port of a cluster leads.
@@ -150,7 +161,8 @@ impl Destinations {
             table.ports.get(&port)
         };
         let stream = *stream.ok_or(Refusal::UnknownName)?;
-        let (tenant, location) = table.shards.get(&stream).cloned().ok_or(Refusal::UnknownName)?;
+        let route = table.routes.get(&stream).ok_or(Refusal::UnknownName)?;
+        let (tenant, location) = (route.tenant, Location::of(route, Primary::Unknown));
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
             let destination = Destination {
@@ -256,6 +268,15 @@ impl Destination {
 }
 
 impl Location {
+    fn of(route: &RouteLayout, primary: Primary) -> Self {
+        Self {
+            replicas: Some(route.replicas.as_slice().into()),
+            any_replica: route.any_replica,
+            sleeps: route.sleeps,
+            primary,
+        }
+    }
+
     /// Whether the stable address exists.
     pub(super) fn exists(&self) -> bool {
         self.replicas.is_some()
@@ -301,6 +322,7 @@ impl Location {
 #[cfg(test)]
 mod tests {
     use tenure_types::GroupId;
+    use tenure_types::TenantId;
 
     use super::*;
     use crate::budget::Budget;
@@ -319,10 +341,13 @@ mod tests {
             any_replica: false,
             sleeps: false,
         };
-        destinations.replace(GatewayLayout {
-            routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),
-            ..GatewayLayout::default()
-        });
+        destinations.replace(
+            GatewayLayout {
+                routes: [(1, 1), (2, 1), (3, 2)].map(route).into(),
+                ..GatewayLayout::default()
+            },
+            None,
+        );
         let take_all = |port| {
             let destination = destinations.find(port, None).unwrap();
             std::iter::from_fn(|| destination.connections.take(1)).collect::<Vec<_>>()

@@ -30,7 +30,7 @@ pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<S
 
 /// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that may be
 /// [stuck](STUCK_AFTER), which only the primary can help.
-pub(super) async fn read(client: &TcpStream) -> io::Result<Hello> {
+pub(crate) async fn read(client: &TcpStream) -> io::Result<Hello> {
     if timeout(STUCK_AFTER, client.peek(&mut [0])).await.is_err() {
         return Ok(Hello::default());
     }

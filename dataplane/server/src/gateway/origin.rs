@@ -75,7 +75,7 @@ impl Origin {
         forwarded: Forwarded,
     ) -> Option<oneshot::Sender<Handed>> {
         let header = self.header(replica, stream, Some(forwarded));
-        self.peers.entrances().offer(header).await
+        self.peers.entrances().offer(stream, Some(header), forwarded).await
     }
 
     fn header(&self, replica: &ReplicaLayout, stream: StreamId, forwarded: Option<Forwarded>) -> Header {

@@ -48,6 +48,7 @@ impl World {
         let replica = |(socket, node): (&TcpListener, u64)| ReplicaLayout {
             node: NodeId::new(node),
             address: socket.local_addr().unwrap().into(),
+            shares_port: false,
         };
         let route = RouteLayout {
             tenant: TenantId::new(1),
@@ -59,10 +60,13 @@ impl World {
             sleeps: false,
         };
         gateway
-            .apply(GatewayLayout {
-                routes: vec![route],
-                ..GatewayLayout::default()
-            })
+            .apply(
+                GatewayLayout {
+                    routes: vec![route],
+                    ..GatewayLayout::default()
+                },
+                None,
+            )
             .unwrap();
         Self {
             gateway,

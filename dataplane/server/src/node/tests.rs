@@ -4,6 +4,7 @@
 mod gateway;
 mod heap;
 mod isolation;
+mod many;
 mod relay;
 mod sleep;
 mod stuck;
@@ -529,6 +530,7 @@ fn shared() -> ClusterLayout {
     layout.shards[0].replicas.push(ReplicaLayout {
         node: OTHER,
         address: free_address().into(),
+        shares_port: false,
     });
     layout
 }
@@ -744,15 +746,17 @@ async fn a_worker_refuses_a_second_replica_of_a_stream() {
     ready(&node).await;
     let mut peer = connect(address(&layout)).await;
     let second = NewReplica {
-        listener: Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()),
+        listener: None,
         cluster: Arc::new(layout.clone()),
         shard: layout.shards[0].clone(),
         tls: None,
         plugins: Vec::new(),
+        entrance: None,
+        is_resting: false,
+        unused: None,
     };
-    second.listener.set_nonblocking(true).unwrap();
     let here = node.hosted.lock().await;
-    let orders = here.workers.values().next().unwrap();
+    let (orders, _) = here.workers.values().next().unwrap();
     assert!(orders.send(Order::Host(Box::new(second))).await.is_ok());
     drop(here);
     peer.ask("PING", "+PONG\r\n").await;

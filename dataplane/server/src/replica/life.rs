@@ -57,9 +57,11 @@ async fn run_until_retired(replica: &Rc<Replica>, mut stop: watch::Receiver<bool
 }
 
 async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>) -> Result<(), Broken> {
-    tokio::select! {
-        created = create(replica) => created?,
-        () = stopped(&mut stop) => return Ok(()),
+    if !replica.sleep.began_resting.get() {
+        tokio::select! {
+            created = create(replica) => created?,
+            () = stopped(&mut stop) => return Ok(()),
+        }
     }
     loop {
         info!(?replica, incarnation = %replica.incarnation(), "following");

@@ -47,6 +47,27 @@ pub struct ReplicaReport {
 }
 
 impl ReplicaReport {
+    /// Returns the report of a replica that is dormant from its beginning.
+    pub(crate) fn dormant(stream: StreamId, incarnation: Incarnation, access_digest: u64) -> Self {
+        Self {
+            stream,
+            standing: Standing::Asleep,
+            is_waking: false,
+            incarnation,
+            epoch: Epoch::NONE,
+            lsn: None,
+            loading: None,
+            keys: 0,
+            memory_bytes: 0,
+            clients: 0,
+            slots_crossed_at: None,
+            snapshot_due_at: None,
+            access_digest,
+            has_settled: false,
+            trouble: None,
+        }
+    }
+
     /// Returns the fields whose changes are reported at once.
     pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, u64, [bool; 2], Option<&Refused>) {
         (

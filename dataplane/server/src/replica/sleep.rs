@@ -33,6 +33,9 @@ const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same without room: enough for a move, and less than the 5 s after which redis-py gives up without the reason.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Maximum time for which a replica is kept while it sleeps without a connection. Long enough for a last scrape of its metrics.
+const UNUSED_MAX: Duration = Duration::from_secs(60);
+
 /// Time for which the result of a probe counts.
 const PROBE_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -44,6 +47,8 @@ pub(super) struct Sleep {
     /// Whether the log isn't asked about the cluster for this replica.
     is_unwatched: Cell<bool>,
     lacks_room: Cell<bool>,
+    /// Whether the replica began at rest, because its node knew that the shard sleeps.
+    pub(super) began_resting: Cell<bool>,
     /// Whether the replica has had no data since it fell asleep.
     pub(super) was_asleep: Cell<bool>,
     /// Time at which the replica last began to follow.
@@ -296,7 +301,7 @@ impl Replica {
             .probed_at
             .get()
             .is_some_and(|at| at.elapsed() < PROBE_AGE_MAX);
-        let waits = !is_known && !self.is_watched();
+        let waits = !is_known && self.is_resting();
         if waits {
             self.sleep.probe_wanted.notify_one();
         }
@@ -314,8 +319,30 @@ impl Replica {
     /// Begins the rest. From here on, clients stay connected, and their requests on data wait.
     pub(super) fn begin_rest(&self) {
         let has_forwarded = self.frontend.clients.list().iter().any(|client| client.is_forwarded());
+        let has_forwarded = has_forwarded || self.sleep.rest.get().is_some_and(|rest| rest.has_forwarded);
         self.sleep.rest.set(Some(Rest { has_forwarded }));
         self.sleep.notify();
+    }
+
+    /// Continues the rest of an earlier replica on this node. Clients can log in before the log has answered.
+    pub(crate) fn continue_rest(&self) {
+        if self.is_asleep() {
+            self.sleep.began_resting.set(true);
+            self.begin_rest();
+        }
+    }
+
+    /// Resolves when the replica has slept for as long again as it was idle, or for a minute.
+    pub(crate) async fn slept(&self) {
+        let mut changes = self.sleep.changes();
+        loop {
+            let after = self.sleeps_after().filter(|_| !self.is_watched() && !self.is_wanted());
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {}
+                () = sleep(after.unwrap_or_default().min(UNUSED_MAX)), if after.is_some() => return,
+            }
+        }
     }
 
     /// Drops the data, frees the room, and stops asking the log.

@@ -1,11 +1,13 @@
 //! Adding and removing the replicas of a worker.
 //! Guarantees that a removed replica closes its port at once, acknowledges executed writes, releases its epoch and closes its connections,
-//! each within a limited time, before it is dropped. There is at most one replica of a stream.
+//! each within a limited time, before it is dropped. There is at most one replica of a stream. One that sleeps and has no connection
+//! is dropped, too, and leaves its entrance to the node.
 //! Leaves to the node which replicas run on which worker.
 
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use futures::FutureExt;
 use rustls::ServerConfig;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_types::{StreamId, TenantId};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{error, info, warn};
@@ -29,8 +31,9 @@ use crate::client::MOVE_TIMEOUT;
 use crate::cluster_name::ClusterName;
 use crate::commands;
 use crate::connection::Buffers;
+use crate::forwarded::Entrance;
 use crate::layout::ClusterLayout;
-use crate::listener::{Listener, TlsSettings};
+use crate::listener::{Listener, Port, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
 use crate::replica::{News, Replica, ReplicaConfig, ReplicaParts, Replicas, Services, run_replica};
@@ -79,9 +82,12 @@ struct ClusterConfig {
 
 impl ClusterConfig {
     /// Returns a replica with the current configuration, or `None` if the layout no longer has the shard.
-    fn hosted(&self, stream: StreamId, listener: Arc<std::net::TcpListener>) -> Option<NewReplica> {
+    fn hosted(&self, stream: StreamId, restart: Restart) -> Option<NewReplica> {
         Some(NewReplica {
-            listener,
+            listener: restart.listener,
+            unused: restart.unused,
+            entrance: None,
+            is_resting: false,
             shard: self.layout.shard(stream)?.clone(),
             cluster: Arc::clone(&self.layout),
             tls: self.tls.clone(),
@@ -93,22 +99,30 @@ impl ClusterConfig {
 struct RunningReplica {
     replica: Rc<Replica>,
     cluster: ClusterName,
-    /// Second handle of its socket, to start it again. `None` if the replica is being removed.
-    listener: Option<Arc<std::net::TcpListener>>,
+    /// `None` if the replica is being removed.
+    restart: Option<Restart>,
+    /// Entrance of a replica that stops because it is unused.
+    entrance: Rc<Cell<Option<Entrance>>>,
     stop: watch::Sender<bool>,
     removing: Vec<Removing>,
 }
 
+/// Parts of a [`NewReplica`] that outlast its restarts.
+struct Restart {
+    listener: Option<Arc<std::net::TcpListener>>,
+    unused: Option<oneshot::Sender<Entrance>>,
+}
+
 impl RunningReplica {
-    /// Returns what is needed to start the replica again, or `None` if it is being removed.
-    fn again(&self, clusters: &BTreeMap<ClusterName, Cluster>) -> Option<NewReplica> {
+    /// Takes what is needed to start the replica again. `None` if it is being removed.
+    fn again(&mut self, clusters: &BTreeMap<ClusterName, Cluster>) -> Option<NewReplica> {
         let config = &clusters.get(&self.cluster)?.config;
-        config.hosted(self.replica.stream(), self.listener.clone()?)
+        config.hosted(self.replica.stream(), self.restart.take()?)
     }
 
     /// Stops the replica, and closes its port at once.
     fn stop(&mut self) {
-        self.listener = None;
+        self.restart = None;
         self.stop.send_replace(true);
     }
 }
@@ -160,32 +174,40 @@ impl Hosting {
 
     /// Starts a replica, unless there is one of the same stream.
     pub(super) fn host(&mut self, hosted: NewReplica) {
+        let shard = &hosted.shard.name;
+        if self.running.contains_key(&hosted.shard.stream) {
+            // Removing one of them would remove the other one as well.
+            return error!(shard, "the thread already has a replica of this shard");
+        }
+        let socket =
+            |listener: &std::net::TcpListener| listener.try_clone().and_then(tokio::net::TcpListener::from_std);
+        let socket = match hosted.listener.as_deref().map(socket).transpose() {
+            Ok(socket) => socket,
+            Err(error) => {
+                warn!(shard, %error, "could not listen on a port, retrying");
+                return self.waiting.push(hosted);
+            }
+        };
         let NewReplica {
             cluster: layout,
             shard,
             tls,
             plugins,
             listener,
+            entrance,
+            is_resting,
+            unused,
         } = hosted;
-        if self.running.contains_key(&shard.stream) {
-            // Removing one of them would remove the other one as well.
-            return error!(shard = shard.name, "the thread already has a replica of this shard");
-        }
-        let socket = listener.try_clone().and_then(tokio::net::TcpListener::from_std);
-        let socket = match socket {
-            Ok(socket) => socket,
-            Err(error) => {
-                warn!(shard = shard.name, %error, "could not listen on a port, retrying");
-                return self.waiting.push(NewReplica {
-                    cluster: layout,
-                    shard,
-                    tls,
-                    plugins,
-                    listener,
-                });
-            }
-        };
         let key = ClusterName::of(&layout);
+        // The node sends no changes of a cluster whose replicas here are all on their way out.
+        if self
+            .clusters
+            .get(&key)
+            .is_some_and(|known| !Arc::ptr_eq(&known.config.layout, &layout))
+        {
+            let (layout, tls, plugins) = (Arc::clone(&layout), tls.clone(), plugins.clone());
+            self.configure(ClusterConfig { layout, tls, plugins });
+        }
         let new = || Cluster {
             topology: Topology::new(ClusterLayout::clone(&layout)),
             tls: Rc::new(TlsSettings::new(tls.clone())),
@@ -226,7 +248,28 @@ impl Hosting {
             seed: shared.next_seed.fetch_add(1, Ordering::Relaxed),
             news: Rc::clone(&self.news),
         });
-        let (stop, stopped) = watch::channel(false);
+        if is_resting {
+            replica.continue_rest();
+        }
+        let ((stop, stopped), returned) = (watch::channel(false), Rc::<Cell<_>>::default());
+        let on_unused = {
+            let (shared, replica, stop, returned) = (
+                Arc::clone(shared),
+                Rc::clone(&replica),
+                stop.clone(),
+                Rc::clone(&returned),
+            );
+            move |entrance| {
+                // First, so that no report lacks the replica.
+                shared.reports.put_dormant(replica.report());
+                returned.set(Some(entrance));
+                stop.send_replace(true);
+            }
+        };
+        let port = Port {
+            listener: socket,
+            entrance: entrance.unwrap_or_else(|| shared.forwarders.entrances().open(stream)),
+        };
         let serving = Listener {
             replica: Rc::clone(&replica),
             table: Rc::clone(&self.table),
@@ -235,10 +278,11 @@ impl Hosting {
             tls: Rc::clone(&cluster.tls),
             forwarders: self.shared.forwarders.clone(),
             lobby: self.shared.pools.lobby.clone(),
+            on_unused: Some(Box::new(on_unused)),
         };
         // Before the first client can subscribe.
         tokio::task::spawn_local(relay_until(Rc::clone(&replica), stopped.clone()));
-        let listening = tokio::task::spawn_local(serving.serve(socket, stopped.clone()));
+        let listening = tokio::task::spawn_local(serving.serve(port, stopped.clone()));
         tokio::task::spawn_local(settle(Rc::clone(&replica), stopped.clone()));
         let life = run_to_end(Rc::clone(&replica), Rc::clone(&self.replicas), listening, stopped);
         self.tasks.spawn_local(life);
@@ -246,12 +290,12 @@ impl Hosting {
         let running = RunningReplica {
             replica,
             cluster: key,
-            listener: Some(listener),
+            restart: Some(Restart { listener, unused }),
+            entrance: returned,
             stop,
             removing: Vec::new(),
         };
         self.running.insert(stream, running);
-        self.reporter.publish();
     }
 
     /// Stops all replicas, and starts them again from their snapshots. Their ports stay open.
@@ -264,6 +308,8 @@ impl Hosting {
 
     fn remove(&mut self, stream: StreamId, removing: Removing) {
         self.waiting.retain(|hosted| hosted.shard.stream != stream);
+        // The node doesn't know yet if the replica has just become dormant.
+        self.shared.reports.remove_dormant(stream);
         if let Some(running) = self.running.get_mut(&stream) {
             info!(replica = ?running.replica, "removing a shard");
             running.removing.push(removing);
@@ -277,7 +323,8 @@ impl Hosting {
         for hosted in std::mem::take(&mut self.waiting) {
             let is_changed = ClusterName::of(&hosted.cluster) == name;
             self.waiting.extend(if is_changed {
-                config.hosted(hosted.shard.stream, hosted.listener)
+                let (listener, unused) = (hosted.listener, hosted.unused);
+                config.hosted(hosted.shard.stream, Restart { listener, unused })
             } else {
                 Some(hosted)
             });
@@ -313,8 +360,8 @@ impl Hosting {
     }
 
     /// Returns the replicas to start again after a panic, without those that are being removed.
-    pub(super) fn into_replicas(self) -> Vec<NewReplica> {
-        let running = self.running.values();
+    pub(super) fn into_replicas(mut self) -> Vec<NewReplica> {
+        let running = self.running.values_mut();
         let hosted = running.filter_map(|running| running.again(&self.clusters));
         hosted.chain(self.waiting).collect()
     }
@@ -330,6 +377,14 @@ impl Hosting {
         drop_in_background(left.replica.take_image());
         self.reporter.publish();
         drop(left.removing);
+        if let Some((unused, entrance)) = left
+            .restart
+            .and_then(|restart| restart.unused)
+            .zip(left.entrance.take())
+        {
+            // Fails if the node has removed the replica.
+            let _ = unused.send(entrance);
+        }
     }
 
     /// Stops all replicas, and waits until they have ended.

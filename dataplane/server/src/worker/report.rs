@@ -3,9 +3,9 @@
 //! work. Replicas of a stuck worker never count as ready.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_ownership::Standing;
@@ -24,37 +24,73 @@ const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Newest report of each replica on a node.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    all: Mutex<BTreeMap<StreamId, Reported>>,
+    all: Mutex<All>,
     changed: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct All {
+    running: BTreeMap<StreamId, Reported>,
+    /// Replicas without a worker. A report in `running` goes first.
+    dormant: BTreeMap<StreamId, ReplicaReport>,
+    /// Streams that have left `running`, or changed in `dormant`, since the last [`Reports::take_news`].
+    changed: BTreeSet<StreamId>,
 }
 
 /// Report of a replica, with its worker.
 type Reported = (ReplicaReport, Arc<Watched>);
 
 impl Reports {
-    /// Returns all reports, by stream. `wanted`: the streams of the replicas that aren't being removed. A stuck worker may never complete a
-    /// removal, so that counts as complete: the port is closed, and no lease is renewed.
+    /// Returns all reports, by stream. `wanted`: the streams of the replicas that aren't being removed.
     pub(crate) fn list(&self, wanted: &BTreeMap<StreamId, ClusterName>) -> Vec<ReplicaReport> {
-        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        let current = |(report, worker): &Reported| {
-            if !worker.is_stuck() {
-                return Some(report.clone());
-            }
-            let cluster = wanted.get(&report.stream)?.clone();
-            Some(ReplicaReport {
-                standing: Standing::Lapsed,
-                trouble: Some(Refused::new(cluster, Some(report.stream), &Stuck)),
-                ..report.clone()
-            })
-        };
-        all.values().filter_map(current).collect()
+        let all = self.lock();
+        let streams = BTreeSet::from_iter(all.running.keys().chain(all.dormant.keys()));
+        streams
+            .into_iter()
+            .filter_map(|stream| all.get(*stream, wanted))
+            .collect()
+    }
+
+    /// Returns the reports that may have changed since the last call, and the streams that may have lost theirs.
+    pub(crate) fn take_news(&self, wanted: &BTreeMap<StreamId, ClusterName>) -> (Vec<ReplicaReport>, Vec<StreamId>) {
+        let mut all = self.lock();
+        let mut streams = std::mem::take(&mut all.changed);
+        streams.extend(all.running.keys());
+        let reports = Vec::from_iter(streams.iter().filter_map(|stream| all.get(*stream, wanted)));
+        streams.retain(|stream| reports.binary_search_by_key(stream, |report| report.stream).is_err());
+        (reports, streams.into_iter().collect())
     }
 
     /// Whether the replica of a stream on this node is the primary, and answers.
     pub(crate) fn is_primary(&self, stream: StreamId) -> bool {
-        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        all.get(&stream)
-            .is_some_and(|(report, worker)| report.standing == Standing::Primary && !worker.is_stuck())
+        let all = self.lock();
+        let running = all.running.get(&stream);
+        running.is_some_and(|(report, worker)| report.standing == Standing::Primary && !worker.is_stuck())
+    }
+
+    /// Sets the report of a replica that has no worker, or is about to lose it.
+    pub(crate) fn put_dormant(&self, report: ReplicaReport) {
+        self.change_dormant(report.stream, |_| Some(report));
+    }
+
+    pub(crate) fn remove_dormant(&self, stream: StreamId) {
+        self.change_dormant(stream, |_| None);
+    }
+
+    /// Replaces the report of a dormant replica by the result of a function.
+    pub(crate) fn change_dormant(
+        &self,
+        stream: StreamId,
+        change: impl FnOnce(Option<ReplicaReport>) -> Option<ReplicaReport>,
+    ) {
+        let mut all = self.lock();
+        let before = all.dormant.remove(&stream);
+        let after = change(before.clone());
+        if after != before {
+            all.changed.insert(stream);
+            self.notify();
+        }
+        all.dormant.extend(after.map(|report| (stream, report)));
     }
 
     /// Notifies the receivers of a change.
@@ -69,14 +105,38 @@ impl Reports {
 
     /// Replaces the reports of one worker.
     fn replace(&self, before: &[ReplicaReport], now: &[ReplicaReport], worker: &Arc<Watched>) {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        before.iter().for_each(|report| drop(all.remove(&report.stream)));
-        all.extend(
-            now.iter()
-                .map(|report| (report.stream, (report.clone(), Arc::clone(worker)))),
-        );
+        let mut all = self.lock();
+        let mut gone = BTreeSet::from_iter(before.iter().map(|report| report.stream));
+        for report in now {
+            if !gone.remove(&report.stream) {
+                all.dormant.remove(&report.stream);
+            }
+            all.running.insert(report.stream, (report.clone(), Arc::clone(worker)));
+        }
+        gone.iter().for_each(|stream| drop(all.running.remove(stream)));
+        all.changed.extend(gone);
         drop(all);
         self.notify();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, All> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl All {
+    /// Returns the report of a stream. A stuck worker may never complete a removal, so that counts as complete: the port is closed, and no
+    /// lease is renewed.
+    fn get(&self, stream: StreamId, wanted: &BTreeMap<StreamId, ClusterName>) -> Option<ReplicaReport> {
+        match self.running.get(&stream) {
+            Some((report, worker)) if worker.is_stuck() => Some(ReplicaReport {
+                standing: Standing::Lapsed,
+                trouble: Some(Refused::new(wanted.get(&stream)?.clone(), Some(stream), &Stuck)),
+                ..report.clone()
+            }),
+            Some((report, _)) => Some(report.clone()),
+            None => self.dormant.get(&stream).cloned(),
+        }
     }
 }
 
@@ -136,6 +196,7 @@ impl Reporter {
         let mut changes = self.replicas.changes();
         // Time of the next report of numbers. `None` without activity since the last one.
         let mut next: Option<Instant> = None;
+        self.publish();
         loop {
             let replicas = self.replicas.list();
             // The end of a wait-out sends no notification.

@@ -43,6 +43,9 @@ impl UnaryService<wire::SnapshotterReport> for ControlPlane {
             platform: Some("ours".to_owned()),
             control_process: 1,
             generation: 0,
+            is_partial: false,
+            number: 0,
+            withdrawn: Vec::new(),
         };
         Box::pin(async { Ok(Response::new(orders)) })
     }

@@ -142,3 +142,33 @@ async fn the_log_is_not_asked_about_a_shard_that_sleeps_unless_the_control_plane
     while world.snapshotter.pass().await {}
     assert!(world.status(STREAM).await.description.trim.is_some());
 }
+
+#[tokio::test]
+async fn a_shard_that_has_slept_is_looked_after_as_soon_as_a_change_of_the_orders_says_that_it_woke() {
+    let asleep = wire::StreamOrder {
+        asleep_in_epoch: Some(1),
+        ..order_of(STREAM)
+    };
+    let (world, mut writer) = World::ordering(asleep.clone()).await;
+    writer.release().await;
+    for _ in 0..3 {
+        world.clock.advance(Duration::from_secs(2));
+        world.settle().await;
+        world.order(std::slice::from_ref(&asleep));
+    }
+    writer.fence().await;
+    writer.write_large(100).await;
+    for (streams, is_trimmed) in [(vec![], false), (vec![order_of(STREAM)], true)] {
+        let change = wire::SnapshotterOrders {
+            works: true,
+            control_process: 1,
+            is_partial: true,
+            streams,
+            ..wire::SnapshotterOrders::default()
+        };
+        world.snapshotter.handle_answer(world.snapshotter.report(), change);
+        world.clock.advance(Duration::from_secs(2));
+        while world.snapshotter.pass().await {}
+        assert_eq!(world.status(STREAM).await.description.trim.is_some(), is_trimmed);
+    }
+}

@@ -141,6 +141,9 @@ impl World {
             platform: report.store.is_empty().then(|| "ours".to_owned()),
             control_process: 1,
             generation: 0,
+            is_partial: false,
+            number: 0,
+            withdrawn: Vec::new(),
         };
         self.snapshotter.handle_answer(report, orders);
     }

@@ -184,6 +184,7 @@ fn shard(shard: &Shard) -> anyhow::Result<ShardLayout> {
         Ok(ReplicaLayout {
             node: node(&replica.node)?,
             address: replica.address.parse()?,
+            shares_port: replica.shares_port,
         })
     });
     Ok(ShardLayout {

@@ -241,7 +241,9 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     );
     plane.start_nodes().await;
     let shop = plane.create("shop", 1);
-    backed_up(&other, &key, "1 cluster and 3 data nodes").await;
+    let named = ["--mode", "standalone", "--shared-port", "--replicas", "2"];
+    plane.shell.create("named", &named);
+    backed_up(&other, &key, "2 clusters and 3 data nodes").await;
     // From now on backups fail.
     let (backups, away) = (plane.snapshots().join("v1/control"), plane.snapshots().join("away"));
     until_true("no backup is being written", async || {
@@ -251,6 +253,9 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     })
     .await;
     let newer = plane.create("newer", 1);
+    plane.shell.create("named-later", &named);
+    let sharers = |plane: &Plane| ["named", "named-later"].map(|name| plane.placed(name));
+    let before = sharers(&plane);
     plane
         .shell
         .succeeds(&["cluster", "update", "shop", "--replicas", "2", "--wait"]);
@@ -261,7 +266,7 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     fs::remove_file(&backups).unwrap();
     fs::rename(&away, &backups).unwrap();
     let recovered = other.recover(&key, &[]);
-    assert!(recovered.out.contains("1 cluster and"), "{recovered:?}");
+    assert!(recovered.out.contains("2 clusters and"), "{recovered:?}");
     let _control = other.start().await;
     plane.shell = plane.shell.with_api(other.url());
     let events = events_until(&plane.shell, "recovered").await;
@@ -301,7 +306,7 @@ async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
         2
     );
 
-    assert_eq!(plane.shard("shop").replicas.len(), 3);
+    assert_eq!((plane.shard("shop").replicas.len(), sharers(&plane)), (3, before));
     plane
         .shell
         .succeeds(&["cluster", "failover", "newer", "--shard", "0001", "--wait"]);

@@ -67,6 +67,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
             replicas: vec![Replica {
                 node: 1,
                 address: address.to_string(),
+                shares_port: false,
             }],
             give_up_epoch: None,
             begins_with_snapshot: false,

@@ -38,6 +38,7 @@ mod histories;
 mod large_values;
 mod log_groups;
 mod lua;
+mod many_clusters;
 mod metrics;
 mod observe;
 mod platform_settings;

@@ -24,6 +24,12 @@ const FIELDS: &[Field] = &[
         is_valid: Value::is_boolean,
     },
     Field {
+        name: "own_port",
+        optional: true,
+        rule: "true or false",
+        is_valid: Value::is_boolean,
+    },
+    Field {
         name: "restore",
         optional: true,
         rule: "an object with cluster, and optionally at or lsns; or with rdb_file",
@@ -99,6 +105,7 @@ pub(crate) fn described(
         request_bytes_max,
         eviction_policy,
         tls,
+        own_port: _,
         restore_window_seconds,
         archive_bytes_max,
         sleep_after_seconds,

@@ -3,7 +3,7 @@
 //! was. So the plan ends, and no later plan takes a move back. Guarantees that no shard ends up in fewer zones, and that only healthy
 //! shards and nodes in service take part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_admin::MoveKind;
 use tenure_control_model::{Cluster, ClusterId, ClusterState, Shard};
@@ -20,13 +20,20 @@ const THRESHOLD: f64 = 1.1;
 pub(super) fn moves(view: &View, max: usize) -> Vec<Planned> {
     let mut plan = Plan::of(view);
     let mut moves = Vec::new();
-    for next in [Plan::next_for_zones, Plan::next_for_memory, Plan::next_for_primaries] {
-        while let Some(planned) = next(&plan).filter(|_| moves.len() < max) {
-            plan.make(planned);
-            moves.push(planned);
-        }
+    for next in [Plan::next_for_zones, Plan::next_for_memory, |plan: &Plan<'_>| {
+        plan.next_for_primaries(|_| true)
+    }] {
+        moves.extend(plan.make_all(next, max - moves.len()));
     }
     moves
+}
+
+/// Returns at most `max` handovers to these nodes, of primaries that are not on their preferred nodes.
+pub(super) fn displaced_primaries(view: &View, to: &BTreeSet<NodeId>, max: usize) -> Vec<Planned> {
+    let mut plan = Plan::of(view);
+    plan.shards
+        .retain(|placement| placement.primary != placement.shard.preferred);
+    plan.make_all(|plan| plan.next_for_primaries(|node| to.contains(&node)), max)
 }
 
 /// Placement after the moves so far.
@@ -126,13 +133,14 @@ impl<'v> Plan<'v> {
         })
     }
 
-    fn next_for_primaries(&self) -> Option<Planned> {
+    fn next_for_primaries(&self, is_target: impl Fn(NodeId) -> bool) -> Option<Planned> {
         self.next(
             MoveKind::Primary,
             &self.primaries,
             |_| 1,
             |placement, from, to| {
                 placement.primary == from
+                    && is_target(to)
                     && placement.members.contains(&to)
                     && !placement.is_handed_over
                     && self.view.left_behind_by(placement.shard, to).is_none()
@@ -180,6 +188,12 @@ impl<'v> Plan<'v> {
     fn shares_zone(&self, placement: &Placement<'_>, member: NodeId, node: NodeId) -> bool {
         let mut others = placement.members.iter().filter(|other| **other != member);
         others.any(|other| self.view.zone_of(*other) == self.view.zone_of(node))
+    }
+
+    /// Makes and returns at most `max` moves.
+    fn make_all(&mut self, next: impl Fn(&Self) -> Option<Planned>, max: usize) -> Vec<Planned> {
+        let made = std::iter::from_fn(|| next(self).inspect(|planned| self.make(*planned)));
+        made.take(max).collect()
     }
 
     fn make(&mut self, Planned { kind, shard, from, to }: Planned) {

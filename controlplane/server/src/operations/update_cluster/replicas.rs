@@ -43,6 +43,28 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
     Ok(added.collect())
 }
 
+/// Returns the writes that give each replica a port of its own, which cluster mode needs. Only a single shard can lack them.
+pub(super) fn own_ports(view: &View, cluster: &Cluster) -> Result<Vec<Write>, ApiError> {
+    let own_port = |replica: &Replica| {
+        let port = view.inventory().free_port(replica.node).ok_or_else(|| {
+            let node = data_node(replica.node);
+            let detail = format!(
+                "in cluster mode each replica needs a port of its own, but {node} has none free: give it more ports"
+            );
+            ApiError::new(Code::NoCapacity, detail)
+        })?;
+        Ok(Write::replica(Replica {
+            port,
+            shares_port: false,
+            ..replica.clone()
+        }))
+    };
+    let sharing = view
+        .members_of_cluster(cluster.id)
+        .filter(|replica| replica.shares_port);
+    sharing.map(own_port).collect()
+}
+
 /// Returns the replicas that have to leave their nodes, each with the bytes that its node lacks. Those that are going anyway come
 /// first, and primaries last.
 pub(super) fn too_large<'v>(view: &'v View, cluster: &Cluster) -> Vec<(&'v Shard, &'v Replica, u64)> {

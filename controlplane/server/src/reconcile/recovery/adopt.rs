@@ -22,8 +22,15 @@ use crate::workflow::{self, Progress};
 /// Time for which the files of a cluster are kept whose deletion the database has missed: the longest that its tenant can have chosen.
 const KEEP_MILLIS: u64 = 365 * 24 * 3600 * 1000;
 
-/// Replica that holds each port of each node.
-type Holders<'a> = BTreeMap<(NodeId, u16), Option<&'a Replica>>;
+/// Replicas that hold each port of each node.
+type Holders<'a> = BTreeMap<(NodeId, u16), Holder<'a>>;
+
+/// Users of a port.
+struct Holder<'a> {
+    is_shared: bool,
+    /// Rows of the backup that have it. Empty once a newer state has claimed it.
+    rows: Vec<&'a Replica>,
+}
 
 /// Comparison of the database with the states of the nodes.
 pub(super) struct Adoption<'a> {
@@ -214,7 +221,14 @@ impl<'a> Adoption<'a> {
     pub(super) async fn clusters(&mut self, store: &dyn Store) -> Result<Vec<Change>, StoreError> {
         let (view, mut changes) = (self.view, Vec::new());
         let mut freed = BTreeMap::new();
-        let mut holders = BTreeMap::from_iter(view.replicas.iter().map(|row| ((row.node, row.port), Some(row))));
+        let mut holders = Holders::new();
+        for row in &view.replicas {
+            let holder = Holder {
+                is_shared: row.shares_port,
+                rows: Vec::new(),
+            };
+            holders.entry((row.node, row.port)).or_insert(holder).rows.push(row);
+        }
         for (stored, port) in self.clusters.clone() {
             let known = self.known(stored);
             let Some(row) = self.cluster(stored, port, known) else {
@@ -402,7 +416,7 @@ impl<'a> Adoption<'a> {
         writes
     }
 
-    /// Plans a shard with its replicas. `holders` has the row that holds each port, or `None` once a newer state has claimed it.
+    /// Plans a shard with its replicas.
     fn shard(
         &self,
         cluster: &Cluster,
@@ -450,21 +464,31 @@ impl<'a> Adoption<'a> {
         let delete = |row: &Replica| Write::DeleteReplica(row.shard, row.node, row.revision);
         let mut wanted = BTreeMap::new();
         for (node, Address { port, .. }) in replicas_of(stored) {
-            match holders.insert((node, port), None) {
-                Some(None) => continue,
-                Some(Some(other)) if other.shard != shard => writes.push(delete(other)),
-                Some(Some(_)) | None => {}
+            let is_shared = stored
+                .replicas
+                .iter()
+                .any(|one| one.node == node.get() && one.shares_port);
+            let is_joined = is_shared && holders.get(&(node, port)).is_some_and(|holder| holder.is_shared);
+            if !is_joined && let Some(holder) = holders.get_mut(&(node, port)) {
+                if holder.rows.is_empty() {
+                    continue;
+                }
+                writes.extend(holder.rows.drain(..).filter(|other| other.shard != shard).map(delete));
+                holder.is_shared = is_shared;
             }
-            wanted.insert(node, port);
+            let rows = Vec::new();
+            holders.entry((node, port)).or_insert(Holder { is_shared, rows });
+            wanted.insert(node, (port, is_shared));
         }
         let mut rows = BTreeMap::from_iter(view.replicas_of(shard).map(|row| (row.node, row)));
-        for (node, port) in wanted.clone() {
+        for (node, (port, shares_port)) in wanted.clone() {
             let mut known = rows.remove(&node);
             writes.extend(known.take_if(|known| known.port != port).map(delete));
             let row = Replica {
                 shard,
                 node,
                 port,
+                shares_port,
                 state: ReplicaState::Wanted,
                 replaces: known
                     .and_then(|known| known.replaces)

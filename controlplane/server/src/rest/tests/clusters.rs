@@ -316,6 +316,26 @@ async fn a_cluster_without_a_port_has_its_name_on_the_shared_one() {
 }
 
 #[tokio::test]
+async fn a_cluster_that_asks_for_no_port_shares_those_of_its_nodes() {
+    let platform = with_two_ports(Some(6379)).await;
+    let body =
+        |name: &str, own_port: bool| json!({"name": name, "own_port": own_port, "replicas": 2, "password": PASSWORD});
+    for name in ["one", "two"] {
+        let cluster = &platform.post(CLUSTERS, &body(name, false)).await.body["cluster"];
+        assert_eq!(cluster["url"], cluster["sni_url"]);
+    }
+    let ports = async || {
+        std::collections::BTreeSet::from_iter(platform.world().await.replicas.iter().map(|one| (one.node, one.port)))
+    };
+    assert_eq!(ports().await.len(), 3);
+    for (name, status) in [("three", 202), ("four", 202), ("five", 507)] {
+        assert_eq!(platform.post(CLUSTERS, &body(name, true)).await.is().0, status);
+    }
+    let without = with_two_ports(None).await.post(CLUSTERS, &body("one", false)).await;
+    assert!(without.body["detail"].as_str().unwrap().contains("shared_port"));
+}
+
+#[tokio::test]
 async fn a_cluster_without_capacity_uses_no_stream_numbers() {
     let platform = TestPlatform::new().await;
     platform.tenant("demo").await;

@@ -28,19 +28,24 @@ async fn a_change_without_a_permit_is_refused() {
 }
 
 #[tokio::test]
-async fn a_change_that_waits_too_long_to_be_planned_is_refused_and_a_dry_run_is_not() {
-    let platform = TestPlatform::new().await;
-    platform.tenant("demo").await;
-    let body = json!({"name": "shop", "password": PASSWORD});
-    let path = "/v1/tenants/demo/clusters";
-    let permit = platform.rest.service.deciding.acquire().await.unwrap();
-    assert_eq!(platform.post(&format!("{path}?dry_run=true"), &body).await.status, 200);
-    platform.tenant("needs-no-placement").await;
-    let refused = platform.post(path, &body).await;
-    assert_eq!((refused.is(), refused.header("retry-after")), ((503, "busy"), "1"));
-    assert_eq!(platform.world().await.clusters, []);
-    drop(permit);
-    assert_eq!(platform.post(path, &body).await.status, 202);
+async fn parallel_creations_never_conflict_with_each_other_or_with_another_writer() {
+    let platform = Arc::new(TestPlatform::new().await);
+    platform.shop().await;
+    let other = Arc::clone(&platform);
+    let writer = tokio::spawn(async move {
+        loop {
+            let shop = other.world().await.clusters[0].clone();
+            other.put(tenure_control_model::Write::cluster(shop)).await;
+        }
+    });
+    let create = async |number| {
+        let body = json!({"name": format!("c{number}"), "password": PASSWORD, "memory_bytes": 1 << 20});
+        platform.post("/v1/tenants/demo/clusters", &body).await.status
+    };
+    assert_eq!(futures::future::join_all((0..12).map(create)).await, [202; 12]);
+    writer.abort();
+    let ports = platform.world().await.clusters.into_iter().map(|cluster| cluster.port);
+    assert_eq!(std::collections::BTreeSet::from_iter(ports).len(), 13);
 }
 
 #[tokio::test]

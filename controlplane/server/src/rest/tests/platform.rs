@@ -108,6 +108,8 @@ impl TestPlatform {
             supplied: supplied.subscribe(),
             options: Arc::new(options),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
+            allocations: Arc::default(),
+            stalls: Arc::default(),
         };
         let rest = rest(shared.clone());
         let mut platform = Self {

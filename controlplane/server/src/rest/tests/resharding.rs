@@ -233,7 +233,7 @@ async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     fleet.restart_control();
     fleet.step(false).await;
     let world = fleet.world().await;
-    for shard in &world.shards[..5] {
+    for shard in world.shards.iter().take(5) {
         fleet.save(shard, &[(0, 0)]).await;
     }
     fleet.pass(Duration::ZERO).await;

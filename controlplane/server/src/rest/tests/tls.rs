@@ -228,6 +228,25 @@ async fn connections_without_a_key_keep_nobody_out_and_displace_no_caller() {
 }
 
 #[tokio::test]
+async fn a_busy_connection_ends_by_a_response_that_says_so_and_not_by_its_maximum_age() {
+    let platform = TestPlatform::new().await;
+    let bounds = Bounds {
+        life_max: Duration::from_secs(4),
+        ..Bounds::default()
+    };
+    let served = Served::with(&platform, BOUND, bounds);
+    let (mut stream, mut head) = (served.connect().await, String::new());
+    while !head.contains("connection: close") {
+        let request = b"HEAD /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+        head.clear();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(stream.read_u8().await.unwrap().into());
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_endless_head_is_refused() {
     let platform = TestPlatform::new().await;
     let served = Served::start(&platform);

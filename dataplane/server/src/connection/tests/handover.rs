@@ -19,6 +19,7 @@ pub(super) fn on_two_nodes() -> ClusterLayout {
     cluster.shards[0].replicas.push(ReplicaLayout {
         node: OTHER,
         address: "127.0.0.1:7009".parse().unwrap(),
+        shares_port: false,
     });
     cluster
 }

@@ -138,10 +138,9 @@ async fn without_room_nothing_is_loaded_and_a_request_waits_and_then_gets_a_clea
     assert_eq!(after(&served, AFTER * 2).await, Standing::Asleep);
     let (room, neighbour) = (&served.replica.services.room, StreamId::from_bits(77));
     let both = [(served.replica.stream(), 1, false), (neighbour, 1 << 40, true)];
-    room.replace(
-        both.map(|(stream, bytes, is_held)| (stream, Reservation { bytes, is_held }))
-            .into(),
-    );
+    for (stream, bytes, is_held) in both {
+        room.set(stream, Reservation { bytes, is_held });
+    }
     until_read(&served, &mut peer, "GET a").await;
     after(&served, Duration::from_secs(5)).await;
     peer.skip_until("-CLUSTERDOWN The cluster is asleep, and its node has no free memory")

@@ -29,7 +29,7 @@ async fn start_both(world: &World, layout: &ClusterLayout) -> [DataNode; 2] {
 }
 
 /// Waits until a replica has this many links from others.
-async fn until_linked<S: AsyncRead + AsyncWrite + Unpin>(peer: &mut Peer<S>, links: usize) {
+pub(super) async fn until_linked<S: AsyncRead + AsyncWrite + Unpin>(peer: &mut Peer<S>, links: usize) {
     let linked = async {
         loop {
             peer.request("CLIENT LIST TYPE replica").await;

@@ -3,7 +3,7 @@
 use super::gateway::{apply_all, stable};
 use super::*;
 
-fn sleepy(mut cluster: ClusterLayout) -> ClusterLayout {
+pub(super) fn sleepy(mut cluster: ClusterLayout) -> ClusterLayout {
     cluster.spec.sleep_after_seconds = Some(1);
     cluster
 }
@@ -32,6 +32,7 @@ async fn a_command_for_one_shard_wakes_all_replicas_and_the_primaries_stay_where
         let replica = |node| ReplicaLayout {
             node,
             address: free_address().into(),
+            shares_port: false,
         };
         shard.replicas = [NODE, OTHER].map(replica).into();
     }
@@ -60,7 +61,11 @@ async fn a_node_that_starts_loads_nothing_for_a_cluster_that_sleeps() {
     until_asleep(std::slice::from_ref(&node)).await;
     node.stop().await;
     let (log, before) = (FaultyLog::new(world.log.clone()), world.ownership(&cluster).await);
-    let node = world.start_with(log.clone(), NODE, vec![cluster.clone()]).await;
+    // Another seed, as each process has.
+    let options = DataNodeOptions::new(NODE, 77);
+    let node = world
+        .start_from(options, log.clone(), compiler(), vec![cluster.clone()])
+        .await;
     ready(&node).await;
     assert_eq!(
         (log.read_positions(), world.ownership(&cluster).await),

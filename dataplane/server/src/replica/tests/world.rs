@@ -592,6 +592,7 @@ pub(super) fn cluster() -> ClusterLayout {
     let replica = |node: NodeId, port| ReplicaLayout {
         node,
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
+        shares_port: false,
     };
     ClusterLayout {
         name: "test".to_owned(),

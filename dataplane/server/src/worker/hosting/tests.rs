@@ -184,11 +184,14 @@ fn hosted() -> NewReplica {
     listener.set_nonblocking(true).unwrap();
     let layout = Arc::new(cluster());
     NewReplica {
-        listener: Arc::new(listener),
+        listener: Some(Arc::new(listener)),
         shard: layout.shards[0].clone(),
         cluster: layout,
         tls: None,
         plugins: Vec::new(),
+        entrance: None,
+        is_resting: false,
+        unused: None,
     }
 }
 
@@ -198,10 +201,12 @@ async fn a_replica_that_is_restarted_after_a_panic_has_another_incarnation() {
     let shared = shared();
     let mut before = Hosting::new(Arc::clone(&shared), TENANT, Arc::default());
     before.host(hosted());
+    before.reporter.publish();
     let incarnation = shared.reports.list(&BTreeMap::new())[0].incarnation;
     let again = before.into_replicas();
     let mut after = Hosting::new(Arc::clone(&shared), TENANT, Arc::default());
     again.into_iter().for_each(|hosted| after.host(hosted));
+    after.reporter.publish();
     assert_ne!(shared.reports.list(&BTreeMap::new())[0].incarnation, incarnation);
     drop(after);
     assert!(
@@ -229,7 +234,10 @@ async fn the_removal_of_a_replica_is_reported_when_it_is_complete() {
     let shared = shared();
     let mut hosting = Hosting::new(Arc::clone(&shared), TENANT, Arc::default());
     let hosted = hosted();
-    let (address, stream) = (hosted.listener.local_addr().unwrap(), hosted.shard.stream);
+    let (address, stream) = (
+        hosted.listener.as_ref().unwrap().local_addr().unwrap(),
+        hosted.shard.stream,
+    );
     hosting.host(hosted);
     tokio::task::spawn_local(observe_for_tests(
         Arc::clone(&shared.log),

@@ -61,6 +61,10 @@ pub(super) struct ClusterSettings {
     /// Accept only connections without TLS: passwords and data cross the network unencrypted.
     #[arg(long)]
     no_tls: bool,
+    /// Give the cluster no port of its own. Clients then have to send its name in the TLS handshake (SNI), on the port
+    /// that all clusters share. Default: only once all ports are in use.
+    #[arg(long, conflicts_with = "no_tls")]
+    shared_port: bool,
     /// Restore window: how far back the cluster can be restored to any moment, such as 7d. 0s to 35d. Default 24h, or
     /// the value of the source cluster.
     #[arg(long, value_name = "TIME", value_parser = times::seconds)]
@@ -143,6 +147,7 @@ pub(super) fn create_cluster(
         request_bytes_max: settings.request_max,
         eviction_policy,
         tls: (settings.tls || settings.no_tls).then_some(settings.tls),
+        own_port: settings.shared_port.then_some(false),
         restore_window_seconds: settings.restore_window,
         archive_bytes_max: settings.archive_max,
         sleep_after_seconds: settings.sleep_after,

@@ -312,7 +312,11 @@ fn shard_text(shard: &Shard) -> String {
         replicas.push(&[
             replica.node.as_str(),
             &replica.zone,
-            &replica.address,
+            &format!(
+                "{}{}",
+                replica.address,
+                if replica.shares_port { " (shared)" } else { "" }
+            ),
             &word(&replica.role),
             &replica.lsn.to_string(),
             &replica.lag_records.to_string(),
@@ -395,6 +399,7 @@ pub(super) mod samples {
             why: "least promised in zone a".to_owned(),
             problem: None,
             replaces: None,
+            shares_port: false,
         };
         Shard {
             id: "shd_1".to_owned(),

@@ -158,6 +158,7 @@ fn serve(
             replicas: vec![ReplicaLayout {
                 node: NODE,
                 address: address.into(),
+                shares_port: false,
             }],
             give_up: None,
             begins_with_snapshot: false,

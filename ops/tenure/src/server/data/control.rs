@@ -44,7 +44,7 @@ struct ControlText {
     /// IP address on which all ports for shards and clients listen. `0.0.0.0` includes addresses that the machine gets later, such as a
     /// floating one; `::` includes IPv6. Default: `host` if that is an IP address, otherwise `0.0.0.0`. Since 0.1.
     listen: Option<IpAddr>,
-    /// Ports for shards, one for each shard: ranges such as `7501-7516`, or single ports. No default. Since 0.1.
+    /// Ports for shards: ranges such as `7501-7516`, or single ports. Each shard in cluster mode needs one. No default. Since 0.1.
     ports: Vec<PortsText>,
     /// Memory that can be reserved for all shards on this node together. Default three quarters of the machine's memory, or of
     /// the limit of the node's cgroup. It may not exceed that limit. Since 0.1.

@@ -1,0 +1,210 @@
+//! Dormant replicas: those that sleep and have no connection. They have no worker, no buffers and no statistics, only a layout and a report.
+//! Guarantees that no client is lost on the way in or out: the entrance and the port stay open, and pass between the worker and a small task
+//! of the node. A tenant whose replicas are all dormant has no thread.
+//!
+//! ```text
+//!   hosted, and can sleep ──▶ dormant ──a connection, an owner in the log, or no more sleep──▶ running
+//!                                ▲───────────────asleep without a connection────────────────────┘
+//! ```
+
+use std::convert::Infallible;
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::StreamExt;
+use tenure_log::Ownership;
+use tenure_types::StreamId;
+use tokio::net::TcpStream;
+use tokio::sync::{Mutex, Notify, oneshot};
+use tokio::time::sleep;
+use tracing::debug;
+
+use super::hosted::Inventory;
+use crate::forwarded::Entrance;
+use crate::metrics::Dormant;
+use crate::replica::ReplicaReport;
+
+/// Pause before another attempt to start a replica, or to ask the log.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Timeout of a question to the log. Answers that have arrived by then count.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Task that starts one replica whenever it is dormant and needed.
+pub(super) struct Keeper {
+    pub(super) inventory: Weak<Mutex<Inventory>>,
+    pub(super) stream: StreamId,
+    pub(super) listener: Option<Arc<TcpListener>>,
+    /// Notified when the node needs the replica. Also identifies it among the replicas that the stream has had here.
+    pub(super) needed: Arc<Notify>,
+}
+
+/// State of a replica, as its keeper knows it.
+pub(super) enum Kept {
+    /// A worker has it, and returns its entrance when it is unused.
+    Running(oneshot::Receiver<Entrance>),
+    Dormant(Entrance),
+}
+
+impl Keeper {
+    /// Runs until the replica is removed, or the node stops.
+    pub(super) async fn run(self, mut kept: Kept) -> Option<Infallible> {
+        let stream = self.stream;
+        loop {
+            let mut entrance = match kept {
+                Kept::Dormant(entrance) => entrance,
+                Kept::Running(unused) => {
+                    let entrance = unused.await.ok()?;
+                    self.with(|inventory| inventory.note_dormant(stream)).await?;
+                    entrance
+                }
+            };
+            tokio::select! {
+                () = entrance.knocked() => {}
+                () = self.connected() => {}
+                () = self.needed.notified() => {}
+            }
+            let start = |inventory: &mut Inventory| match inventory.start(stream, entrance) {
+                Ok(unused) => Kept::Running(unused),
+                Err(error) => {
+                    debug!(%stream, %error, "could not start a dormant replica, retrying");
+                    Kept::Dormant(inventory.node.shared.forwarders.entrances().open(stream))
+                }
+            };
+            kept = self.with(start).await?;
+            if matches!(kept, Kept::Dormant(_)) {
+                sleep(RETRY_AFTER).await;
+                self.needed.notify_one();
+            }
+        }
+    }
+
+    /// Resolves when a connection waits at the port of the replica, or if that can't be known.
+    async fn connected(&self) {
+        let Some(listener) = &self.listener else {
+            return std::future::pending().await;
+        };
+        // A listener of tokio can't wait without accepting.
+        let socket = listener.try_clone().map(OwnedFd::from);
+        if let Ok(socket) = socket.and_then(|socket| TcpStream::from_std(socket.into())) {
+            let _ = socket.readable().await;
+        }
+    }
+
+    /// Changes the inventory, unless the replica was removed from it.
+    async fn with<T>(&self, change: impl FnOnce(&mut Inventory) -> T) -> Option<T> {
+        let mut inventory = self.inventory.upgrade()?.lock_owned().await;
+        let replica = inventory.replicas.get(&self.stream)?;
+        Arc::ptr_eq(&replica.needed, &self.needed).then(|| change(&mut inventory))
+    }
+}
+
+/// Asks the log about the replicas that have begun dormant, and starts those whose shards don't sleep. Runs until the node stops.
+pub(super) async fn check_all(inventory: Weak<Mutex<Inventory>>) -> Option<Infallible> {
+    let (log, added) = {
+        let inventory = inventory.upgrade()?.lock_owned().await;
+        (
+            Arc::clone(&inventory.node.shared.log),
+            Arc::clone(&inventory.unchecked_added),
+        )
+    };
+    loop {
+        let streams = Vec::from_iter(inventory.upgrade()?.lock().await.unchecked.iter().copied());
+        if streams.is_empty() {
+            added.notified().await;
+            continue;
+        }
+        let mut unanswered = streams.len();
+        let mut answers = std::pin::pin!(log.describe(streams).take_until(sleep(ANSWER_TIMEOUT)));
+        while let Some(answer) = answers.next().await {
+            if let Ok(status) = answer.outcome {
+                unanswered = unanswered.saturating_sub(1);
+                let ownership = status.and_then(|status| status.description.ownership);
+                inventory.upgrade()?.lock().await.note_checked(answer.stream, ownership);
+            }
+        }
+        if unanswered > 0 {
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+/// Returns the dormant replicas, for metrics.
+pub(super) async fn list(inventory: Weak<Mutex<Inventory>>) -> Vec<Dormant> {
+    let Some(inventory) = inventory.upgrade() else {
+        return Vec::new();
+    };
+    let inventory = inventory.lock().await;
+    let dormant = inventory
+        .replicas
+        .iter()
+        .filter(|(_, replica)| replica.worker.is_none());
+    let dormant = dormant.filter_map(|(stream, replica)| {
+        Some(Dormant {
+            stream: *stream,
+            cluster: Arc::clone(&inventory.clusters.get(&replica.identity.cluster)?.layout),
+            shard: replica.identity.shard.clone(),
+        })
+    });
+    dormant.collect()
+}
+
+impl Inventory {
+    /// Applies the current layout to a replica, if it is dormant.
+    pub(super) fn update_dormant(&self, stream: StreamId) {
+        let dormant = self.replicas.get(&stream).filter(|replica| replica.worker.is_none());
+        let Some((replica, cluster)) = dormant.and_then(|one| Some((one, self.clusters.get(&one.identity.cluster)?)))
+        else {
+            return;
+        };
+        let access_digest = cluster.layout.users.digest();
+        let reports = &self.node.shared.reports;
+        reports.change_dormant(stream, |report| {
+            Some(ReplicaReport {
+                access_digest,
+                ..report?
+            })
+        });
+        if cluster.layout.sleeps_after(stream).is_none() {
+            replica.needed.notify_one();
+        }
+    }
+
+    /// Notes that a worker has dropped a replica.
+    fn note_dormant(&mut self, stream: StreamId) {
+        if let Some(worker) = self.replicas.get_mut(&stream).and_then(|replica| replica.worker.take()) {
+            self.unload(worker);
+        }
+        self.update_dormant(stream);
+    }
+
+    /// Notes the answer of the log about a replica that has begun dormant.
+    fn note_checked(&mut self, stream: StreamId, ownership: Option<Ownership>) -> Option<()> {
+        self.unchecked.take(&stream)?;
+        let replica = self.replicas.get_mut(&stream)?;
+        let ordered = self
+            .clusters
+            .get(&replica.identity.cluster)?
+            .layout
+            .shard(stream)?
+            .give_up;
+        match ownership.filter(|current| current.released && ordered != Some(current.epoch)) {
+            Some(Ownership { epoch, .. }) => {
+                let has_settled = true;
+                let settled = |report: Option<_>| {
+                    Some(ReplicaReport {
+                        epoch,
+                        has_settled,
+                        ..report?
+                    })
+                };
+                self.node.shared.reports.change_dormant(stream, settled);
+                replica.has_rested = true;
+            }
+            None => replica.needed.notify_one(),
+        }
+        Some(())
+    }
+}
