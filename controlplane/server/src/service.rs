@@ -31,6 +31,7 @@ use std::time::Duration;
 use tenure_control_model::{ApiKey, ApiKeyId, OperationId, Tenant, TenantKey, World};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep};
 use tracing::error;
 
 pub(crate) use self::answer::Answer;
@@ -46,7 +47,7 @@ use self::rate::{Caller, too_many};
 pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, Request, Schemas, Scope, Shape};
 pub use self::token::{ParseTokenError, Token};
 use crate::shared::Shared;
-use crate::view::View;
+use crate::view::{CATCH_UP_MAX, View};
 
 /// Key of requests that a client has sent to its cluster, such as ACL SETUSER. No API key has this id.
 pub(crate) const NO_KEY: ApiKeyId = ApiKeyId::new(0);
@@ -96,6 +97,8 @@ pub(crate) struct Service {
     pub(crate) connections: Semaphore,
     /// Time since which data nodes and snapshotters can report.
     started_at: BootTime,
+    /// End of the wait for their first reports.
+    reports_due: Instant,
 }
 
 /// Properties of a request that are known before its input is read.
@@ -134,6 +137,7 @@ impl Service {
             connecting_callers: CallerPermits::default(),
             connections: Semaphore::new(CONNECTIONS_MAX),
             started_at: shared.clock.boot(),
+            reports_due: Instant::now() + CATCH_UP_MAX,
             shared,
         })
     }
@@ -150,8 +154,17 @@ impl Service {
 
     /// Returns the current view.
     pub(crate) async fn view(&self) -> Result<View, ApiError> {
-        let watching_for = self.shared.clock.boot().elapsed_since(self.started_at);
-        Ok(self.shared.view(watching_for).await?)
+        // Otherwise the request would take live nodes for dead.
+        let after_stall = Instant::now() + CATCH_UP_MAX;
+        loop {
+            let watching_for = self.shared.clock.boot().elapsed_since(self.started_at);
+            let view = self.shared.view(watching_for).await?;
+            let deadline = view.stalled_from.map_or(self.reports_due, |_| after_stall);
+            if !view.is_catching_up() || Instant::now() >= deadline {
+                return Ok(view);
+            }
+            sleep(CATCH_UP_MAX / 60).await;
+        }
     }
 
     /// Waits until the tenant may run another request. Requests share one thread and a few database connections, and some cost far more

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{
-    Change, Cluster, ClusterId, Event, EventId, LeftBehind, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard,
+    Change, Cluster, ClusterId, Event, EventId, LeftBehind, Node, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard,
     Standing, StreamSeen, Tenant, World, quota_use,
 };
 use tenure_identity::Supplied;
@@ -17,6 +17,10 @@ use tenure_types::{BootTime, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 use crate::allocations::Allocations;
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
+use crate::snapshots::SNAPSHOTTER_TIMEOUT;
+
+/// Time in which all live nodes have connected and reported. They wait up to 2 s between two attempts.
+pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 
 /// Maximum age of the log's state for decisions.
 const OBSERVATION_AGE_MAX: Duration = Duration::from_millis(1500);
@@ -82,6 +86,24 @@ impl View {
     fn is_within_lease(&self, at: WallTime) -> bool {
         let stalled = self.stalled_from.map_or(Duration::ZERO, |from| since(from, self.now));
         is_recent(at, self.now, self.options.node_lease.saturating_add(stalled))
+    }
+
+    /// Whether this process has just started or stalled, and may not have heard yet from all that run.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let is_unheard = |node: &Node| {
+            !self.is_alive(node.id) || self.last_report(node.id).is_some() && self.report_of(node.id).is_none()
+        };
+        let is_starting = self.watching_for < CATCH_UP_MAX && self.nodes.iter().any(is_unheard);
+        let Some(from) = self.stalled_from.filter(|_| !is_starting) else {
+            return is_starting;
+        };
+        let is_behind = |at, age_max| since(at, from) <= age_max && since(at, self.now) > age_max;
+        let (mut snapshotters, mut streams) = (self.snapshotters.iter(), self.observed.streams.values().take(1));
+        self.nodes
+            .iter()
+            .any(|node| is_behind(node.seen_at, self.options.node_lease))
+            || snapshotters.any(|snapshotter| is_behind(snapshotter.seen_at, SNAPSHOTTER_TIMEOUT))
+            || streams.any(|seen| is_behind(seen.at, OBSERVATION_AGE_MAX))
     }
 
     /// Whether the node is not alive, and this process has been waiting for it for a whole lease. Right after a start

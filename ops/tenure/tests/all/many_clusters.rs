@@ -77,13 +77,17 @@ async fn more_clusters_than_ports_serve_by_name_also_after_kill_9_and_their_prim
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_control_plane_that_was_frozen_takes_no_node_for_lost() {
-    let plane = Plane::start("frozen-control", Shape::default()).await;
+async fn a_control_plane_that_was_frozen_or_killed_takes_no_node_for_lost() {
+    let mut plane = Plane::start("frozen-control", Shape::default()).await;
     plane.create("shop", 1);
     plane.control.pause(plane.control.id()).unwrap();
     // The fault itself: longer than the lease of a node.
     tokio::time::sleep(Duration::from_secs(5)).await;
     plane.control.resume(plane.control.id()).unwrap();
-    plane.create("later", 2);
-    assert!(!has_event(&plane, "node-lost"));
+    plane.create("after-freeze", 2);
+    plane.kill_control().await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    plane.restart_control().await;
+    plane.create("after-kill", 2);
+    assert!(!has_event(&plane, "node-lost") && !has_event(&plane, "node-back"));
 }

@@ -182,8 +182,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "tenant-threads",
         file: "dataplane/server/src/node/hosted.rs",
-        text: "        WorkerId { tenant, number }\n",
-        without: "        WorkerId { tenant: TenantId::new(tenant.get().min(1)), number }\n",
+        text: "|number| WorkerId { tenant, number }",
+        without: "|number| WorkerId { tenant: TenantId::new(tenant.get().min(1)), number }",
         target: "--package tenure-server --lib",
         test: "node::tests::isolation::a_tenant_can_write_while_another_one_runs_a_transaction",
     },
@@ -377,7 +377,7 @@ pub(crate) const ALL: &[Mutation] = &[
         text: "        self.lock().from(now)\n",
         without: "        self.lock().from(now).filter(|_| false)\n",
         target: "--package tenure --test all",
-        test: "many_clusters::a_control_plane_that_was_frozen_takes_no_node_for_lost",
+        test: "many_clusters::a_control_plane_that_was_frozen_or_killed_takes_no_node_for_lost",
     },
     Mutation {
         name: "seal-names-plan",
@@ -653,9 +653,9 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "stop-threads-of-tenant",
-        file: "dataplane/server/src/node/apply.rs",
-        text: "let _orders = orders.clone();",
-        without: "let _orders = mpsc::channel(1).0;",
+        file: "dataplane/server/src/node/hosted.rs",
+        text: "(oneshot::channel(), orders.clone());",
+        without: "(oneshot::channel(), mpsc::channel(1).0);",
         target: "--package tenure-server --lib",
         test: "node::tests::stuck::a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_another",
     },

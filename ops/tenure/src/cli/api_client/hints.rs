@@ -68,6 +68,7 @@ pub(crate) fn flag_of(field: &str) -> String {
         "/expires_at" => "expires",
         "/authorities_pem" => "authorities",
         "/tags" => "tag",
+        "/own_port" => "shared-port",
         "/roles" => "role",
         "/restore" | "/restore/cluster" => "from",
         "/restore/lsns" => "lsn",
@@ -152,6 +153,9 @@ fn hint(problem: &Problem) -> String {
         (_, 412) => "it was changed in the meantime: check its current state, then try again",
         (_, 409 | 422) => "check its state with the show command, then try again",
         (_, 429 | 503) => "try again in a moment",
+        (_, 507) if problem.detail.contains(" port") => {
+            "operate/many-clusters.md in the book says which clusters need ports"
+        }
         (_, 507) => "add data nodes or request less; tenure node list shows the reserved memory",
         _ => "search the control plane's log for the id of the request",
     };

@@ -1,11 +1,13 @@
 //! Decides whether a call is retried, and after which delay.
-//! At most [`ATTEMPTS_MAX`] attempts are made, and only if the call is safe to repeat. Reads no clock.
+//! The number of attempts is limited, and there are several only if the call is safe to repeat. Reads no clock.
 
 use std::time::Duration;
 
 use super::transport::{Response, Unreachable};
 
 const ATTEMPTS_MAX: u32 = 3;
+/// The same while the rate is limited: many commands with one key have to take turns.
+const LIMITED_ATTEMPTS_MAX: u32 = 20;
 /// Delay before the second attempt of a call without a response. The delay before the third is four times as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum delay that is accepted from a server. If it asks for more, the call fails and the error names the delay.
@@ -17,7 +19,8 @@ pub(super) fn pause_before_next(
     may_be_repeated: bool,
     attempts: u32,
 ) -> Option<Duration> {
-    if !may_be_repeated || attempts >= ATTEMPTS_MAX {
+    let is_limited = outcome.as_ref().is_ok_and(|answer| answer.status == 429);
+    if !may_be_repeated || attempts >= if is_limited { LIMITED_ATTEMPTS_MAX } else { ATTEMPTS_MAX } {
         return None;
     }
     match outcome {
@@ -52,12 +55,13 @@ mod tests {
     }
 
     #[test]
-    fn only_repeatable_calls_are_retried_and_at_most_twice() {
+    fn only_repeatable_calls_are_retried_and_not_for_ever() {
         let millis = Duration::from_millis;
         for (outcome, may_be_repeated, attempts, pause) in [
             (answer(200, Some(1)), true, 1, None),
             (answer(503, Some(2)), true, 1, Some(millis(2000))),
-            (answer(429, Some(0)), true, 2, Some(millis(0))),
+            (answer(429, Some(0)), true, 19, Some(millis(0))),
+            (answer(429, Some(0)), true, 20, None),
             (answer(503, Some(2)), true, 3, None),
             (answer(503, Some(2)), false, 1, None),
             (answer(503, Some(11)), true, 1, None),

@@ -10,6 +10,12 @@ pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
     let complete = |url: &str| with_password(url, password.unwrap_or("PASSWORD"));
     if let Some(url) = &cluster.url {
         table.push(&["url", &complete(url)]);
+        if cluster.sni_url.as_ref() == Some(url) {
+            table.push(&[
+                "",
+                "(on the port that all clusters share: clients have to send the host name in TLS)",
+            ]);
+        }
     }
     if let Some(url) = cluster.sni_url.as_ref().filter(|url| cluster.url.as_ref() != Some(url)) {
         table.push(&["sni url", &complete(url)]);
@@ -75,7 +81,8 @@ ca       tenure cluster ca shop --tenant demo > ca.pem
         (cluster.url, cluster.ca_pem) = (of_shop, None);
         assert_eq!(
             text(&cluster, None),
-            "url  rediss://default:PASSWORD@shop.demo.redis.example.com:6379/0\n\n"
+            "url  rediss://default:PASSWORD@shop.demo.redis.example.com:6379/0
+     (on the port that all clusters share: clients have to send the host name in TLS)\n\n"
         );
     }
 }

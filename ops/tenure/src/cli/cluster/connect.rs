@@ -19,7 +19,7 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use tenure_admin::{Cluster, calls};
 
-use super::connection::{Login, LoginArguments, address};
+use super::connection::{Login, LoginArguments, address, resolvable};
 use crate::cli::api_client::{ApiArguments, TenantArgument};
 use crate::failure::{Failure, OrHint};
 
@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Returns the options for the cluster's URL. The URL itself would not do: redis-cli 7.0 cannot read IPv6 addresses in it.
 fn client_arguments(cluster: &Cluster, user: &str, ca: Option<&Path>) -> Result<Vec<OsString>, Failure> {
     let (host, port) = address(cluster)?;
-    let mut all: Vec<OsString> = ["-c", "-h", host, "-p", port, "--user", user]
+    let mut all: Vec<OsString> = ["-c", "-h", resolvable(host), "-p", port, "--user", user]
         .map(OsString::from)
         .to_vec();
     if let Some(ca) = ca {

@@ -84,6 +84,15 @@ impl LoginArguments {
     }
 }
 
+/// Returns the name to look up for a host. Names under `localhost` mean this machine (RFC 6761), which not all resolvers know.
+pub(super) fn resolvable(host: &str) -> &str {
+    if host.ends_with(".localhost") {
+        "localhost"
+    } else {
+        host
+    }
+}
+
 impl Login {
     pub(super) fn new(
         cluster: &Cluster,
@@ -142,7 +151,7 @@ impl Login {
         // Redirections have IPv6 addresses without brackets.
         let (host, port) = address.rsplit_once(':').context("it has no port")?;
         let mut socket = Err(io::Error::from(ErrorKind::AddrNotAvailable));
-        for resolved in (host, port.parse::<u16>()?).to_socket_addrs()? {
+        for resolved in (resolvable(host), port.parse::<u16>()?).to_socket_addrs()? {
             socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, TIMEOUT));
         }
         let socket = socket?;

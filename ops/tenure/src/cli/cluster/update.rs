@@ -128,6 +128,8 @@ fn differences(before: &Cluster, ClusterChange { cluster, shards, .. }: &Cluster
             let is_new = !before.endpoints.contains(&replica.address) && replica.role != ReplicaRole::Leaving;
             if let Some(old) = replica.replaces.as_ref().filter(|_| is_new) {
                 note(format!("moves from {old} to {node}, which has room"));
+            } else if is_new && before.spec.replicas >= cluster.spec.replicas {
+                note(format!("gets a port of its own on {node}"));
             } else if is_new {
                 note(format!("gets a replica on {node}"));
             } else if replica.role == ReplicaRole::Primary && limit < before.spec.memory_bytes && excess > 0 {
