@@ -29,8 +29,8 @@ const PARALLEL: usize = 16;
 const ALONE: u32 = 20;
 /// Divisor of the number of clusters: so many count as the first ones, and as the last ones.
 const PART: usize = 20;
-/// Time in which nothing is measured after all clusters sleep: their replicas become dormant, and the allocator returns memory.
-const SETTLE: Duration = Duration::from_secs(20);
+/// Time in which nothing is measured after all clusters sleep: their replicas become dormant, and report the last of their usage a minute later.
+const SETTLE: Duration = Duration::from_secs(80);
 /// Time for which the idle platform is measured. Includes the looks at all clusters, which happen once a minute.
 const IDLE: Duration = Duration::from_secs(60);
 const BUSY: Duration = Duration::from_secs(10);
