@@ -96,7 +96,7 @@ impl View {
 
 /// Plans a move from a node on which more replicas are awake than it has memory for.
 pub(crate) fn plan(view: &View) -> Vec<Change> {
-    // Those that are out of focus sleep.
+    // Clusters that are out of focus sleep.
     let mut replicas = BTreeMap::<NodeId, Vec<&Replica>>::new();
     for replica in view.replicas_in_focus() {
         replicas.entry(replica.node).or_default().push(replica);

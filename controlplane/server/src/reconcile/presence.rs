@@ -68,7 +68,7 @@ impl Presence {
         for node in &view.nodes {
             let is_alive = view.is_alive(node.id);
             if !is_alive && !view.is_dead(node.id) && !self.alive.contains_key(&node.id) {
-                // It has had no time to connect to this process.
+                // The node has had no time to connect to this process.
                 continue;
             }
             let (kind, message) = match (self.alive.insert(node.id, is_alive), is_alive) {
