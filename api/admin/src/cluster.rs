@@ -183,6 +183,11 @@ pub struct CreateCluster {
     #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// Size to which the memory limit of each shard can grow by itself, in bytes. It shrinks again as far as `memory_bytes`. Default 0: the
+    /// limit is fixed.
+    #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes_max: Option<u64>,
     /// Maximum size of a request, and of a value, in bytes: 1 MiB to 512 MiB. At most `memory_bytes`, and above 64 MiB at most a
     /// quarter of it. Default: 32 MiB for a shard of 256 MiB, an eighth of a larger one, and less for one below 128 MiB.
     #[schema(minimum = 1_048_576, maximum = 536_870_912)]
@@ -260,9 +265,14 @@ pub struct UpdateCluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u8>,
     /// Memory limit for the keys of each shard, in bytes. Less than a shard uses needs an `allkeys-` policy, which evicts the rest.
+    /// For a cluster with `memory_bytes_max`, it is the lower bound.
     #[schema(minimum = 1_048_576, maximum = 17_592_186_044_416_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// Size to which the memory limit of each shard can grow by itself, in bytes. 0 fixes it at `memory_bytes`, or at its current size.
+    #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes_max: Option<u64>,
     /// Maximum size of a request, and of a value, in bytes. If absent, it is lowered as far as less memory requires.
     #[schema(minimum = 1_048_576, maximum = 536_870_912)]
     #[serde(default, skip_serializing_if = "Option::is_none")]

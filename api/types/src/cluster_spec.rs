@@ -20,9 +20,15 @@ pub struct ClusterSpec {
     /// Number of replicas of each shard, in addition to its primary.
     #[schema(required = true)]
     pub replicas: u8,
-    /// Memory limit for the keys of each shard, in bytes.
+    /// Current memory limit for the keys of each shard, in bytes.
     #[schema(required = true)]
     pub memory_bytes: u64,
+    /// Size to which `memory_bytes` can shrink by itself. Absent if it is fixed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes_min: Option<u64>,
+    /// Size to which `memory_bytes` can grow by itself. Absent if it is fixed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes_max: Option<u64>,
     /// Maximum size of a request, and of a value, in bytes.
     #[schema(required = true)]
     pub request_bytes_max: u64,
@@ -89,6 +95,18 @@ impl ClusterSpec {
     pub fn sleep_after(&self) -> Option<Duration> {
         let seconds = self.sleep_after_seconds.filter(|seconds| *seconds > 0)?;
         Some(Duration::from_secs(seconds.min(Self::SLEEP_AFTER_SECONDS_MAX)))
+    }
+
+    /// Returns the memory that the tenant has asked for, in bytes: the lower bound of a limit that changes by itself.
+    pub fn memory_bytes_lowest(&self) -> u64 {
+        self.memory_bytes_min.unwrap_or(self.memory_bytes)
+    }
+
+    /// Returns the use of a shard from which its limit has to grow before writes are refused, in bytes: three quarters. `None` if the limit
+    /// can't grow, or if every key can be evicted instead.
+    pub fn growth_threshold_bytes(&self) -> Option<u64> {
+        let grows = self.memory_bytes_max > Some(self.memory_bytes) && !self.eviction_policy.evicts_all();
+        grows.then_some(self.memory_bytes / 4 * 3)
     }
 
     /// Returns the default of `request_bytes_max` for a shard with this memory: a quarter of it up to 32 MiB, then an eighth. At least 8 MiB,
@@ -170,6 +188,8 @@ impl Default for ClusterSpec {
             mode: None,
             replicas: 1,
             memory_bytes: 256 << 20,
+            memory_bytes_min: None,
+            memory_bytes_max: None,
             request_bytes_max: 32 << 20,
             eviction_policy: EvictionPolicy::NoEviction,
             tls: true,

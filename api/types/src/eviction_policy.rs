@@ -93,6 +93,11 @@ impl EvictionPolicy {
     pub fn is_volatile(self) -> bool {
         self.name().starts_with("volatile-")
     }
+
+    /// Whether every key can be evicted, so that a full shard refuses no write.
+    pub fn evicts_all(self) -> bool {
+        self.name().starts_with("allkeys-")
+    }
 }
 
 impl FromStr for EvictionPolicy {

@@ -415,6 +415,9 @@ pub struct ReplicaReport {
     /// `tenure_types::access_digest` of the users that the replica enforces. Older nodes send 0.
     #[prost(fixed64, tag = "13")]
     pub access_digest: u64,
+    /// Memory that its writes need, if its limit has to grow for them. Otherwise 0. The control plane acts on it at once.
+    #[prost(uint64, tag = "14")]
+    pub requested_bytes: u64,
 }
 /// Progress of reading a snapshot and the log records after it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -104,12 +104,14 @@ impl Cluster {
         }
     }
 
-    /// Returns the requested settings, but with the memory limit that is held.
+    /// Returns the requested settings, but with the memory limit that is held, and bounds that include it.
     pub fn held_spec(&self) -> ClusterSpec {
         self.held_memory_bytes.map_or(self.spec, |memory_bytes| {
             let highest = ClusterSpec::request_bytes_highest(memory_bytes);
             ClusterSpec {
                 memory_bytes,
+                memory_bytes_min: self.spec.memory_bytes_min.map(|min| min.min(memory_bytes)),
+                memory_bytes_max: self.spec.memory_bytes_max.map(|max| max.max(memory_bytes)),
                 request_bytes_max: self.spec.request_bytes_max.min(highest),
                 ..self.spec
             }

@@ -111,6 +111,8 @@ pub struct ReplicaSeen {
     pub keys: u64,
     /// Memory used by the keys.
     pub memory_bytes: u64,
+    /// Memory that its writes need, if its limit has to grow for them. Otherwise 0.
+    pub requested_bytes: u64,
     /// Number of client connections.
     pub clients: u64,
     /// Time when keys of different slots last met in one command or transaction; `None` if they have not since the replica was created.

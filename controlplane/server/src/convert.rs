@@ -179,6 +179,7 @@ fn replica(replica: wire::ReplicaReport) -> Result<ReplicaSeen, InvalidField> {
         }),
         keys: replica.keys,
         memory_bytes: replica.memory_bytes,
+        requested_bytes: replica.requested_bytes,
         clients: replica.clients,
         slots_crossed_at: time(replica.slots_crossed_at_millis),
         access_digest: Some(replica.access_digest).filter(|digest| *digest != 0),

@@ -112,6 +112,18 @@ impl History {
             .find_map(|step| series.at(step))
     }
 
+    /// Returns the numbers of reads of a cluster that found their key, and that did not, in the last minute.
+    pub(crate) fn hits_and_misses(&self, cluster: ClusterId, now: WallTime) -> (f32, f32) {
+        let (recorded, range) = (self.lock(), Range::FiveMinutes);
+        let steps = range.steps(now).rev().zip(0..60 / range.step_seconds());
+        let points = steps.filter_map(|(step, _)| recorded.clusters.get(&cluster)?[range as usize].at(step));
+        let count = |rate: fn(MetricsPoint) -> f32| points.clone().map(rate).sum::<f32>() * range.step_seconds() as f32;
+        (
+            count(|point| point.hits_per_second),
+            count(|point| point.misses_per_second),
+        )
+    }
+
     /// Returns the points of a cluster.
     pub(crate) fn of(&self, cluster: ClusterId, range: Range, now: WallTime) -> MetricsHistory {
         let recorded = self.lock();

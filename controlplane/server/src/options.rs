@@ -26,6 +26,9 @@ pub struct Options {
     /// Time for which a data node has to be back before primaries are handed over to it again. `None`: never. Default 1 min: a node that
     /// crashes again has usually done so by then. Since 0.1.
     pub spread_after: Option<Duration>,
+    /// Time for which a cluster has to use little of its memory before a limit that changes by itself is halved. Default 1 h: growing again
+    /// can need a move. Since 0.1.
+    pub shrink_after: Duration,
     /// Percentage of lost data nodes from which this process suspects its own network. It then pauses between
     /// replacements, and replaces replicas of shards without a live replica first. Only nodes that host replicas or are
     /// alive count. Default 50. Since 0.1.
@@ -60,6 +63,7 @@ impl Default for Options {
             replace_after: Duration::from_secs(300),
             rescue_after: Duration::from_secs(10),
             spread_after: Some(Duration::from_secs(60)),
+            shrink_after: Duration::from_secs(3600),
             brake_percent: 50,
             sleep_overcommit: NonZeroU16::MIN,
             requests_per_second: 50,

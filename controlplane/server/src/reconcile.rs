@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   cleanup   epochs   gateway   moves   sleep   slots_crossed   snapshots   usage  pure: View → changes
-//!   certificates   expiry   generation   log_nodes   presence   quarantine
+//!   certificates   expiry   generation   log_nodes   memory   presence   quarantine
 //!   replace   snapshots   spread   upgrades   the driver of operations              with state between passes
 //!   failover   forget   recovery   retired                                          with requests to the log or the database
 //! ```
@@ -21,6 +21,7 @@ mod gateway;
 mod generation;
 mod lease;
 mod log_nodes;
+mod memory;
 mod presence;
 mod quarantine;
 mod recovery;
@@ -80,6 +81,7 @@ pub(crate) struct Reconcilers {
 struct Leading {
     focus: Focus,
     spread: spread::Spread,
+    memory: memory::Memory,
     recovery: recovery::Recovering,
     log_nodes: log_nodes::LogNodes,
     generation: generation::Generation,
@@ -219,6 +221,7 @@ impl Leading {
             driver: Driver::new(WORKFLOWS, Arc::clone(&shared.log), Arc::clone(&shared.wake)),
             focus: Focus::default(),
             spread: spread::Spread::default(),
+            memory: memory::Memory::default(),
             recovery: recovery::Recovering::default(),
             log_nodes: log_nodes::LogNodes::default(),
             generation: generation::Generation::default(),
@@ -263,6 +266,8 @@ impl Leading {
         changes.extend(self.snapshots.plan(view));
         changes.extend(self.upgrades.plan(view));
         if self.generation.may_change(view) {
+            // First, because writes may wait for it, and most other changes would end the generation that it expects.
+            changes.splice(..0, self.memory.plan(view, &shared.history));
             changes.extend(self.driver.plan(view));
             changes.extend(self.spread.plan(view));
             self.retired.act(shared, view).await;

@@ -60,6 +60,12 @@ pub(crate) const FIELDS: &[Field] = &[
         is_valid: |value| is_whole(value, MEMORY_BYTES_MIN..=MEMORY_BYTES_MAX),
     },
     Field {
+        name: "memory_bytes_max",
+        optional: true,
+        rule: "up to 16 TiB for one shard, a whole number of bytes",
+        is_valid: |value| is_whole(value, 0..=MEMORY_BYTES_MAX),
+    },
+    Field {
         name: "request_bytes_max",
         optional: true,
         rule: "from 1 MiB to 512 MiB, a whole number of bytes",
@@ -115,6 +121,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         mode,
         replicas,
         memory_bytes,
+        memory_bytes_max,
         request_bytes_max,
         eviction_policy,
         restore_window_seconds,
@@ -129,7 +136,15 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         let rule = format!("cluster for {shards} shards: a standalone cluster has one shard");
         return Err(ApiError::invalid_field("/mode", rule));
     }
-    let memory_bytes = memory_bytes.unwrap_or(old.memory_bytes);
+    let memory_bytes_max = memory_bytes_max.or(old.memory_bytes_max).filter(|max| *max > 0);
+    // With bounds, this is the lower one. The largest request has to fit it, so that shrinking never refuses one.
+    let memory_bytes = memory_bytes.unwrap_or(memory_bytes_max.map_or(old.memory_bytes, |_| old.memory_bytes_lowest()));
+    if let Some(max) = memory_bytes_max.filter(|max| *max < memory_bytes) {
+        let (max, min) = (size(max), size(memory_bytes));
+        let rule =
+            format!("at least the memory that a shard begins with, {min}, but it is {max}: ask for less of that, too");
+        return Err(ApiError::invalid_field("/memory_bytes_max", rule));
+    }
     let highest = ClusterSpec::request_bytes_highest(memory_bytes);
     let request_bytes_max = match *request_bytes_max {
         Some(bytes) if bytes > highest => {
@@ -152,6 +167,8 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
             mode: mode.or(old.mode),
             replicas: replicas.unwrap_or(old.replicas),
             memory_bytes,
+            memory_bytes_min: memory_bytes_max.and(Some(memory_bytes)),
+            memory_bytes_max,
             request_bytes_max,
             eviction_policy: eviction_policy.as_ref().map_or(old.eviction_policy, policy),
             restore_window_seconds: restore_window_seconds.unwrap_or(old.restore_window_seconds),
@@ -164,6 +181,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         is_protected: deletion_protection.unwrap_or(before.is_protected),
         ..before.clone()
     };
+    keep_grown_memory(&mut after.spec, &old);
     for (key, value) in tags.iter().flatten() {
         match value {
             Some(value) => after.tags.insert(key.clone(), value.clone()),
@@ -183,6 +201,15 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
     Ok(after)
 }
 
+/// Gives a cluster whose limit changes by itself the memory that all of its shards had together, as far as its bounds allow.
+pub(crate) fn keep_grown_memory(new: &mut ClusterSpec, old: &ClusterSpec) {
+    if let Some(max) = new.memory_bytes_max {
+        let all_bytes = old.memory_bytes.saturating_mul(old.shards.into());
+        let each_bytes = all_bytes.div_ceil(new.shards.max(1).into());
+        new.memory_bytes = each_bytes.max(new.memory_bytes_lowest()).min(max);
+    }
+}
+
 /// Checks that the caller may have a cluster with the settings `new`, and that the snapshotter can load it. `old`: those that it has.
 pub(crate) fn permit(
     call: &Call,
@@ -200,6 +227,16 @@ pub(crate) fn permit(
             format!("an archive of more than {allowed} bytes needs an API key of the platform, not of a tenant");
         return Err(ApiError::new(Code::Forbidden, detail));
     }
+    check_limits(view, tenant, new, old)
+}
+
+/// Checks the quotas of the tenant, and that the snapshotter can load a shard.
+pub(crate) fn check_limits(
+    view: &View,
+    tenant: &Tenant,
+    new: &ClusterSpec,
+    old: Option<&ClusterSpec>,
+) -> Result<(), ApiError> {
     let within_quotas = check_quotas(view, tenant, new, old);
     within_quotas.map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
     // Without snapshots the log would fill up, and writes would stop.

@@ -440,6 +440,7 @@ pub(crate) fn seen(node: u64, shard: u32, standing: Standing) -> ReplicaSeen {
         clients: 1,
         slots_crossed_at: None,
         snapshot_due_at: None,
+        requested_bytes: 0,
         access_digest: None,
     }
 }

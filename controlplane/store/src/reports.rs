@@ -155,6 +155,8 @@ struct StoredReplica {
     loading: Option<(u64, u64)>,
     keys: u64,
     memory_bytes: u64,
+    #[serde(default)]
+    requested_bytes: u64,
     clients: u64,
     /// In milliseconds since the Unix epoch.
     slots_crossed_at: Option<u64>,
@@ -174,6 +176,7 @@ impl StoredReplica {
             loading: seen.loading.map(|loading| (loading.loaded_bytes, loading.total_bytes)),
             keys: seen.keys,
             memory_bytes: seen.memory_bytes,
+            requested_bytes: seen.requested_bytes,
             clients: seen.clients,
             slots_crossed_at: seen.slots_crossed_at.map(WallTime::as_unix_millis),
             access_digest: seen.access_digest,
@@ -198,6 +201,7 @@ impl StoredReplica {
             }),
             keys: self.keys,
             memory_bytes: self.memory_bytes,
+            requested_bytes: self.requested_bytes,
             clients: self.clients,
             slots_crossed_at: self.slots_crossed_at.map(WallTime::from_unix_millis),
             access_digest: self.access_digest,

@@ -298,7 +298,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Requests that the latest turn left over run first. The input would grow without limit otherwise.
         let has_leftovers = matches!(
             self.stop,
-            Stop::Backlogged { .. } | Stop::TenantBacklogged | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
+            Stop::Backlogged { .. } | Stop::AwaitsRoom | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
         );
         // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
         let parked_bytes = if let Stop::AwaitsUnpause { request_bytes } = self.stop {
@@ -371,7 +371,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match done.stop {
             Stop::Backlogged { behind } => self.request_backlog_wake_up(behind),
             Stop::AwaitsShard => self.replica.owner_change.wake_when_ready(&self.client),
-            Stop::AwaitsMemory { .. } | Stop::TenantBacklogged => {
+            Stop::AwaitsMemory { .. } | Stop::AwaitsRoom => {
                 self.replica.frontend.clients.wake_when_memory_is_freed(&self.client)
             }
             Stop::Closing => self.close(),
@@ -451,7 +451,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.output.release(upto, |timed| tallies.replied(timed, now));
             }
         }
-        let is_backlogged = matches!(self.stop, Stop::Backlogged { .. } | Stop::TenantBacklogged);
+        let is_backlogged = matches!(self.stop, Stop::Backlogged { .. } | Stop::AwaitsRoom);
         let backlogged_since = self.waits_since.filter(|_| is_backlogged);
         let since = [self.output.held_since(), backlogged_since].into_iter().flatten().min();
         if self.client.held_since.get() != since {
@@ -609,7 +609,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp
             | Stop::AwaitsMemory { .. } => may_read(),
-            Stop::Backlogged { .. } | Stop::TenantBacklogged | Stop::Closing => false,
+            Stop::Backlogged { .. } | Stop::AwaitsRoom | Stop::Closing => false,
         }
     }
 }

@@ -13,6 +13,7 @@ mod commit;
 mod config;
 mod export;
 mod follow;
+mod growth;
 mod idle;
 mod inherit;
 mod initial_data;
@@ -55,6 +56,7 @@ use tenure_scripts::{Compiler, UNPAUSED_MAX};
 use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
+use self::growth::Growth;
 use self::idle::Use;
 use self::invalidate::send_invalidations;
 use self::loading::Progress;
@@ -168,6 +170,7 @@ pub(crate) struct Replica {
     /// Whether the replica is a child in a resharding that is close behind its parents.
     follows_parents: Cell<bool>,
     used: Use,
+    growth: Growth,
     sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
@@ -197,6 +200,7 @@ impl Replica {
             is_sealed: Cell::new(false),
             follows_parents: Cell::new(false),
             used: Use::default(),
+            growth: Growth::default(),
             sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
             frontend: Frontend::new(Rc::clone(&parts.topology), Arc::clone(clock), budget),
@@ -400,6 +404,7 @@ impl Replica {
             loading: state.loading.as_ref().and_then(Progress::loading),
             keys: state.image.keyspace().len() as u64,
             memory_bytes: memory_bytes.max(self.reporting.needed_bytes.get()) as u64,
+            requested_bytes: self.growth.requested(self.clock().boot()).map_or(0, |(_, bytes)| bytes),
             clients: self.frontend.clients.len().saturating_sub(links) as u64,
             slots_crossed_at: self.reporting.slots_crossed_at.get(),
             access_digest: self.frontend.access_digest.get(),
@@ -456,6 +461,8 @@ impl Replica {
         self.limit_memory(image, current.min(image.memory_bytes()));
         image.set_request_bytes_max(limit(spec.request_bytes_max));
         self.frontend.apply_limits();
+        self.growth.apply_limits(&spec);
+        self.frontend.clients.wake_awaiting_memory();
         let policy = self.plugins.eviction_policy().filter(|_| !matches!(role, Role::Asleep));
         let is_same = match (&*evictor, &policy) {
             (Some(evictor), Some(policy)) => evictor.asks(policy),

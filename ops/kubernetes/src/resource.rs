@@ -26,8 +26,9 @@ const UNITS: [(&str, u64); 9] = [
 ];
 
 /// Fields of the API, as its errors name them, and those of the resource.
-const FIELDS: [(&str, &str); 11] = [
+const FIELDS: [(&str, &str); 12] = [
     ("/memory_bytes:", "spec.memory:"),
+    ("/memory_bytes_max:", "spec.memoryMax:"),
     ("/replicas:", "spec.replicas:"),
     ("/mode:", "spec.mode:"),
     ("/eviction_policy:", "spec.evictionPolicy:"),
@@ -58,6 +59,7 @@ pub(crate) fn kind() -> ApiResource {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Spec {
     memory: Option<Quantity>,
+    memory_max: Option<Quantity>,
     replicas: Option<u8>,
     shards: Option<u16>,
     mode: Option<ClusterMode>,
@@ -113,6 +115,7 @@ impl Spec {
             mode: self.mode,
             replicas: self.replicas,
             memory_bytes: self.memory.as_ref().map(bytes).transpose().context("memory")?,
+            memory_bytes_max: self.memory_max.as_ref().map(bytes).transpose().context("memoryMax")?,
             request_bytes_max: self.request_max.as_ref().map(bytes).transpose().context("requestMax")?,
             eviction_policy: self.eviction_policy.clone(),
             tls: self.tls,

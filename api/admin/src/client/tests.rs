@@ -36,6 +36,7 @@ fn each_endpoint_has_its_method_path_and_body() {
         password: "0123456789abcdef".to_owned(),
         deletion_protection: None,
         tags: None,
+        memory_bytes_max: None,
         sleep_after_seconds: None,
         own_port: None,
     };
@@ -290,6 +291,7 @@ fn debug_output_omits_the_body() {
         password: "0123456789abcdef".to_owned(),
         deletion_protection: None,
         tags: None,
+        memory_bytes_max: None,
         sleep_after_seconds: None,
         own_port: None,
     };

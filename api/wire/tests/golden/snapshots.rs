@@ -58,9 +58,10 @@ pub(super) fn rows() -> Vec<Row> {
         Row::of(
             ReplicaReport {
                 snapshot_due_at_millis: 300,
+                requested_bytes: 1,
                 ..ReplicaReport::default()
             },
-            "60 ac02",
+            "60 ac02 70 01",
         ),
         Row::of(
             SnapshotterReport {

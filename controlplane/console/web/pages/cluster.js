@@ -51,6 +51,7 @@ function sleep({ asleep }) {
   return asleep ? notice("plain", "The cluster is asleep: its keys are stored, and take no memory. The next data command wakes it.") : nothing;
 }
 
-function summary({ shards, replicas, memory_bytes, eviction_policy }) {
-  return [`${plural(shards, "shard")} of ${size(memory_bytes)}`, plural(replicas, "replica"), eviction_policy].join(" · ");
+function summary({ shards, replicas, memory_bytes, memory_bytes_min, memory_bytes_max, eviction_policy }) {
+  const bounds = memory_bytes_max ? ` (${size(memory_bytes_min)} to ${size(memory_bytes_max)})` : "";
+  return [`${plural(shards, "shard")} of ${size(memory_bytes)}${bounds}`, plural(replicas, "replica"), eviction_policy].join(" · ");
 }

@@ -13,6 +13,7 @@ export const POLICIES = [
   "volatile-ttl",
 ];
 
+export const parseMemoryMax = (text) => (text.trim() === "off" ? 0 : parseSize(text));
 export const parseSleep = (text) => (text.trim() === "never" ? 0 : parseDuration(text));
 
 export const apiOf = ({ tenant, name }) => path`/v1/tenants/${tenant}/clusters/${name}`;
@@ -61,10 +62,11 @@ function list(tenant, clusters, query) {
     const point = metrics?.find((row) => row.cluster === cluster.name)?.point;
     return point ? show(point, cluster.spec.memory_bytes * cluster.spec.shards) : "–";
   };
+  const growth = ({ memory_bytes_max, shards }) => (memory_bytes_max ? ` · grows up to ${size(memory_bytes_max * shards)}` : "");
   const problem = (cluster) => problemsOf(cluster).slice(0, 1).map(({ message }) => html`<small>${sentence(message)}</small>`);
   return table("Clusters", {
     Name: (cluster) => html`<a class="name" href=${pageOf(cluster)}>${cluster.name}</a>
-      <small>${plural(cluster.spec.shards, "shard")} · ${plural(cluster.spec.replicas, "replica")}</small>`,
+      <small>${plural(cluster.spec.shards, "shard")} · ${plural(cluster.spec.replicas, "replica")}${growth(cluster.spec)}</small>`,
     State: (cluster) => html`${stateBadge(cluster)}${problem(cluster)}`,
     Memory: metric((point, max) => meter("Memory", point.memory_bytes, max, `${size(point.memory_bytes)} of ${size(max)}`)),
     "#Requests/s": metric((point) => rate(point.requests_per_second)),
@@ -92,20 +94,22 @@ function createCluster(tenant) {
     fields: {
       name: NAME,
       memory: { label: "Memory", value: "256MiB", required: true, hint: "For the keys of each shard." },
+      max: { label: "Grows up to", value: "off", required: true, hint: "A size, such as 8GiB, to let it grow and shrink." },
       replicas: { label: "Replicas", value: 1, options: [0, 1, 2, 3, 4, 5], hint: "For fast failovers." },
       eviction: { label: "Eviction", value: "noeviction", options: POLICIES, hint: "For a cache, choose allkeys-lru." },
       shards: { label: "Shards", value: 1, required: true, pattern: "[0-9]+", hint: "Several need a client for Redis Cluster." },
       sleep: { label: "Sleep after", value: "never", required: true, hint: "Time without a data command, such as 10m." },
       port: { label: "Port", value: "own", options: ["own", "shared"], hint: "Shared needs clients that send the host name." },
     },
-    command: ({ name, memory, replicas, eviction, shards, sleep, port }) => [
-      "cluster", "create", name || "NAME", "--memory", memory.replace(" ", ""), "--replicas", replicas,
+    command: ({ name, memory, max, replicas, eviction, shards, sleep, port }) => [
+      "cluster", "create", name || "NAME", "--memory", memory.replace(" ", ""), ...(max === "off" ? [] : ["--memory-max", max.replace(" ", "")]),
+      "--replicas", replicas,
       ...(eviction === "noeviction" ? [] : ["--eviction", eviction]), ...(shards === "1" ? [] : ["--shards", shards]),
       ...(sleep === "never" ? [] : ["--sleep-after", sleep]), port === "shared" && "--shared-port", "--tenant", tenant,
     ],
-    body: ({ memory, replicas, eviction, shards, sleep, port }) => ({
+    body: ({ memory, max, replicas, eviction, shards, sleep, port }) => ({
       memory_bytes: parseSize(memory), replicas: Number(replicas), eviction_policy: eviction, shards: Number(shards),
-      sleep_after_seconds: parseSleep(sleep), own_port: port === "shared" ? false : undefined,
+      memory_bytes_max: parseMemoryMax(max), sleep_after_seconds: parseSleep(sleep), own_port: port === "shared" ? false : undefined,
     }),
   });
 }

@@ -5,7 +5,7 @@ import { path, send } from "../api.js";
 import { exactDuration, exactSize, moment, parseDuration, parseSize, printable } from "../format.js";
 import { navigate } from "../state.js";
 import { button, card, facts, html } from "../ui.js";
-import { POLICIES, apiOf, parseSleep } from "./clusters.js";
+import { POLICIES, apiOf, parseMemoryMax, parseSleep } from "./clusters.js";
 
 // Settings by their flags on the command line: the field of the API, and functions to and from text.
 const SETTINGS = {
@@ -14,8 +14,12 @@ const SETTINGS = {
     hint: "New shards replace the old ones while the cluster serves. Needs cluster mode, and room for both.",
   },
   memory: {
-    label: "Memory", field: "memory_bytes", show: exactSize, parse: parseSize,
-    hint: "For the keys of each shard. Less than they use needs an allkeys- policy, which evicts the rest.",
+    label: "Memory", field: "memory_bytes", shown: "memory_bytes_min", show: exactSize, parse: parseSize,
+    hint: "For the keys of each shard; the minimum if it grows. Less than they use needs an allkeys- policy, which evicts the rest.",
+  },
+  "memory-max": {
+    label: "Grows up to", field: "memory_bytes_max", absent: 0, show: (bytes) => (bytes ? exactSize(bytes) : "off"), parse: parseMemoryMax,
+    hint: "A size, or off. The memory grows before writes are refused, or when a full cache misses often. It shrinks slowly.",
   },
   replicas: { label: "Replicas", field: "replicas", parse: Number, options: [0, 1, 2, 3, 4, 5], hint: "Of each shard, in addition to its primary." },
   eviction: { label: "Eviction", field: "eviction_policy", options: POLICIES, hint: "For when the memory is full. tenure cluster advise finds the best policy for your traffic." },
@@ -38,8 +42,8 @@ const SETTINGS = {
 
 export function settingsTab(cluster) {
   const row = ([flag, setting]) => {
-    const { label, field, hint, show = String, absent } = setting;
-    const value = show(cluster.spec[field] ?? cluster[field] ?? absent);
+    const { label, field, shown, hint, show = String, absent } = setting;
+    const value = show(cluster.spec[shown] ?? cluster.spec[field] ?? cluster[field] ?? absent);
     const text = html`Change<span class="hidden"> ${label}</span>`;
     return html`<li><div><strong>${label}</strong><small>${hint}</small></div><code>${value}</code>${button(text, "admin", () => change(cluster, flag, setting, value))}</li>`;
   };

@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Change, Cluster, ClusterId, ClusterState, Lock, Lowered, NodeReport, Plugin, Role, Shard, Write, size,
+    Change, Cluster, ClusterId, ClusterState, Expect, Lock, Lowered, NodeReport, Operation, Plugin, Role, Shard, Write,
+    size,
 };
 use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 
@@ -143,6 +144,7 @@ async fn put(call: &Call) -> Result<Answer, ApiError> {
         if !inherits && body::gets_no_replica(&requested, view) {
             after.spec.replicas = 0;
         }
+        settings::keep_grown_memory(&mut after.spec, &before.spec);
         let (old, new) = (before.spec, after.spec);
         if new.tls != old.tls {
             return Err(ApiError::invalid_field(
@@ -250,14 +252,7 @@ fn plan(
         return Err(ApiError::invalid_field("/eviction_policy", rule));
     }
     if new.memory_bytes < old.memory_bytes && !reshards {
-        let earlier = before
-            .lowered
-            .filter(|lowered| lowered.at > window_from(before, view.now));
-        let from_bytes = earlier.map_or(0, |lowered| lowered.from_bytes).max(old.memory_bytes);
-        after.lowered = Some(Lowered {
-            at: view.now,
-            from_bytes,
-        });
+        after.lowered = Some(lowered(view, before));
     }
     if concerns_nodes || after != *before {
         let message = format!(
@@ -289,18 +284,7 @@ fn plan(
         checks::check_mode(view, before, &new)?;
     }
     settings::permit(call, view, call.tenant(view)?, &new, Some(&old))?;
-    if new.reserved_bytes() > old.reserved_bytes() {
-        let changed = view.after(&change);
-        if !replicas::too_large(&changed, &after).is_empty() {
-            let moves = replicas::moves(&changed, &after).map_err(|detail| ApiError::new(Code::NoCapacity, detail))?;
-            after.held_memory_bytes = Some(old.memory_bytes);
-            after.revision = after.revision.next();
-            change.writes.push(Write::cluster(after.clone()));
-            change
-                .writes
-                .extend(moves.into_iter().flat_map(|planned| planned.begin(view, GROWN)));
-        }
-    }
+    make_room(view, &mut change, &mut after, &old)?;
     let wakes = new.memory_bytes < old.memory_bytes && old.sleep_after().is_some();
     if wakes {
         after.held_memory_bytes = Some(old.memory_bytes);
@@ -316,17 +300,7 @@ fn plan(
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, before.id, None);
     }
-    // The change creates the next generation. It is refused if another change did so first.
-    let rollout = Some(view.generation + 1);
-    let mut operation = workflow::new(
-        view,
-        Some(before),
-        &UpdateCluster {
-            rollout,
-            cluster: before.id,
-        },
-    );
-    operation.steps.retain(|step| match step.name.as_str() {
+    let operation = operation(view, before, |step| match step {
         WAKE => wakes,
         MOVE => after.held_memory_bytes.is_some() && !wakes,
         START => new.replicas > old.replicas,
@@ -337,11 +311,69 @@ fn plan(
     Decision::start(view, change, &operation)
 }
 
+/// Plans a step of a memory limit that changes by itself. Only a step for which replicas move has an operation: others must neither wait for
+/// the operations of the tenant, nor refuse them.
+pub(crate) fn resize(view: &View, before: &Cluster, memory_bytes: u64) -> Result<Change, ApiError> {
+    let mut after = before.clone();
+    after.spec.memory_bytes = memory_bytes;
+    if memory_bytes < before.spec.memory_bytes {
+        after.lowered = Some(lowered(view, before));
+    }
+    let tenant = view.tenant(before.tenant).ok_or_else(ApiError::internal)?;
+    settings::check_limits(view, tenant, &after.spec, Some(&before.spec))?;
+    // Quotas and room were checked in this generation.
+    let mut change = Change::from(Write::ExpectGeneration(view.generation)).with(Write::cluster(after.clone()));
+    make_room(view, &mut change, &mut after, &before.spec)?;
+    if after.held_memory_bytes.is_none() {
+        return Ok(change);
+    }
+    if let Some(holder) = view.holder_of(&Lock::cluster(before.id)) {
+        return Err(ApiError::in_progress(holder));
+    }
+    let operation = operation(view, before, |step| [MOVE, APPLY].contains(&step));
+    Ok(change.with(Write::PutOperation(operation, Expect::Absent)))
+}
+
+/// Adds the moves of replicas that are too large for their nodes after `change`. The cluster holds its old limit until they have ended.
+fn make_room(view: &View, change: &mut Change, after: &mut Cluster, old: &ClusterSpec) -> Result<(), ApiError> {
+    let changed = view.after(change);
+    if after.spec.reserved_bytes() <= old.reserved_bytes() || replicas::too_large(&changed, after).is_empty() {
+        return Ok(());
+    }
+    let moves = replicas::moves(&changed, after).map_err(|detail| ApiError::new(Code::NoCapacity, detail))?;
+    after.held_memory_bytes = Some(old.memory_bytes);
+    after.revision = after.revision.next();
+    change.writes.push(Write::cluster(after.clone()));
+    let begun = moves.into_iter().flat_map(|planned| planned.begin(view, GROWN));
+    change.writes.extend(begun);
+    Ok(())
+}
+
+/// Returns the memory that the earlier moments of a cluster need, if its limit is lowered now.
+fn lowered(view: &View, before: &Cluster) -> Lowered {
+    let (at, from) = (view.now, window_from(before, view.now));
+    let earlier = before.lowered.filter(|lowered| lowered.at > from);
+    let earlier_bytes = earlier.map_or(0, |lowered| lowered.from_bytes);
+    let from_bytes = earlier_bytes.max(before.spec.memory_bytes);
+    Lowered { at, from_bytes }
+}
+
+/// Returns the operation of a change.
+fn operation(view: &View, before: &Cluster, has_step: impl Fn(&str) -> bool) -> Operation {
+    // The change creates the next generation. It is refused if another change did so first.
+    let (rollout, cluster) = (Some(view.generation + 1), before.id);
+    let mut operation = workflow::new(view, Some(before), &UpdateCluster { rollout, cluster });
+    operation.steps.retain(|step| has_step(&step.name));
+    operation
+}
+
 /// Returns the differences between two rows for an event, such as `replicas from 1 to 2, the password`.
 fn differences(before: &Cluster, after: &Cluster) -> String {
     let settings = |cluster: &Cluster| {
         let mut settings = serde_json::to_value(cluster.spec).unwrap_or_default();
         settings["archive_bytes_max"] = cluster.spec.archive_bytes().into();
+        settings["memory_bytes_min"] = cluster.spec.memory_bytes_min.unwrap_or(0).into();
+        settings["memory_bytes_max"] = cluster.spec.memory_bytes_max.unwrap_or(0).into();
         settings["sleep_after_seconds"] = cluster.spec.sleep_after_seconds.unwrap_or(0).into();
         settings["deletion_protection"] = cluster.is_protected.into();
         settings

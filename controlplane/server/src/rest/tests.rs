@@ -15,6 +15,7 @@ mod input;
 mod keys;
 mod lease;
 mod lists;
+mod memory;
 mod moves;
 mod openapi;
 mod operations;

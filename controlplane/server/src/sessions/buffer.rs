@@ -143,6 +143,7 @@ fn is_changed(before: &NodeReport, after: &NodeReport) -> bool {
             seen.incarnation,
             seen.epoch,
             seen.access_digest,
+            seen.requested_bytes,
         )
     };
     (before.generation, before.applied_generation) != (after.generation, after.applied_generation)

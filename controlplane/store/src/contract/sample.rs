@@ -74,6 +74,8 @@ pub(super) fn cluster(number: u64) -> Cluster {
             connections_max: 5,
             clients_memory_bytes_max: Some(1 << 30),
             sleep_after_seconds: None,
+            memory_bytes_min: Some(1 << 20),
+            memory_bytes_max: Some(1 << 40),
         },
         seed: u64::MAX - number,
         users: vec![
@@ -213,6 +215,7 @@ pub(super) fn report(node: u64) -> NodeReport {
         memory_bytes: u64::MAX,
         clients: 1,
         slots_crossed_at: lsn.map(|_| at(1_700_000_000_001)),
+        requested_bytes: 7,
         access_digest: lsn.map(|_| u64::MAX),
         snapshot_due_at: lsn.map(|_| at(1_700_000_000_003)),
     };

@@ -54,8 +54,8 @@ pub(super) enum Stop {
     OutputFull,
     /// The next request waits until this ticket is released, because the log is behind.
     Backlogged { behind: Ticket },
-    /// The next request waits until the log has caught up with the tenant's shards on this node.
-    TenantBacklogged,
+    /// The next request may write, and waits until the log has caught up with the tenant's shards on this node, or the memory limit has grown.
+    AwaitsRoom,
     /// The next request waits for an owner of the shard.
     AwaitsShard,
     /// The next request waits for something that will wake the client: the end of another client's script, links to other replicas, or a quota.
@@ -154,8 +154,8 @@ impl<'c> Run<'c> {
                     if let Some(behind) = self.waits_for_log(args, &turn) {
                         break Stop::Backlogged { behind };
                     }
-                    if self.replica.is_tenant_backlogged() && self.may_write(args) {
-                        break Stop::TenantBacklogged;
+                    if self.waits_for_room(args, consumed, &mut turn) {
+                        break Stop::AwaitsRoom;
                     }
                     let reply = self.output.bytes().len();
                     let mut dispatch = self.dispatch(&mut turn);
@@ -209,6 +209,17 @@ impl<'c> Run<'c> {
         } else {
             turn.backlog(false)
         }
+    }
+
+    /// Whether a request is a write that has to wait for the tenant's other shards, or for a higher memory limit.
+    #[inline]
+    fn waits_for_room(&self, args: Args<'_>, request_bytes: usize, turn: &mut Turn<'_>) -> bool {
+        let is_backlogged = self.replica.is_tenant_backlogged();
+        let queued = self.session.transaction.as_ref();
+        let write_bytes = || request_bytes + queued.map_or(0, |transaction| transaction.memory_bytes());
+        (is_backlogged || self.replica.can_grow())
+            && self.may_write(args)
+            && (self.replica.awaits_growth(turn, write_bytes()) || is_backlogged)
     }
 
     /// Whether a request may write, itself or through the queued commands that it runs.

@@ -6,6 +6,7 @@ mod departure;
 mod ends;
 mod export;
 mod garbage;
+mod growth;
 mod handover;
 mod held_replies;
 mod instructions;

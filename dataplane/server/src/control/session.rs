@@ -319,6 +319,7 @@ fn replica(report: &ReplicaReport) -> wire::ReplicaReport {
         }),
         slots_crossed_at_millis: report.slots_crossed_at.map_or(0, WallTime::as_unix_millis),
         access_digest: report.access_digest,
+        requested_bytes: report.requested_bytes,
         snapshot_due_at_millis: report.snapshot_due_at.map_or(0, WallTime::as_unix_millis),
     }
 }

@@ -32,6 +32,8 @@ pub struct ReplicaReport {
     pub keys: u64,
     /// Memory used by the keys.
     pub memory_bytes: u64,
+    /// Memory that its writes need, if the limit has to grow for them. Otherwise 0.
+    pub requested_bytes: u64,
     /// Number of connections.
     pub clients: u64,
     /// Time when keys of different slots last met in a command or transaction. `None`: not since the replica was created.
@@ -59,6 +61,7 @@ impl ReplicaReport {
             loading: None,
             keys: 0,
             memory_bytes: 0,
+            requested_bytes: 0,
             clients: 0,
             slots_crossed_at: None,
             snapshot_due_at: None,
@@ -69,13 +72,23 @@ impl ReplicaReport {
     }
 
     /// Returns the fields whose changes are reported at once.
-    pub(crate) fn urgent(&self) -> (StreamId, Standing, Incarnation, Epoch, u64, [bool; 2], Option<&Refused>) {
+    pub(crate) fn urgent(
+        &self,
+    ) -> (
+        StreamId,
+        Standing,
+        Incarnation,
+        Epoch,
+        [u64; 2],
+        [bool; 2],
+        Option<&Refused>,
+    ) {
         (
             self.stream,
             self.standing,
             self.incarnation,
             self.epoch,
-            self.access_digest,
+            [self.access_digest, self.requested_bytes],
             [self.has_settled, self.is_waking],
             self.trouble.as_ref(),
         )

@@ -392,6 +392,7 @@ impl<'r> Turn<'r> {
         }
         if matches!(outcome, Err(CommandError::OutOfMemory)) {
             image.sample_refused(&command.spec, args);
+            self.replica.note_out_of_memory(image.memory_bytes(), self.now);
         }
         self.note();
         outcome?;

@@ -42,6 +42,11 @@ spec:
                   x-kubernetes-int-or-string: true
                   anyOf: [{ type: integer }, { type: string }]
                   pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|Ki|Mi|Gi|Ti)?$
+                memoryMax:
+                  description: Size to which the memory of each shard can grow by itself, such as 8Gi. It shrinks again as far as memory.
+                  x-kubernetes-int-or-string: true
+                  anyOf: [{ type: integer }, { type: string }]
+                  pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|Ki|Mi|Gi|Ti)?$
                 replicas:
                   description: Number of replicas of each shard, besides its primary. Default 1, or 0 if there is only one data pod.
                   type: integer

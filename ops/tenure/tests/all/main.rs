@@ -39,6 +39,7 @@ mod large_values;
 mod log_groups;
 mod lua;
 mod many_clusters;
+mod memory;
 mod metrics;
 mod observe;
 mod platform_settings;

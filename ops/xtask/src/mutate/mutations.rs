@@ -828,6 +828,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::ceiling::a_lower_limit_fails_no_write_while_keys_are_evicted_and_makes_a_snapshot_due",
     },
     Mutation {
+        name: "growth-waits",
+        file: "dataplane/server/src/replica/growth.rs",
+        text: "needed >= threshold / 6 * 7 &&",
+        without: "needed >= threshold * 2 &&",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::growth::a_write_to_a_shard_that_is_nearly_full_waits_for_the_higher_limit",
+    },
+    Mutation {
+        name: "growth-within-quota",
+        file: "controlplane/server/src/operations/update_cluster.rs",
+        text: "settings::check_limits(view, tenant, &after.spec, Some(&before.spec))?;",
+        without: "settings::check_limits(view, tenant, &after.spec, Some(&after.spec))?;",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::memory::clusters_that_grow_together_stay_within_the_quota",
+    },
+    Mutation {
         name: "platform",
         file: "controlplane/server/src/snapshots.rs",
         text: "None => (!store.starts_with(&format!(\"{}-\", world.platform))).then(|| {",

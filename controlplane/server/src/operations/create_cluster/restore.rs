@@ -180,12 +180,18 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
     let shards = u64::from(requested.shards.unwrap_or(source.spec.shards));
     let per_shard = |spec: &ClusterSpec| spec.memory_bytes.saturating_mul(spec.shards.into()).div_ceil(shards);
     let needed = per_shard(&source.spec);
-    if requested.memory_bytes.is_some_and(|bytes| bytes < needed) {
+    let (field, highest) = match requested.memory_bytes_max {
+        Some(max @ 1..) => ("/memory_bytes_max", Some(max)),
+        // A limit that changes by itself begins with the memory of the source.
+        None if source.spec.memory_bytes_max.is_some() => ("", None),
+        Some(0) | None => ("/memory_bytes", requested.memory_bytes),
+    };
+    if highest.is_some_and(|bytes| bytes < needed) {
         let rule = format!(
             "at least {} ({needed} bytes), for as much memory as the cluster {name:?} has",
             size(needed)
         );
-        return Err(ApiError::invalid_field("/memory_bytes", rule));
+        return Err(ApiError::invalid_field(field, rule));
     }
     // Only the default: the data may have been smaller. The snapshotter checks that it fits.
     let at = restore.at.as_deref().and_then(time_of);
@@ -210,6 +216,10 @@ pub(super) fn source(view: &View, tenant: &Tenant, requested: &CreateCluster) ->
         });
     let earlier = earlier.max(lowered.as_ref().map(per_shard)).unwrap_or(0);
     source.spec.memory_bytes = source.spec.memory_bytes.max(needed).max(earlier);
+    source.spec.memory_bytes_max = source
+        .spec
+        .memory_bytes_max
+        .map(|max| max.max(source.spec.memory_bytes));
     Ok(Some(source))
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_control_model::{Cluster, Shard, size};
-use tenure_types::{ClusterMode, ClusterSpec, EvictionPolicy};
+use tenure_types::{ClusterMode, ClusterSpec};
 
 use crate::observed::since;
 use crate::operations::reshard::child_bytes_max;
@@ -76,11 +76,10 @@ pub(super) fn check_keys_fit(view: &View, cluster: &Cluster, new: &ClusterSpec) 
     let Some((shard, used)) = fullest(view, cluster).filter(|(_, used)| is_lower && *used > new.memory_bytes) else {
         return Ok(false);
     };
-    let is_volatile = new.eviction_policy.is_volatile();
-    if !is_volatile && new.eviction_policy != EvictionPolicy::NoEviction {
+    if new.eviction_policy.evicts_all() {
         return Ok(true);
     }
-    let evicts = if is_volatile {
+    let evicts = if new.eviction_policy.is_volatile() {
         "only keys with an expiry"
     } else {
         "nothing"

@@ -75,6 +75,7 @@ impl TestPlatform {
     pub(super) async fn new() -> Self {
         Self::with(Options {
             requests_per_second: 1_000_000,
+            shrink_after: Duration::from_secs(30),
             ..Options::default()
         })
         .await
@@ -262,6 +263,7 @@ impl TestPlatform {
             clients: 1,
             slots_crossed_at: None,
             snapshot_due_at: None,
+            requested_bytes: 0,
             access_digest: None,
         };
         let hosts = |shard: &&Shard| world.members_of(shard.id).any(|replica| replica.node == node);

@@ -63,7 +63,7 @@ impl Fleet {
         assert_eq!(self.operation(&reply).await["state"], "SUCCEEDED");
     }
 
-    async fn until_saving(&mut self) {
+    pub(super) async fn until_saving(&mut self) {
         while !matches!(self.phase().await, Some(Phase::Saving { .. })) {
             self.step(false).await;
         }

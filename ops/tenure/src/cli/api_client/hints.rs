@@ -120,7 +120,9 @@ fn hint(problem: &Problem) -> String {
         (_, 413) => "strip debug sections from the module: the limit is 4 MiB",
         ("not-active", _) => "tenure cluster show NAME has its state, and tenure operation list what happened to it",
         ("deletion-protected", _) => "tenure cluster update NAME --deletion-protection off",
-        ("memory-in-use", _) => "request more --memory, or add --eviction-policy allkeys-lru to evict the rest",
+        ("memory-in-use", _) => {
+            "request more --memory or --memory-max, or add --eviction-policy allkeys-lru to evict the rest"
+        }
         ("slots-crossed", _) => "add --force if the application no longer does that",
         ("rotation-in-progress", _) => {
             "--finish keeps the new password, --abort the old one; tenure user has --finish-rotation and --abort-rotation"

@@ -46,6 +46,10 @@ pub(super) struct ClusterSettings {
     /// Memory for the keys of one shard. Default 256MiB, or the value of the source cluster, which is the minimum for as many shards.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     memory: Option<u64>,
+    /// Size to which the memory of one shard can grow by itself. It shrinks again as far as --memory. Default off, or the
+    /// value of the source cluster.
+    #[arg(long, value_name = "SIZE|off", value_parser = memory_max)]
+    memory_max: Option<u64>,
     /// Maximum size of a request, and of a value, up to 512MiB. Default 32MiB, an eighth of the memory if that is
     /// more, and less below 128MiB of memory; or the value of the source cluster.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
@@ -144,6 +148,7 @@ pub(super) fn create_cluster(
         mode: settings.mode,
         replicas: settings.replicas,
         memory_bytes: settings.memory,
+        memory_bytes_max: settings.memory_max,
         request_bytes_max: settings.request_max,
         eviction_policy,
         tls: (settings.tls || settings.no_tls).then_some(settings.tls),
@@ -174,6 +179,14 @@ pub(super) fn named(client: &ApiClient, tenant: &str, policy: String) -> Result<
     match policy.strip_prefix("plugin:") {
         Some(name) if !name.contains('@') => Ok(format!("{policy}@{}", attach::newest(client, tenant, name)?)),
         Some(_) | None => Ok(policy),
+    }
+}
+
+/// Parses the size to which the memory can grow, in bytes. 0 stands for off.
+pub(super) fn memory_max(text: &str) -> Result<u64, String> {
+    match text {
+        "off" => Ok(0),
+        size => size::parse(size).map_err(|error| format!("{error}, or off")),
     }
 }
 

@@ -144,10 +144,11 @@ fn shape(cluster: &Cluster) -> String {
     let mut parts = vec![
         format!("mode {}", spec.mode()),
         format!(
-            "{} shard{} of {}",
+            "{} shard{} of {}{}",
             spec.shards,
             plural(spec.shards),
-            size::text(spec.memory_bytes)
+            size::text(spec.memory_bytes),
+            bounds(spec)
         ),
         format!("{} replica{}", spec.replicas, plural(spec.replicas.into())),
         if spec.tls { "TLS" } else { "NO TLS" }.to_owned(),
@@ -162,6 +163,12 @@ fn shape(cluster: &Cluster) -> String {
             .map(|plugin| format!("plugin {}@{}", plugin.name, plugin.version)),
     );
     parts.join(", ")
+}
+
+/// Formats the bounds of a memory limit that changes by itself. Empty if it is fixed.
+fn bounds(spec: &tenure_types::ClusterSpec) -> String {
+    let text = |max| format!(" ({} to {})", size::text(spec.memory_bytes_lowest()), size::text(max));
+    spec.memory_bytes_max.map(text).unwrap_or_default()
 }
 
 /// Formats a cluster and its shards.
@@ -209,7 +216,10 @@ pub(super) fn settings(cluster: &Cluster) -> [(&'static str, String); 12] {
         ("mode", spec.mode().to_string()),
         ("shards", spec.shards.to_string()),
         ("replicas", format!("{} per shard", spec.replicas)),
-        ("memory", format!("{} per shard", size::text(spec.memory_bytes))),
+        (
+            "memory",
+            format!("{} per shard{}", size::text(spec.memory_bytes), bounds(spec)),
+        ),
         ("eviction", eviction),
         ("requests", format!("up to {}", size::text(spec.request_bytes_max))),
         ("tls", if spec.tls { "yes" } else { "NO" }.to_owned()),

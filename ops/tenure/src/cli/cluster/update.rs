@@ -22,9 +22,13 @@ pub(crate) struct Arguments {
     /// Needs cluster mode, and room for the old and the new shards together.
     #[arg(long, group = "settings", value_name = "NUMBER")]
     shards: Option<u16>,
-    /// Memory for the keys of one shard. Less than a shard uses needs an allkeys- policy, which evicts the rest.
+    /// Memory for the keys of one shard. Less than a shard uses needs an allkeys- policy, which evicts the rest. For a
+    /// cluster with --memory-max, it is the lower bound.
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
     memory: Option<u64>,
+    /// Size to which the memory of one shard can grow by itself. With off, it is fixed at --memory, or at its current size.
+    #[arg(long, group = "settings", value_name = "SIZE|off", value_parser = create::memory_max)]
+    memory_max: Option<u64>,
     /// Replicas of each shard in addition to its primary, 0 to 5.
     #[arg(long, group = "settings", value_name = "NUMBER")]
     replicas: Option<u8>,
@@ -84,6 +88,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         mode: arguments.mode,
         replicas: arguments.replicas,
         memory_bytes: arguments.memory,
+        memory_bytes_max: arguments.memory_max,
         request_bytes_max: arguments.request_max,
         eviction_policy: policy.transpose()?,
         restore_window_seconds: arguments.restore_window,

@@ -73,6 +73,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   replace_after_seconds = 300           # time until the replicas of a lost node are replaced
   rescue_after_seconds = 10             # the same for shards that have no other live replica
   spread_after_seconds = 60             # time until a node that has come back gets primaries again; 0: never
+  shrink_after_seconds = 3600           # time until unused memory of a cluster with --memory-max is halved
   brake_percent = 50                    # share of lost nodes from which replicas are replaced slowly
   sleep_overcommit = 1                  # a sleeping cluster reserves its memory divided by this
   requests_per_second = 50              # for all API keys of a tenant together, or for one of the platform
@@ -162,6 +163,8 @@ struct Limits {
     rescue_after_seconds: Option<NonZeroU64>,
     /// Time for which a data node has to be back before primaries are handed over to it again. 0 turns that off. Default 60. Since 0.1.
     spread_after_seconds: Option<u64>,
+    /// Time for which a cluster has to use less than 30 % of its memory before a limit that changes by itself is halved. Default 3600. Since 0.1.
+    shrink_after_seconds: Option<NonZeroU64>,
     /// Share of lost data nodes from which replicas are replaced only slowly, 1 to 100. Default 50. Since 0.1.
     brake_percent: Option<u8>,
     /// Number of times that memory is promised to clusters while they sleep. Above 1, a cluster may have to move before it can wake. Default 1. Since 0.1.
@@ -343,6 +346,7 @@ impl Config {
             spread_after: limits.spread_after_seconds.map_or(default.spread_after, |seconds| {
                 (seconds > 0).then(|| Duration::from_secs(seconds))
             }),
+            shrink_after: seconds(limits.shrink_after_seconds, default.shrink_after),
             brake_percent: limits.brake_percent.unwrap_or(default.brake_percent),
             requests_per_second: limits
                 .requests_per_second

@@ -19,7 +19,9 @@ main(async () => {
   await page.keyboard.type("journey");
   await page.keyboard.press("Tab");
   await page.keyboard.type("64MiB");
-  await dialog.getByText("tenure cluster create journey --memory 64MiB --replicas 1 --tenant demo").waitFor();
+  await page.keyboard.press("Tab");
+  await page.keyboard.type("1GiB");
+  await dialog.getByText("tenure cluster create journey --memory 64MiB --memory-max 1GiB --replicas 1 --tenant demo").waitFor();
   await page.keyboard.press("Enter");
   const url = await copy(dialog, "URL with password");
   await button(dialog, "Done").click();
@@ -65,6 +67,7 @@ main(async () => {
   await button(dialog, "Save").click();
   await done("Update cluster");
   assert.deepEqual(await redis.config("GET", "maxmemory"), ["maxmemory", String(128 << 20)]);
+  await page.getByText("1 shard of 128 MiB (128 MiB to 1 GiB)").waitFor();
 
   // Fail over.
   await follow(page, "Overview");

@@ -1,0 +1,173 @@
+//! Changes the memory limit of clusters that have bounds for it: doubles it before writes are refused, and halves it after a long time of
+//! little use. Guarantees that a step stays within the bounds, the tenant's quotas and the room of the nodes, that each step is an event, and that
+//! the keys fit into a lower limit. Leaves to the data nodes that writes wait for a step.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tenure_control_model::{Change, Cluster, ClusterId, ClusterState, Shard, Standing, Write, size};
+use tenure_types::BootTime;
+
+use crate::history::History;
+use crate::operations::update_cluster::resize;
+use crate::view::View;
+
+/// Use of the fullest shard below which the limit shrinks, in percent. Twice as much is well below the threshold for growth.
+const SHRINK_PERCENT: u64 = 30;
+/// Use of a shard from which a cache counts as full, in percent.
+const FULL_PERCENT: u64 = 95;
+/// Share of the reads of a minute that a full cache has to miss before it grows, in percent, and their minimum number.
+const MISSES_PERCENT: f32 = 10.0;
+const MISSES_MIN: f32 = 100.0;
+/// Interval between attempts to grow from the same limit. Longer by as much for every ten clusters that can't, since each attempt tries placements.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause after a move was cancelled, in which the tenant can change the bounds.
+const CANCEL_PAUSE: Duration = Duration::from_secs(10);
+
+/// State between two passes: the last finding about each cluster, with its limit and its maximum then, and its time.
+#[derive(Debug, Default)]
+pub(super) struct Memory(BTreeMap<ClusterId, (Finding, [u64; 2], BootTime)>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Finding {
+    /// All shards have used little, as far as they were awake. The time is that of the step.
+    Oversized,
+    /// The limit had to grow and could not, and an event has said so. The time is that of the next attempt.
+    Stuck,
+}
+
+impl Memory {
+    /// Returns the events about clusters that can't grow, and one step at most: the next one has to count with it.
+    pub(super) fn plan(&mut self, view: &View, history: &History) -> Vec<Change> {
+        view.forget_deleted(&mut self.0);
+        let mut changes = Vec::new();
+        for cluster in view.clusters_in_focus() {
+            changes.extend(self.plan_cluster(view, history, cluster));
+            if changes.last().is_some_and(Change::changes_what_nodes_host) {
+                break;
+            }
+        }
+        changes
+    }
+
+    fn plan_cluster(&mut self, view: &View, history: &History, cluster: &Cluster) -> Option<Change> {
+        let (id, spec) = (cluster.id, &cluster.spec);
+        let (limit, max) = (cluster.held_spec().memory_bytes, spec.memory_bytes_max?);
+        let after = |finding, pause| (finding, [limit, max], view.boot.saturating_add(pause));
+        if cluster.held_memory_bytes.is_some() {
+            self.0.insert(id, after(Finding::Stuck, CANCEL_PAUSE));
+            return None;
+        }
+        let usages = Vec::from_iter(view.shards_of(id).filter_map(|shard| Usage::of(view, shard, limit)));
+        let fullest = usages.iter().max_by_key(|usage| usage.bytes);
+        let fullest = fullest.filter(|_| cluster.state == ClusterState::Active)?;
+        let is_oversized = fullest.percent < SHRINK_PERCENT && limit > spec.memory_bytes_lowest();
+        let finding = if is_oversized {
+            Finding::Oversized
+        } else {
+            Finding::Stuck
+        };
+        // Any other finding has ended.
+        let known = self.0.remove(&id);
+        let known = known.filter(|known| (known.0, known.1) == (finding, [limit, max]));
+        self.0.extend(known.map(|known| (id, known)));
+        let is_due = known.map(|(.., at)| at <= view.boot);
+
+        if is_oversized {
+            self.0.entry(id).or_insert(after(finding, view.options.shrink_after));
+            let is_settled = usages.len() == usize::from(spec.shards) && view.operations_of(id).next().is_none();
+            return (is_settled && is_due?).then(|| shrink(view, cluster, fullest))?;
+        } else if is_due == Some(false) {
+            return None;
+        }
+        let reason = reason_to_grow(view, history, cluster, fullest)?;
+        match grow(view, cluster, max) {
+            Ok((bytes, change)) => {
+                let message = format!("grows from {} to {}: {reason}", size(limit), size(bytes));
+                Some(change.with(event(view, cluster, "memory-growing", &message)))
+            }
+            Err(obstacle) => {
+                let stuck = self.0.values().map(|known| u32::from(known.0 == finding)).sum::<u32>();
+                let pause = RETRY_INTERVAL * (1 + stuck / 10);
+                let is_news = self.0.insert(id, after(finding, pause)).is_none();
+                let message = format!("cannot grow beyond {}, although {reason}: {obstacle}", size(limit));
+                is_news.then(|| event(view, cluster, "memory-stuck", &message).into())
+            }
+        }
+    }
+}
+
+/// Memory that a shard uses, or needs for writes that wait.
+struct Usage<'v> {
+    shard: &'v Shard,
+    bytes: u64,
+    percent: u64,
+}
+
+impl<'v> Usage<'v> {
+    /// Returns `None` unless the primary serves: other replicas may have an earlier state, or none.
+    fn of(view: &View, shard: &'v Shard, limit: u64) -> Option<Self> {
+        let seen = view.seen(shard, view.primary_of(shard)?)?;
+        let bytes = seen.memory_bytes.max(seen.requested_bytes);
+        let percent = bytes.saturating_mul(100) / limit.max(1);
+        (seen.standing == Standing::Primary).then_some(Self { shard, bytes, percent })
+    }
+
+    fn text(&self) -> String {
+        let Self { shard, bytes, percent } = self;
+        format!("shard {} needs {} ({percent} %)", shard.name, size(*bytes))
+    }
+}
+
+/// Returns why a cluster needs more memory, if it does. At its maximum, that is when it is nearly full.
+fn reason_to_grow(view: &View, history: &History, cluster: &Cluster, fullest: &Usage<'_>) -> Option<String> {
+    let spec = &cluster.spec;
+    if !spec.eviction_policy.evicts_all() {
+        let threshold = spec.growth_threshold_bytes().unwrap_or(spec.memory_bytes / 10 * 9);
+        return (fullest.bytes >= threshold).then(|| fullest.text());
+    }
+    let (hits, misses) = (fullest.percent >= FULL_PERCENT).then(|| history.hits_and_misses(cluster.id, view.now))?;
+    let (name, missed) = (&fullest.shard.name, 100.0 * misses / (hits + misses));
+    let reason = || format!("shard {name} is full, and {missed:.0} % of the reads of the last minute missed");
+    (misses >= MISSES_MIN && missed >= MISSES_PERCENT).then(reason)
+}
+
+/// Plans the largest of four steps for which no replica has to move, since that takes time. Otherwise the largest that is possible.
+/// Returns the new limit with the change, or the obstacle of the smallest step.
+fn grow(view: &View, cluster: &Cluster, max: u64) -> Result<(u64, Change), String> {
+    let limit = cluster.spec.memory_bytes;
+    if limit >= max {
+        return Err("it is at its maximum: raise that with `tenure cluster update --memory-max`".to_owned());
+    }
+    let (mut with_moves, mut obstacle) = (None, String::new());
+    for part in [1, 2, 4, 8] {
+        let bytes = (limit + limit / part).next_multiple_of(1 << 20).min(max);
+        match resize(view, cluster, bytes) {
+            Ok(change)
+                if change
+                    .writes
+                    .iter()
+                    .any(|write| matches!(write, Write::PutOperation(..))) =>
+            {
+                with_moves.get_or_insert((bytes, change));
+            }
+            Ok(change) => return Ok((bytes, change)),
+            Err(refusal) => obstacle = format!("a request for {} is refused: {}", size(bytes), refusal.detail),
+        }
+    }
+    with_moves.ok_or(obstacle)
+}
+
+fn shrink(view: &View, cluster: &Cluster, fullest: &Usage<'_>) -> Option<Change> {
+    let limit = cluster.spec.memory_bytes;
+    let half = (limit / 2).next_multiple_of(1 << 20).min(limit);
+    let bytes = half.max(cluster.spec.memory_bytes_lowest());
+    let message = format!("shrinks from {} to {}: {}", size(limit), size(bytes), fullest.text());
+    let change = resize(view, cluster, bytes).ok()?;
+    Some(change.with(event(view, cluster, "memory-shrinking", &message)))
+}
+
+fn event(view: &View, cluster: &Cluster, kind: &str, message: &str) -> Write {
+    let message = format!("the memory of cluster {} {message}", view.cluster_path(cluster));
+    Write::AddEvent(view.event(kind, Some(cluster), message))
+}
