@@ -48,8 +48,8 @@ use self::crashes::Unreported;
 use self::desired::{Converted, convert};
 pub use self::desired_file::{DesiredFile, DesiredFileError};
 use self::fetch::Source;
-use self::modules::ModuleId;
 pub use self::modules::Modules;
+use self::modules::{ModuleId, Needed};
 use self::plugins::PendingModules;
 use self::usage::Usage;
 use crate::cluster_name::ClusterName;
@@ -278,11 +278,13 @@ impl Control {
             let Incomplete { may_retry, pending, .. } = incomplete;
             scope = incomplete.scope;
             source.mark_unchanged();
-            let PendingModules { uncompiled, missing } = pending;
+            let PendingModules {
+                uncompiled, missing, ..
+            } = pending;
             if !uncompiled.is_empty() {
                 // Don't delay a newer state, nor the modules of other tenants that are not here yet.
                 tokio::select! {
-                    () = self.compile(&uncompiled) => {}
+                    () = self.compile(node, &uncompiled) => {}
                     never = Box::pin(self.fetch(&missing).then(|_| std::future::pending())) => return never,
                     _ = wanted.changed() => {}
                 }
@@ -316,7 +318,7 @@ impl Control {
     }
 
     /// Applies the part of the desired state that is in scope. `modules`: those of the whole state.
-    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: BTreeSet<ModuleId>) -> Incomplete {
+    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: Needed) -> Incomplete {
         let generation = part.generation;
         let Converted {
             mut layout,
@@ -329,11 +331,11 @@ impl Control {
         self.crashes.turn_off(&mut layout);
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
-        let pending = self.add_modules(&mut layout, modules, &mut refused).await;
+        let pending = self.add_modules(node, &mut layout, modules, &mut refused).await;
         let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
         let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
         let incomplete = node.apply_part(layout, scope, &unchanged).await;
-        let may_retry = !incomplete.is_empty() || !pending.missing.is_empty();
+        let may_retry = !incomplete.is_empty() || !pending.missing.is_empty() || pending.lacks_memory;
         refused.extend(incomplete);
         let mut scope = Scope::of(refused.iter().map(|refused| refused.cluster.clone()).chain(waiting), []);
         // A refusal without a cluster is one of stable addresses.

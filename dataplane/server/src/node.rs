@@ -29,14 +29,14 @@ use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_scripts::Compiler;
-use tenure_types::{Clock, LeaseLength, NodeId, StreamId, TenantLoad};
+use tenure_types::{Clock, LeaseLength, NodeId, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
 use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
 use crate::access::UserChanges;
-use crate::budget::Pools;
+use crate::budget::{Account, Pools};
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
 use crate::cluster_name::ClusterName;
@@ -269,6 +269,11 @@ impl DataNode {
         let workers = self.workers.borrow().clone();
         let answers = futures::future::join_all(workers.iter().map(metrics::ask)).await;
         answers.into_iter().flatten().flatten()
+    }
+
+    /// Returns the account of a tenant in the pool of memory for connections, scripts and plugins.
+    pub(crate) fn memory_of(&self, tenant: TenantId) -> Account {
+        Account::of(&self.shared.pools.memory_bytes, tenant)
     }
 
     /// Returns the meters of its replicas.

@@ -20,6 +20,8 @@ pub trait Compiler: Send + Sync + fmt::Debug {
 pub trait Module: Send + Sync + fmt::Debug {
     /// Manifest of the plugin.
     fn manifest(&self) -> &Manifest;
+    /// Memory that the compiled code and its data take, without instances.
+    fn memory_bytes(&self) -> usize;
     /// Creates an instance with its own memory, which takes microseconds. Counts towards the tenant's limit of
     /// instances.
     fn instantiate(&self, tenant: TenantId) -> Result<Box<dyn Instance>, Fault>;

@@ -13,7 +13,7 @@ use crate::instance_quota::InstanceQuota;
 use crate::running::Running;
 use crate::ticker::Ticker;
 
-/// Maximum size of a compiled module, as a multiple of the size of its WebAssembly. So a tenant's limit on that also bounds the memory of nodes.
+/// Maximum size of a compiled module, as a multiple of the size of its WebAssembly.
 const GROWTH_MAX: usize = 16;
 
 /// Further bytes that each compiled module may have.
@@ -54,6 +54,10 @@ impl Module for Compiled {
         &self.manifest
     }
 
+    fn memory_bytes(&self) -> usize {
+        image_bytes(self.instance.module())
+    }
+
     fn instantiate(&self, tenant: TenantId) -> Result<Box<dyn Instance>, Fault> {
         let permit = self.quota.take(tenant)?;
         let ticker = Arc::clone(&self.ticker);
@@ -69,12 +73,13 @@ impl fmt::Debug for Compiled {
     }
 }
 
-fn check_size(module: &wasmtime::Module, wasm_bytes: usize) -> Result<(), Unfit> {
+fn image_bytes(module: &wasmtime::Module) -> usize {
     let image = module.image_range();
-    let (bytes, bytes_max) = (
-        image.end.addr() - image.start.addr(),
-        GROWTH_MAX * wasm_bytes + SPARE_BYTES,
-    );
+    image.end.addr() - image.start.addr()
+}
+
+fn check_size(module: &wasmtime::Module, wasm_bytes: usize) -> Result<(), Unfit> {
+    let (bytes, bytes_max) = (image_bytes(module), GROWTH_MAX * wasm_bytes + SPARE_BYTES);
     at_most("bytes when it is compiled", bytes as u64, bytes_max as u64)
 }
 

@@ -1,7 +1,8 @@
 //! Plugin modules of this node: their files, and their compiled form.
 //! Guarantees that a compiled module has the requested SHA-256, wherever it came from. A file is either complete, or reported as damaged,
 //! removed and fetched again. Modules that no cluster needs any more are removed. Modules are compiled on request, one at a time and only
-//! once, on a thread that serves no clients. Functions that block on disk I/O say so.
+//! once, on a thread that serves no clients. A compiled module counts as memory of each tenant that has it, for as long as it may run.
+//! Functions that block on disk I/O say so.
 //!
 //! ```text
 //! <folder>/<sha256>.wasm     module as it was pushed
@@ -16,14 +17,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sha2::{Digest, Sha256};
-use tenure_plugin_abi::{Compiler, MODULE_BYTES_MAX, Module, Unfit};
+use tenure_plugin_abi::{Compiler, Fault, Instance, MODULE_BYTES_MAX, Manifest, Module, Unfit};
+use tenure_types::TenantId;
 use tracing::{error, warn};
 
 use super::desired_file::{DesiredFileError, io_error};
+use crate::budget::{Account, Share};
 use crate::layout::PluginLayout;
 
 /// SHA-256 of a module, which identifies it.
 pub(super) type ModuleId = [u8; 32];
+
+/// Modules that clusters have attached, each with the tenant of the cluster.
+pub(super) type Needed = BTreeSet<(TenantId, ModuleId)>;
 
 /// Plugin modules of a node.
 #[derive(Debug, Clone)]
@@ -33,15 +39,22 @@ pub struct Modules(Arc<Store>);
 struct Store {
     folder: PathBuf,
     compiler: Arc<dyn Compiler>,
-    needed: Mutex<BTreeSet<ModuleId>>,
+    needed: Mutex<Needed>,
     /// Result for each needed module that was looked up on disk.
-    outcomes: Mutex<BTreeMap<ModuleId, Outcome>>,
+    outcomes: Mutex<BTreeMap<(TenantId, ModuleId), Outcome>>,
     /// Held while a module is compiled. Waiting for it blocks no thread.
     compiling: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Result of looking a module up on disk and compiling it.
-type Outcome = Result<Arc<dyn Module>, ModuleError>;
+type Outcome = Result<Arc<Charged>, ModuleError>;
+
+/// Compiled module of one tenant, with the memory that it is charged for. Tenants with the same module share its code.
+#[derive(Debug)]
+struct Charged {
+    module: Arc<dyn Module>,
+    _memory: Mutex<Share>,
+}
 
 /// Reason why a plugin has no module.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -60,6 +73,11 @@ pub(super) enum ModuleError {
     /// The module was pushed with another name or version than it declares.
     #[error("its module belongs to {name} {version}")]
     NameMismatch { name: String, version: String },
+    /// The tenant would exceed its share of the node's memory.
+    #[error(
+        "its compiled module takes {bytes} bytes, and the tenant has less memory left on this node: detach other plugins"
+    )]
+    NoMemory { bytes: usize },
     #[error("the thread that compiles its module panicked")]
     CompilerPanicked,
 }
@@ -78,10 +96,18 @@ impl Modules {
         })))
     }
 
-    /// Returns the module of a plugin if it is compiled.
-    pub(super) fn get(&self, plugin: &PluginLayout) -> Outcome {
-        let outcomes = self.0.outcomes().get(&plugin.sha256).cloned();
-        let module = outcomes.unwrap_or(Err(ModuleError::NotCompiled))?;
+    /// Returns the module of a plugin if it is compiled. One that lacked memory has to be compiled again when `memory` has enough.
+    pub(super) fn get(
+        &self,
+        tenant: TenantId,
+        plugin: &PluginLayout,
+        memory: impl FnOnce() -> Account,
+    ) -> Result<Arc<dyn Module>, ModuleError> {
+        let (key, mut outcomes) = ((tenant, plugin.sha256), self.0.outcomes());
+        if matches!(outcomes.get(&key), Some(Err(ModuleError::NoMemory { bytes })) if memory().take(*bytes).is_some()) {
+            outcomes.remove(&key);
+        }
+        let module = outcomes.get(&key).cloned().unwrap_or(Err(ModuleError::NotCompiled))?;
         let manifest = module.manifest();
         if (&manifest.name, &manifest.version) != (&plugin.name, &plugin.version) {
             return Err(ModuleError::NameMismatch {
@@ -92,31 +118,32 @@ impl Modules {
         Ok(module)
     }
 
-    /// Compiles a module from disk, unless that was done before. [`Modules::get`] returns the result.
-    pub(super) async fn compile(&self, id: ModuleId) {
+    /// Compiles a module from disk, unless that was done before, and charges it to `memory`. [`Modules::get`] returns the result.
+    pub(super) async fn compile(&self, tenant: TenantId, id: ModuleId, memory: Account) {
+        let key = (tenant, id);
         let compiling = Arc::clone(&self.0.compiling).lock_owned().await;
         // An earlier caller may have been cancelled while it waited.
-        if self.0.outcomes().contains_key(&id) {
+        if self.0.outcomes().contains_key(&key) {
             return;
         }
         let store = Arc::clone(&self.0);
         let loading = move || {
-            let outcome = store.load(id);
+            let outcome = store.load(id, &memory);
             // The module may no longer be needed.
-            if store.needed().contains(&id) {
-                store.outcomes().insert(id, outcome);
+            if store.needed().contains(&key) {
+                store.outcomes().insert(key, outcome);
             }
             drop(compiling);
         };
         if let Err(panicked) = tokio::task::spawn_blocking(loading).await {
             error!(error = %panicked, "compiling the module of a plugin panicked");
-            self.0.outcomes().insert(id, Err(ModuleError::CompilerPanicked));
+            self.0.outcomes().insert(key, Err(ModuleError::CompilerPanicked));
         }
     }
 
     /// Looks missing modules up on disk again.
     pub(super) fn recheck(&self, missing: &BTreeSet<ModuleId>) {
-        self.0.outcomes().retain(|id, _| !missing.contains(id));
+        self.0.outcomes().retain(|(_, id), _| !missing.contains(id));
     }
 
     /// Stores a module after it was fetched. The caller must have checked its SHA-256.
@@ -124,7 +151,9 @@ impl Modules {
         let store = Arc::clone(&self.0);
         let storing = move || {
             store.write(id, &bytes)?;
-            store.outcomes().remove(&id);
+            store
+                .outcomes()
+                .retain(|(_, other), outcome| *other != id || outcome.is_ok());
             Ok(())
         };
         let stored = tokio::task::spawn_blocking(storing).await;
@@ -132,7 +161,7 @@ impl Modules {
     }
 
     /// Sets the modules that are needed from now on.
-    pub(super) fn set_needed(&self, needed: BTreeSet<ModuleId>) {
+    pub(super) fn set_needed(&self, needed: Needed) {
         *self.0.needed() = needed;
     }
 
@@ -147,19 +176,28 @@ impl Modules {
 }
 
 impl Store {
-    fn outcomes(&self) -> MutexGuard<'_, BTreeMap<ModuleId, Outcome>> {
+    fn outcomes(&self) -> MutexGuard<'_, BTreeMap<(TenantId, ModuleId), Outcome>> {
         // A panic can't leave the state behind this lock half changed.
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn needed(&self) -> MutexGuard<'_, BTreeSet<ModuleId>> {
+    fn needed(&self) -> MutexGuard<'_, Needed> {
         self.needed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads and compiles a module. Blocks on disk I/O and on the compiler.
-    fn load(&self, id: ModuleId) -> Outcome {
-        let bytes = self.read(id)?;
-        Ok(self.compiler.compile(&bytes)?)
+    /// Reads and compiles a module, unless another tenant has it. Blocks on disk I/O and on the compiler.
+    fn load(&self, id: ModuleId, memory: &Account) -> Outcome {
+        let shared = self.outcomes().iter().find_map(|((_, other), outcome)| {
+            let charged = outcome.as_ref().ok().filter(|_| *other == id)?;
+            Some(Arc::clone(&charged.module))
+        });
+        let module = match shared {
+            Some(module) => module,
+            None => self.compiler.compile(&self.read(id)?)?,
+        };
+        let bytes = module.memory_bytes();
+        let _memory = Mutex::new(memory.take(bytes).ok_or(ModuleError::NoMemory { bytes })?);
+        Ok(Arc::new(Charged { module, _memory }))
     }
 
     /// Reads a module and checks it. Blocks on disk I/O.
@@ -193,8 +231,8 @@ impl Store {
     /// Removes the files that aren't needed. Blocks on disk I/O.
     fn remove_unused(&self) {
         let needed = self.needed().clone();
-        self.outcomes().retain(|id, _| needed.contains(id));
-        let files: BTreeSet<PathBuf> = needed.iter().map(|id| self.path(*id, "wasm")).collect();
+        self.outcomes().retain(|key, _| needed.contains(key));
+        let files: BTreeSet<PathBuf> = needed.iter().map(|(_, id)| self.path(*id, "wasm")).collect();
         let Ok(entries) = fs::read_dir(&self.folder) else {
             return;
         };
@@ -212,6 +250,20 @@ impl Store {
     fn path(&self, id: ModuleId, kind: &str) -> PathBuf {
         let hex: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
         self.folder.join(format!("{hex}.{kind}"))
+    }
+}
+
+impl Module for Charged {
+    fn manifest(&self) -> &Manifest {
+        self.module.manifest()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.module.memory_bytes()
+    }
+
+    fn instantiate(&self, tenant: TenantId) -> Result<Box<dyn Instance>, Fault> {
+        self.module.instantiate(tenant)
     }
 }
 

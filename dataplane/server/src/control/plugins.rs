@@ -9,9 +9,10 @@ use tenure_wire::control_v1::Desired;
 use tracing::{info, warn};
 
 use super::Control;
-use super::modules::{ModuleError, ModuleId};
+use super::modules::{ModuleError, ModuleId, Needed};
 use crate::cluster_name::ClusterName;
 use crate::layout::Layout;
+use crate::node::DataNode;
 use crate::replica::Refused;
 
 /// Modules that plugins of the layout need and that can't run yet.
@@ -21,6 +22,8 @@ pub(super) struct PendingModules {
     pub(super) uncompiled: BTreeMap<TenantId, ModuleId>,
     /// Modules that must be fetched from the control plane, because they are not on disk or unreadable.
     pub(super) missing: BTreeSet<ModuleId>,
+    /// Whether a module was refused for lack of memory, which may be free later.
+    pub(super) lacks_memory: bool,
 }
 
 impl PendingModules {
@@ -30,9 +33,15 @@ impl PendingModules {
 }
 
 /// Returns the modules of all plugins in a desired state.
-pub(super) fn needed(desired: &Desired) -> BTreeSet<ModuleId> {
-    let plugins = desired.clusters.iter().flat_map(|cluster| &cluster.plugins);
-    plugins.filter_map(|plugin| plugin.sha256[..].try_into().ok()).collect()
+pub(super) fn needed(desired: &Desired) -> Needed {
+    let of_clusters = desired.clusters.iter().flat_map(|cluster| {
+        let ids = cluster
+            .plugins
+            .iter()
+            .filter_map(|plugin| plugin.sha256[..].try_into().ok());
+        ids.map(|id| (TenantId::new(cluster.tenant), id))
+    });
+    of_clusters.collect()
 }
 
 impl Control {
@@ -40,8 +49,9 @@ impl Control {
     /// must be compiled or fetched. `needed`: the modules of all clusters, also of those that the layout lacks.
     pub(super) async fn add_modules(
         &self,
+        node: &DataNode,
         layout: &mut Layout,
-        needed: BTreeSet<ModuleId>,
+        needed: Needed,
         refused: &mut Vec<Refused>,
     ) -> PendingModules {
         let mut pending = PendingModules::default();
@@ -50,7 +60,7 @@ impl Control {
             for plugin in &mut cluster.plugins {
                 let reason = match &self.modules {
                     None => "this node runs no plugins".to_owned(),
-                    Some(modules) => match modules.get(plugin) {
+                    Some(modules) => match modules.get(of.tenant, plugin, || node.memory_of(of.tenant)) {
                         Ok(module) => {
                             plugin.module = Some(module);
                             continue;
@@ -71,7 +81,8 @@ impl Control {
                 });
             }
         }
-        self.fetch_errors().retain(|id, _| needed.contains(id));
+        self.fetch_errors()
+            .retain(|id, _| needed.iter().any(|(_, other)| other == id));
         if let Some(modules) = &self.modules {
             modules.set_needed(needed);
             // Previous versions may still run until all new modules are available.
@@ -83,6 +94,7 @@ impl Control {
     }
 
     fn reason_for(&self, id: ModuleId, error: &ModuleError, pending: &mut PendingModules) -> String {
+        pending.lacks_memory |= matches!(error, ModuleError::NoMemory { .. });
         if !matches!(error, ModuleError::Missing | ModuleError::Unreadable { .. }) {
             return error.to_string();
         }
@@ -94,10 +106,10 @@ impl Control {
     }
 
     /// Compiles these modules from disk, one after the other.
-    pub(super) async fn compile(&self, uncompiled: &BTreeMap<TenantId, ModuleId>) {
+    pub(super) async fn compile(&self, node: &DataNode, uncompiled: &BTreeMap<TenantId, ModuleId>) {
         if let Some(modules) = &self.modules {
-            for id in uncompiled.values() {
-                modules.compile(*id).await;
+            for (tenant, id) in uncompiled {
+                modules.compile(*tenant, *id, node.memory_of(*tenant)).await;
             }
         }
     }

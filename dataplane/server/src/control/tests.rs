@@ -41,9 +41,12 @@ impl World {
     }
 
     fn node(&self, seed: u64) -> DataNode {
+        self.node_with(DataNodeOptions::new(NodeId::new(1), seed))
+    }
+
+    fn node_with(&self, options: DataNodeOptions) -> DataNode {
         let log = self.log.clone();
         let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(log.clone()) as Arc<dyn Log>));
-        let options = DataNodeOptions::new(NodeId::new(1), seed);
         DataNode::start(
             options,
             Arc::clone(&self.clock) as Arc<dyn Clock>,
@@ -91,7 +94,7 @@ fn address(cluster: &wire::Cluster) -> SocketAddr {
     cluster.shards[0].replicas[0].address.parse().unwrap()
 }
 
-fn desired<const N: usize>(generation: u64, clusters: [wire::Cluster; N]) -> Desired {
+fn desired(generation: u64, clusters: impl Into<Vec<wire::Cluster>>) -> Desired {
     Desired {
         generation,
         clusters: clusters.into(),

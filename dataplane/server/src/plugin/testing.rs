@@ -109,9 +109,16 @@ impl FakePlugin {
     }
 }
 
+/// Memory that each compiled module claims to take.
+pub(crate) const COMPILED_BYTES: usize = 1 << 20;
+
 impl Module for FakePlugin {
     fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    fn memory_bytes(&self) -> usize {
+        COMPILED_BYTES
     }
 
     fn instantiate(&self, _tenant: TenantId) -> Result<Box<dyn Instance>, Fault> {

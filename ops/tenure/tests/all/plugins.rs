@@ -398,6 +398,18 @@ fn a_module_that_needs_too_much_memory_to_compile_is_not_accepted() {
     assert!(!is_accepted, "{checked:?}");
 }
 
+/// Data nodes compile in their own process, so this memory is that of all tenants.
+#[test]
+fn a_small_module_that_would_take_much_memory_of_a_node_is_not_accepted() {
+    // The compiler keeps a table of all locals for all blocks.
+    let (locals, blocks) = (" i32".repeat(4900), " (block (br_if 0 (local.get 0)))".repeat(900));
+    let reads = String::from_iter((0..4900).map(|local| format!(" (drop (local.get {local}))")));
+    let more = format!("{MEMORY} (func (local{locals}){blocks}{reads})");
+    let checked = check(&assembled(&text(&manifest("a", "1.0.0"), &more)), 2 * MEMORY_BYTES, 120);
+    let outcome = String::from_utf8_lossy(&checked.stdout);
+    assert!(outcome.contains("more than 160 MiB of memory"), "{checked:?}");
+}
+
 /// Writes more than fits into a shard of 1 MiB. Returns how many large and how many small keys are left.
 async fn fill(client: &redis::cluster_async::ClusterConnection) -> (usize, usize) {
     let value = |number: usize| "v".repeat(if number.is_multiple_of(2) { 40_000 } else { 200 });

@@ -10,7 +10,7 @@ use tenure_wire::control_v1::ModulePart;
 use super::*;
 use crate::control::fetch::{FetchError, collect};
 use crate::control::modules::id_of;
-use crate::plugin::testing::{FakeCompiler, wasm};
+use crate::plugin::testing::{COMPILED_BYTES, FakeCompiler, wasm};
 
 const NOT_READY: &str = "-PLUGIN plugin t is not ready on this node\r\n";
 
@@ -139,6 +139,53 @@ async fn an_unavailable_plugin_delays_nothing_else_and_starts_when_it_becomes_av
         applied(&control, |applied| applied.refused.is_empty() && !applied.is_compiling).await;
         // The connection stays open.
         peer.ask("T.READ k", "$1\r\nv\r\n").await;
+    })
+    .await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
+    let plugged_node = Plugged::new();
+    let modules = ["1.0.0", "2.0.0", "3.0.0", "4.0.0", "5.0.0"].map(|version| (version, wasm("t", version)));
+    let with = |name: &str, stream: u32, at: usize| plugged(cluster(name, stream), &[(modules[at].0, &modules[at].1)]);
+    let mut wanted = vec![with("a", 1, 0), with("b", 2, 1), with("c", 3, 2), with("d", 4, 3)];
+    // One tenant can have four fifths of this.
+    let node = plugged_node.world.node_with(DataNodeOptions {
+        clients_memory_bytes_max: COMPILED_BYTES * 11 / 2,
+        ..DataNodeOptions::new(NodeId::new(1), 1)
+    });
+    let control = plugged_node.control();
+    control
+        .source
+        .send_replace(source(modules.clone().map(|(_, bytes)| bytes)));
+    let is_running =
+        |generation| move |applied: &Applied| applied.is_complete(generation) && applied.refused.is_empty();
+    while_applying(&control, &node, async {
+        control.accept(desired(1, wanted.clone())).await.unwrap();
+        applied(&control, is_running(1)).await;
+
+        wanted.push(with("e", 5, 4));
+        control.accept(desired(2, wanted.clone())).await.unwrap();
+        applied(&control, |applied| reasons(applied).contains("less memory left")).await;
+        connect(&wanted[4]).await.ask("T.READ k", NOT_READY).await;
+
+        // Another tenant gets the module that was refused.
+        wanted.push(wire::Cluster {
+            tenant: wanted[0].tenant + 1,
+            ..with("f", 6, 4)
+        });
+        control.accept(desired(3, wanted.clone())).await.unwrap();
+        let is_settled = |applied: &Applied| applied.is_complete(3) && applied.refused.len() == 1;
+        applied(&control, is_settled).await;
+        connect(&wanted[5]).await.ask("T.PUT k v", "+OK\r\n").await;
+
+        let compiled = plugged_node.compiler.compiled.load(Ordering::SeqCst);
+        wanted[..3].iter_mut().for_each(|cluster| cluster.plugins.clear());
+        control.accept(desired(4, wanted.clone())).await.unwrap();
+        applied(&control, is_running(4)).await;
+        connect(&wanted[4]).await.ask("T.PUT k v", "+OK\r\n").await;
+        assert_eq!(plugged_node.compiler.compiled.load(Ordering::SeqCst), compiled);
     })
     .await;
     node.stop().await;

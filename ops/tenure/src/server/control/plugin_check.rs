@@ -19,6 +19,10 @@ use crate::server::confine::confine;
 /// Maximum number of open files: standard input, output and error, and those that the runtime opens for a moment.
 const FILES_MAX: u64 = 16;
 
+/// Maximum growth of the resident memory by a check. Each data node needs as much while it compiles the module in its own process. A plugin
+/// in Go of 3.5 MiB needs 95 MiB.
+const COMPILING_BYTES_MAX: u64 = 160 << 20;
+
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// Maximum size of the address space of this process.
@@ -52,7 +56,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         instances_max: NonZeroU32::MIN,
     };
     let host = PluginHost::new(options).or_hint(DEFECT)?;
+    let before = peak_resident_bytes();
     let outcome = match host.check(&module) {
+        Ok(_) if peak_resident_bytes().saturating_sub(before) > COMPILING_BYTES_MAX => Outcome::Unfit(format!(
+            "the module took more than {} MiB of memory to compile: make its largest functions smaller",
+            COMPILING_BYTES_MAX >> 20
+        )),
         Ok(manifest) => {
             let manifest = serde_json::to_value(&manifest);
             Outcome::Manifest(manifest.context("could not write the manifest").or_hint(DEFECT)?)
@@ -64,6 +73,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .or_hint(DEFECT)?;
     let written = writeln!(io::stdout().lock(), "{line}");
     written.context("could not write to stdout").or_hint(DEFECT)
+}
+
+/// Returns the most memory that this process has used so far, or 0 without `/proc`.
+fn peak_resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let field = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+    field.and_then(|kib| kib.trim().parse::<u64>().ok()).unwrap_or(0) << 10
 }
 
 /// Limits the resources of this process. The limits cannot be raised again.
