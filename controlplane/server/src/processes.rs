@@ -37,6 +37,9 @@ pub trait OwnProcess: Send + Sync {
 
     /// Whether the object store has the probe with this number.
     async fn has_probe(&self, probe: u64) -> bool;
+
+    /// Whether the object store has files that a tenant of this name can import. `false` if none is configured.
+    async fn has_imports(&self, tenant: &str) -> std::io::Result<bool>;
 }
 
 impl View {
@@ -75,8 +78,8 @@ pub(crate) async fn store(shared: &Shared, process: Process) {
 }
 
 /// Reports this process forever, and stops it when an upgrade says so.
-pub(crate) async fn report_own(shared: Shared, own: Arc<dyn OwnProcess>, mut worlds: Worlds) {
-    let name = &shared.options.name;
+pub(crate) async fn report_own(shared: Shared, mut worlds: Worlds) {
+    let (name, own) = (&shared.options.name, &shared.own);
     loop {
         let Some(report) = own.report().await else {
             tokio::time::sleep(REPORT_INTERVAL).await;

@@ -121,6 +121,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let shared = Shared {
         backups: parts.backups,
         process: rand::random(),
+        own: Arc::clone(&parts.process),
         store: parts.store,
         log: parts.log,
         clock: parts.clock,
@@ -158,7 +159,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         worlds: world.clone(),
     };
     let sessions = serve_sessions(sessions, parts.sessions, port)?;
-    tasks.spawn(forever(report_own(shared.clone(), parts.process, world.clone())));
+    tasks.spawn(forever(report_own(shared.clone(), world.clone())));
     tasks.spawn(forever(renew(
         parts.identity,
         shared.clone(),

@@ -20,6 +20,7 @@ use crate::metrics::Metrics;
 use crate::observed::Observed;
 use crate::options::Options;
 use crate::plugin_check::PluginCheck;
+use crate::processes::OwnProcess;
 use crate::stall::Stalls;
 use crate::view::View;
 
@@ -28,6 +29,8 @@ use crate::view::View;
 pub struct Shared {
     /// Random number that identifies this start of the process.
     pub process: u64,
+    /// This process and its machine.
+    pub own: Arc<dyn OwnProcess>,
     /// Database with the desired and the reported state.
     pub store: Arc<dyn Store>,
     /// Log, which owns the epochs.

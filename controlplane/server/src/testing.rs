@@ -486,3 +486,26 @@ pub(crate) fn moment(stream: StreamId, at: WallTime, upto: Option<Lsn>) -> tenur
         slots,
     }])
 }
+
+/// Process whose object store has files for the tenant `importer`, and fails for `unlisted`.
+pub(crate) struct FakeProcess;
+
+#[async_trait]
+impl crate::OwnProcess for FakeProcess {
+    async fn report(&self) -> Option<tenure_types::ProcessReport> {
+        None
+    }
+
+    fn stop(&self) {}
+
+    async fn has_probe(&self, _probe: u64) -> bool {
+        false
+    }
+
+    async fn has_imports(&self, tenant: &str) -> io::Result<bool> {
+        match tenant {
+            "unlisted" => Err(io::Error::other("access denied")),
+            _ => Ok(tenant == "importer"),
+        }
+    }
+}

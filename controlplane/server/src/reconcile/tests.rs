@@ -151,6 +151,7 @@ impl Platform {
         let shared = Shared {
             backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
+            own: Arc::new(crate::testing::FakeProcess),
             store: faulty_store.clone(),
             log,
             clock: clock.clone(),

@@ -1,10 +1,14 @@
 //! Requests about tenants.
 
+use std::io;
+use std::time::Duration;
+
 use serde_json::Value;
 use tenure_admin::{self as api, CreateTenant, UpdateTenant};
 use tenure_control_model::{Change, Event, Expect, Name, Revision, Role, Tenant, TenantKey, Write, quota_use};
 use tenure_control_store::Counter;
 use tenure_types::{Quota, TenantCode, TenantId};
+use tokio::time::timeout;
 
 use crate::service::body::{Field, is_whole};
 use crate::service::{
@@ -12,6 +16,9 @@ use crate::service::{
 };
 use crate::show;
 use crate::view::{View, new_id};
+
+/// Timeout for listing the files that a tenant can import.
+const IMPORTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const GET: Request = Request {
     name: "get_tenant",
@@ -183,14 +190,35 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
 
 pub(crate) const DELETE: Request = Request {
     name: "delete_tenant",
-    doc: "Deletes a tenant without clusters.\n\nIts API keys are no longer accepted.",
+    doc: "Deletes a tenant without clusters, and without files to import.\n\nIts API keys are no longer accepted.",
     options: &[IF_MATCH],
     replies: &[Reply(204, "Deleted.", None)],
-    run: |call| Box::pin(call.decide(|view| delete(call, view))),
+    run: |call| Box::pin(delete(call)),
     ..Request::change(Role::Admin, Scope::Platform)
 };
 
-fn delete(call: &Call, view: &View) -> Result<Decision, ApiError> {
+async fn delete(call: &Call) -> Result<Answer, ApiError> {
+    deletion(call, &call.view)?;
+    // The folder belongs to the name, so the next tenant of that name could import what is left in it.
+    let name = call.tenant(&call.view)?.name.as_str();
+    let listed = timeout(IMPORTS_TIMEOUT, call.service.shared.own.has_imports(name)).await;
+    match listed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(false) => call.decide(|view| deletion(call, view)).await,
+        Ok(true) => {
+            let detail = format!("the object store has files in imports/{name}/: remove them first");
+            Err(ApiError::new(Code::InUse, detail))
+        }
+        Err(error) => {
+            let detail = format!(
+                "could not check that imports/{name}/ is empty: {}",
+                crate::error_chain(&error)
+            );
+            Err(ApiError::new(Code::StoreUnavailable, detail))
+        }
+    }
+}
+
+fn deletion(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let tenant = call.tenant(view)?;
     call.require_match(tenant.revision)?;
     let has_operations = view

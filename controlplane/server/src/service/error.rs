@@ -40,7 +40,7 @@ macro_rules! codes {
             /// Seconds after which the same request may succeed: the header `Retry-After`. `None` if repeating it does not help.
             fn retry_after(self) -> Option<u32> {
                 let passes_soon =
-                    matches!(self, Self::DatabaseUnavailable | Self::LogUnavailable | Self::CheckUnavailable | Self::Busy);
+                    matches!(self, Self::DatabaseUnavailable | Self::LogUnavailable | Self::StoreUnavailable | Self::CheckUnavailable | Self::Busy);
                 passes_soon.then_some(1)
             }
         }
@@ -91,6 +91,7 @@ codes! {
     DatabaseUnavailable = "database-unavailable", 503, "the database is unavailable";
     DatabaseBehind = "database-behind", 503, "the database is an older copy";
     LogUnavailable = "log-unavailable", 503, "the log does not answer";
+    StoreUnavailable = "store-unavailable", 503, "the object store does not answer";
     CheckUnavailable = "check-unavailable", 503, "modules cannot be checked";
     NotApplied = "not-applied", 503, "a data node has not applied the change yet";
     ClusterUnreachable = "cluster-unreachable", 503, "the cluster does not answer the control plane";

@@ -164,6 +164,7 @@ mod tests {
         let shared = Shared {
             backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
+            own: Arc::new(crate::testing::FakeProcess),
             store,
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
             clock,

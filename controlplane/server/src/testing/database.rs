@@ -39,6 +39,7 @@ impl TestDatabase {
         let shared = Shared {
             backups: watch::channel(crate::BackupState::default()).1,
             process: 1,
+            own: Arc::new(crate::testing::FakeProcess),
             store: faulty.clone(),
             log: Arc::new(MemoryLog::new(clock.clone(), MemoryOptions::default())),
             clock: clock.clone(),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use object_store::path::Path;
 
 use super::Store;
-use crate::names::PROBES;
+use crate::names::{IMPORTS, PROBES};
 use crate::objects::ObjectError;
 
 impl Store {
@@ -24,6 +24,12 @@ impl Store {
             Err(ObjectError::Missing { .. }) => Ok(false),
             found => found.map(|_| true),
         }
+    }
+
+    /// Whether there are files that a tenant of this name can import.
+    pub async fn has_imports(&self, tenant: &str) -> Result<bool, ObjectError> {
+        let files = self.objects.list(&Path::from(format!("{IMPORTS}{tenant}"))).await?;
+        Ok(!files.is_empty())
     }
 
     /// Whether the store has none of our objects. Imports and probes don't count.

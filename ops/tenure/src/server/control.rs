@@ -191,6 +191,11 @@ impl OwnProcess for Own {
         let Some(store) = &self.1 else { return false };
         store.has_probe(probe).await.unwrap_or(false)
     }
+
+    async fn has_imports(&self, tenant: &str) -> std::io::Result<bool> {
+        let Some(store) = &self.1 else { return Ok(false) };
+        store.has_imports(tenant).await.map_err(std::io::Error::other)
+    }
 }
 
 /// Opens the database. Returns it a second time if it is SQLite.

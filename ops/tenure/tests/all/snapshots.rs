@@ -379,6 +379,8 @@ async fn data_comes_from_redis_8_and_leaves_for_valkey_9_and_redis_8() {
     let imports = plane.snapshots().join("imports").join(TENANT);
     fs::create_dir_all(&imports).unwrap();
     fs::copy(original.save().await, imports.join("dump.rdb")).unwrap();
+    let refused = plane.shell.run(&["tenant", "delete", TENANT, "--yes"]);
+    assert!(refused.err.contains("has files in imports/demo/"), "{refused:?}");
     let shop = plane
         .shell
         .restore("shop", &["--rdb-file", "dump.rdb", "--replicas", "0"]);

@@ -96,6 +96,7 @@ impl TestPlatform {
         let shared = Shared {
             backups: backups.subscribe(),
             process: 1,
+            own: Arc::new(crate::testing::FakeProcess),
             store: store.clone(),
             log: log.clone(),
             clock: clock.clone(),

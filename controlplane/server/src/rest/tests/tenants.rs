@@ -113,6 +113,17 @@ async fn a_tenant_gets_clusters_only_within_its_quotas_and_cannot_raise_them() {
 }
 
 #[tokio::test]
+async fn a_tenant_leaves_no_files_to_import_to_the_next_one_of_its_name() {
+    let platform = TestPlatform::new().await;
+    for (name, refusal) in [("importer", (409, "in-use")), ("unlisted", (503, "store-unavailable"))] {
+        platform.tenant(name).await;
+        let path = format!("/v1/tenants/{name}");
+        assert_eq!(platform.delete(&path).await.is(), refusal);
+        assert_eq!(platform.get(&path).await.is(), (200, ""));
+    }
+}
+
+#[tokio::test]
 async fn a_tenant_can_be_deleted_only_without_clusters() {
     let platform = TestPlatform::new().await;
     let demo = platform.tenant("demo").await;
