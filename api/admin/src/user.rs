@@ -35,7 +35,7 @@ pub struct User {
 #[serde(deny_unknown_fields)]
 pub struct CreateUser {
     /// Name: 1 to 256 bytes without spaces and control characters.
-    #[schema(min_length = 1, max_length = 256)]
+    #[schema(min_length = 1, max_length = 256, pattern = r"^[^\x00-\x20\x7f]+$")]
     pub name: String,
     /// Rules of `ACL SETUSER`, separated by spaces, such as `~cache:* +@read`. Default: no permissions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,6 +45,7 @@ pub struct CreateUser {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Time at which it expires, in RFC 3339, or `never`, which is the default.
+    #[schema(pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }
@@ -70,6 +71,7 @@ pub struct UpdateUser {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_action: Option<PasswordAction>,
     /// Time at which it expires, in RFC 3339, or `never`.
+    #[schema(pattern = "^(never|[0-9]{4}-[0-9]{2}-[0-9]{2}.+)$")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }

@@ -14,14 +14,15 @@ use crate::show::{time, time_of};
 /// Timeout of the wait for the sums of other callers.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
+const TIME: Form = Form::Pattern("^[0-9]{4}-[0-9]{2}-[0-9]{2}.+$");
 const FROM: Argument = Argument(
     "from",
-    Form::Text,
+    TIME,
     "Beginning, in RFC 3339. Rounded down to a whole hour. Required.",
 );
 const TO: Argument = Argument(
     "to",
-    Form::Text,
+    TIME,
     "End, which is not included, in RFC 3339. Rounded up to a whole hour. Default: the end of the current hour.",
 );
 const PER: Argument = Argument(

@@ -10,9 +10,10 @@ BY_STATE = {
     "unfit",  # random bytes are no WebAssembly
     "no-capacity",  # 507
     "no-room-to-move",  # 507
+    "cluster-unreachable",  # 503, after other requests have revoked or restarted its nodes
 }
 
-# Rules that compare a value with another one or with the state, or that count bytes: the field, and a part of the rule.
+# Rules that compare a value with another one or with the state, that count bytes, or that have a grammar: the field, and a part of the rule.
 RELATIONS = [
     ("page_token", "the unchanged next_page_token"),
     ("cluster", "needs its tenant"),
@@ -37,6 +38,17 @@ RELATIONS = [
     ("/restore/lsns", "the LSN of each shard"),
     ("/restore/lsns", "either at or lsns"),
     ("/restore/plugins", "only with cluster"),
+    ("/memory_bytes_max", "at least the memory that a shard begins with"),
+    ("/name", "1 to 256 bytes"),
+    ("/user", "the name of a user"),
+    ("/rules", ""),  # the grammar of ACL SETUSER
+    ("/add_rules", ""),
+    ("/expires_at", "a time in"),
+    ("from", "a time"),
+    ("to", "a time"),
+    ("/authorities_pem", "certificates of authorities in PEM format"),
+    ("/commands", "lists of words"),
+    ("Idempotency-Key", "not for commands"),
 ]
 
 # Checks that only look at the status.
