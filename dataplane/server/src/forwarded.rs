@@ -106,6 +106,12 @@ impl Forwarders {
 mod tests {
     use super::*;
 
+    /// Nodes of different versions exchange them.
+    #[test]
+    fn the_bytes_of_the_protocol_never_change() {
+        assert_eq!([ACCEPTED, ALIVE, ASKING, STOPPING, MOVING], *b"\x06AQSM");
+    }
+
     #[test]
     fn a_client_is_sent_to_the_name_that_it_has_used_and_never_pinned_to_one_node() {
         let cases = [

@@ -17,6 +17,7 @@ mod mutations;
 mod promises;
 mod pure_dependencies;
 mod pure_source;
+mod released;
 mod sources;
 mod tests;
 mod unsafe_code;
@@ -141,6 +142,11 @@ pub(crate) const ALL: &[Check] = &[
         name: "generated",
         rule: "generated code and pages match their sources",
         run: Run::Tree(generated::run),
+    },
+    Check {
+        name: "released",
+        rule: "the interfaces of each release are unchanged, or extended",
+        run: Run::Tree(released::run),
     },
     Check {
         name: "deny",

@@ -86,6 +86,11 @@ pub(crate) fn all(repo: &Repo) -> Result<Vec<Generated>> {
     Ok(files)
 }
 
+/// Returns the compiled `.proto` files.
+pub(crate) fn descriptors(repo: &Repo) -> Result<FileDescriptorSet> {
+    Ok(Protos::load(repo)?.compiled)
+}
+
 fn code(repo: &Repo) -> Result<Vec<Generated>> {
     const BOTH: Halves = Halves {
         client: true,

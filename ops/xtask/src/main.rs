@@ -1,6 +1,6 @@
 //! `cargo xtask`: development tasks of this repository. Runs on any machine with a Rust toolchain.
 //! `verify`, `mutate`, `fuzz`, `book` and `dist` write only to the target folder, and `soak` also writes a report to `ops/docs/design/evidence`.
-//! `fix` makes only automatic corrections. `gen` and `pictures` write only generated files.
+//! `fix` makes only automatic corrections. `gen`, `pictures` and `release` write only generated files.
 //! The map, the allowed edges and the rules of pure packages are read from `ARCHITECTURE.md`.
 
 mod architecture;
@@ -17,6 +17,7 @@ mod markdown;
 mod mutate;
 mod packages;
 mod pictures;
+mod release;
 mod repo;
 mod soak;
 mod verify;
@@ -61,6 +62,8 @@ enum Task {
     Dist(dist::Options),
     /// Install on machines, with compose and in Kubernetes, and break them under load. Needs root, and takes 40 minutes after the builds.
     DeployTest(dist::TestOptions),
+    /// Keep the interfaces and the files of this version as test data. Needs PostgreSQL. Commit the result.
+    Release,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -73,6 +76,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::Dist(options) => dist::run(&repo, &options).map(|_| ExitCode::SUCCESS),
         Task::DeployTest(options) => dist::test(&repo, &options).map(|()| ExitCode::SUCCESS),
+        Task::Release => release::run(&repo).map(|()| ExitCode::SUCCESS),
         Task::Book => {
             println!("{}", book::build(&repo)?.display());
             Ok(ExitCode::SUCCESS)

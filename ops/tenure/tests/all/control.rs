@@ -133,6 +133,7 @@ async fn a_node_restarts_with_its_stored_desired_state_without_a_control_plane()
 
 const SHORT_RESCUE: Shape = Shape {
     ports_per_node: 6,
+    first_port: None,
     log_nodes: 1,
     log_groups: 1,
     log_cap_bytes: 1 << 30,

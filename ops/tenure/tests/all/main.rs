@@ -47,6 +47,7 @@ mod plugin_projects;
 mod plugins;
 mod processes;
 mod quotas;
+mod releases;
 mod resharding;
 mod schemathesis;
 mod scripts;

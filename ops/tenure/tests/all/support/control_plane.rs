@@ -13,7 +13,7 @@ use futures::StreamExt;
 use tempfile::TempDir;
 use tenure_admin::{ClusterChange, Event, List, Node, Replica, ReplicaRole, Shard};
 use tenure_devcluster::{
-    ControlNode, DataNodes, Direction, Fleet, Flow, LogNodes, Platform, PlatformOptions, Profile, Proxy, Seen,
+    ControlNode, DataNodes, Direction, Fleet, Flow, LogNodes, Platform, PlatformOptions, Ports, Profile, Proxy, Seen,
     SnapshotNode,
 };
 use tenure_log::{Log, StreamStatus};
@@ -29,6 +29,9 @@ use super::wait::{until, until_true};
 /// Tenant of every cluster.
 pub(crate) const TENANT: &str = "demo";
 
+/// Number of ports that a platform with a [`Shape::first_port`] may use.
+pub(crate) const FIXED_PORTS: u16 = 100;
+
 /// Size and settings of a platform.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
@@ -38,6 +41,8 @@ pub(crate) struct Shape {
     pub(crate) log_cap_bytes: u64,
     pub(crate) data_nodes: u16,
     pub(crate) ports_per_node: u16,
+    /// First of [`FIXED_PORTS`] ports. `None`: any free ones.
+    pub(crate) first_port: Option<u16>,
     pub(crate) rescue_after_seconds: Option<u64>,
     pub(crate) replace_after_seconds: Option<u64>,
     pub(crate) certificate_seconds: Option<u64>,
@@ -54,6 +59,7 @@ impl Default for Shape {
             log_cap_bytes: 1 << 30,
             data_nodes: 3,
             ports_per_node: 6,
+            first_port: None,
             rescue_after_seconds: None,
             replace_after_seconds: None,
             certificate_seconds: None,
@@ -104,6 +110,10 @@ impl Plane {
         (options.data.count, options.data.profile) = (shape.data_nodes, shape.profile);
         options.data.ports_per_node = shape.ports_per_node;
         options.snapshot.after_bytes = shape.snapshot_after_bytes;
+        if let Some(first) = shape.first_port {
+            (options.control.ports, options.log.ports) = (Ports::From(first), Ports::From(first + 2));
+            (options.control.client_ports, options.data.ports) = (Ports::From(first + 10), Ports::From(first + 40));
+        }
         let mut platform = Platform::prepare(options).await.unwrap();
         platform.start_control().await.unwrap();
         let Platform {

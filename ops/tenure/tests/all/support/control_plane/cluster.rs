@@ -11,6 +11,7 @@ use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster::ClusterClientBuilder;
 use redis::cluster_async::ClusterConnection;
 use redis::{AsyncConnectionConfig, RedisResult, TlsCertificates, cmd, pipe};
+use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
 
 use crate::support::wait::{TIMEOUT, until};
@@ -22,7 +23,7 @@ pub(crate) const BATCH: usize = 100;
 const BATCHES: usize = 8;
 
 /// Addresses and credentials of a cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) addresses: Vec<SocketAddr>,
     /// URL for clients that know nothing of clusters.
