@@ -13,7 +13,7 @@ use tenure_wire::log_v1::{self as wire, change_voters_response::Outcome};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use crate::client::NodeAddress;
+use crate::client::{LeaderSearch, NodeAddress, NodeEntry};
 use crate::generated::voters_client::VotersClient;
 use crate::transport::Transport;
 
@@ -169,9 +169,11 @@ impl ChangeVoters {
         wanted: &wire::ChangeVotersRequest,
         report: &mut impl FnMut(Stage),
     ) -> Result<Vec<NodeId>, ChangeVotersError> {
-        let (mut next, mut progress_at, mut fewest_missing) = (0, Instant::now(), u64::MAX);
+        let (mut progress_at, mut fewest_missing) = (Instant::now(), u64::MAX);
+        // Hints alone could lead in a circle: a node that was removed from the group names its last leader for ever.
+        let mut search = LeaderSearch::new(entries(nodes), 0);
         loop {
-            let node = nodes[next % nodes.len()].clone();
+            let node = nodes[search.at()].clone();
             let last = match self.ask(&node, wanted.clone()).await {
                 Ok(Some(Outcome::Done(done))) => return Ok(done.voters.into_iter().map(NodeId::new).collect()),
                 Ok(Some(Outcome::CatchesUp(behind))) => {
@@ -187,7 +189,9 @@ impl ChangeVoters {
                     format!("{node} lacks {missing_entries} entries")
                 }
                 Ok(Some(Outcome::LedElsewhere(led))) => {
-                    next = led.leader.map_or(next + 1, |leader| index_of(nodes, leader));
+                    let hint = led.leader.map(|leader| add_leader(nodes, leader));
+                    search.update_nodes(entries(nodes));
+                    search.refused(hint);
                     format!("{} is not its leader", node.id)
                 }
                 Ok(None) => return Err(ChangeVotersError::Nonsense { node: node.id }),
@@ -196,7 +200,7 @@ impl ChangeVoters {
                     return Err(ChangeVotersError::Refused { group, why });
                 }
                 Err(status) => {
-                    next += 1;
+                    search.failed();
                     format!("{}: {}", node.id, status.message())
                 }
             };
@@ -228,15 +232,21 @@ impl ChangeVoters {
     }
 }
 
-/// Returns the index of a node in the list, and adds the node if it joined after the list was made.
-fn index_of(nodes: &mut Vec<NodeAddress>, member: wire::LogMember) -> usize {
-    let id = NodeId::new(member.node);
-    let known = nodes.iter().position(|node| node.id == id);
-    known.unwrap_or_else(|| {
-        let address = member.address;
+/// Adds a leader to the list if it joined after the list was made. Returns its id.
+fn add_leader(nodes: &mut Vec<NodeAddress>, leader: wire::LogMember) -> NodeId {
+    let (id, address) = (NodeId::new(leader.node), leader.address);
+    if nodes.iter().all(|node| node.id != id) {
         nodes.push(NodeAddress { id, address });
-        nodes.len() - 1
-    })
+    }
+    id
+}
+
+fn entries(nodes: &[NodeAddress]) -> Vec<NodeEntry> {
+    let entry = |node: &NodeAddress| NodeEntry {
+        id: node.id,
+        is_removed: false,
+    };
+    nodes.iter().map(entry).collect()
 }
 
 /// Whether a retry cannot succeed.

@@ -77,7 +77,9 @@ use self::tail::Tail;
 use crate::convert;
 use crate::transport::{Transport, TransportError};
 
+pub(crate) use self::leader_search::LeaderSearch;
 pub use self::nodes::NodeAddress;
+pub(crate) use self::nodes::NodeEntry;
 pub use self::options::ClientOptions;
 
 /// Maximum number of groups that a client connects to. A quorum has only a few. The limit keeps invalid stream ids from

@@ -133,6 +133,13 @@ fn a_leader_whose_heartbeats_are_answered_late_commits() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// Found by a soak. A removed voter names another removed one as the leader, and that one names nobody.
+#[test]
+fn a_change_of_voters_finds_the_leader_although_removed_nodes_name_each_other() {
+    let output = sim(&["--seed", "1798780417", "--seconds", "10"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let run = || {

@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Search for the leader of one group.
 #[derive(Debug)]
-pub(super) struct LeaderSearch {
+pub(crate) struct LeaderSearch {
     nodes: Vec<NodeEntry>,
     /// Index of the node to try now.
     at: usize,
@@ -27,7 +27,7 @@ pub(super) struct LeaderSearch {
 
 impl LeaderSearch {
     /// Starts with the node at `first`.
-    pub(super) fn new(nodes: Vec<NodeEntry>, first: usize) -> Self {
+    pub(crate) fn new(nodes: Vec<NodeEntry>, first: usize) -> Self {
         let tried = vec![false; nodes.len()];
         Self {
             at: first.checked_rem(nodes.len()).unwrap_or(0),
@@ -38,13 +38,13 @@ impl LeaderSearch {
     }
 
     /// Replaces the list of known nodes. Nodes keep their index.
-    pub(super) fn update_nodes(&mut self, nodes: Vec<NodeEntry>) {
+    pub(crate) fn update_nodes(&mut self, nodes: Vec<NodeEntry>) {
         self.tried.resize(nodes.len(), false);
         self.nodes = nodes;
     }
 
     /// Returns the index of the node to try.
-    pub(super) fn at(&self) -> usize {
+    pub(crate) fn at(&self) -> usize {
         self.at
     }
 
@@ -57,20 +57,20 @@ impl LeaderSearch {
     }
 
     /// Records a verdict, which only a leader gives.
-    pub(super) fn found(&mut self) {
+    pub(crate) fn found(&mut self) {
         self.tried.fill(false);
         self.next_pause = PAUSE_MIN;
     }
 
     /// Records that the node is not the leader, with the leader that it reported. Returns the pause before the next
     /// attempt.
-    pub(super) fn refused(&mut self, hint: Option<NodeId>) -> Duration {
+    pub(crate) fn refused(&mut self, hint: Option<NodeId>) -> Duration {
         let hinted = hint.and_then(|hint| self.nodes.iter().position(|node| node.id == hint));
         self.next_node(hinted)
     }
 
     /// Records that the node was unreachable. Returns the pause before the next attempt.
-    pub(super) fn failed(&mut self) -> Duration {
+    pub(crate) fn failed(&mut self) -> Duration {
         self.next_node(None)
     }
 

@@ -50,11 +50,11 @@ struct KnownNode {
 
 /// Node in the list, as seen by a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct NodeEntry {
+pub(crate) struct NodeEntry {
     /// Name of the node.
-    pub(super) id: NodeId,
+    pub(crate) id: NodeId,
     /// Whether the node was removed. Removed nodes are tried last.
-    pub(super) is_removed: bool,
+    pub(crate) is_removed: bool,
 }
 
 impl Nodes {
