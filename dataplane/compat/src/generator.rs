@@ -381,6 +381,9 @@ impl<'a> Draw<'a> {
                 (_, _) => words[at] = self.pick(&WRONG).to_string(),
             }
         }
+        if table::is_disputed(self.generator.purpose, &command.name, &words) {
+            return self.line(command);
+        }
         words.insert(0, command.name.replace('|', " ").to_uppercase());
         words.join(" ")
     }

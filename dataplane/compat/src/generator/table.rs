@@ -194,6 +194,25 @@ pub(super) struct Argument {
     pub(super) arguments: Vec<Argument>,
 }
 
+/// Whether the references disagree about these arguments, with each other or with themselves.
+pub(super) fn is_disputed(purpose: Purpose, name: &str, arguments: &[String]) -> bool {
+    let after = |token: &str| {
+        let at = arguments.iter().position(|word| word.eq_ignore_ascii_case(token))?;
+        arguments.get(at + 1).map(String::as_str)
+    };
+    match (purpose, name) {
+        (Purpose::Replay, _) => false,
+        // Valkey wraps a huge index around, and refuses the lowest count.
+        (Purpose::Valkey, "lset" | "lrem") => arguments.get(1).is_some_and(|number| number.len() >= 19),
+        // Valkey refuses an unknown type.
+        (Purpose::Valkey, "scan") => {
+            after("type").is_some_and(|kind| !["string", "list", "set", "zset", "hash", "stream"].contains(&kind))
+        }
+        // A negative offset returns nothing from a small sorted set, and some members from a large one.
+        _ => name.starts_with('z') && name.contains("range") && after("limit").is_some_and(|at| at.starts_with('-')),
+    }
+}
+
 /// Returns the data commands in Tenure's reply to `COMMAND`, sorted by name. `docs` is redis-server's reply to `COMMAND DOCS`.
 pub(super) fn data_commands(table: &Frame, docs: Option<&Frame>, purpose: Purpose) -> Result<Vec<Command>> {
     let mut commands = Vec::new();
