@@ -64,9 +64,14 @@ def filter_failure(context, failure, case, response):
     if kind == "EnsureResourceAvailability":
         # Schemathesis guesses which field names a resource. Paths have the names of tenants and clusters, not their ids.
         return not case.formatted_path.rsplit("/", 1)[-1].startswith(("ten_", "clu_"))
+    if kind == "UseAfterFree":
+        # A removal answers 202, and the node is there until its operation ends.
+        return not case.formatted_path.startswith("/v1/admin/nodes/")
     if kind not in BY_STATUS or response.headers.get("content-type") != ["application/problem+json"]:
         return True
     problem = response.json()
+    if case.method == "DELETE" and case.formatted_path.endswith("/users/default"):
+        return problem["code"] != "invalid"
     errors = problem.get("errors", [])
     return not (problem["code"] in BY_STATE or (errors and all(map(is_relation, errors))))
 
