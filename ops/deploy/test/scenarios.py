@@ -236,8 +236,9 @@ def machines_get_other_addresses():
 
     load.during("m3 gets another address", lambda: move(m3, 0))
     load.during("the machine of the control plane gets another address", lambda: move(m1, 1))
+    # The log node that has restarted last can show as silent a moment later.
     for machine in [m1, m2, m3]:
-        machine.run("tenure doctor")
+        until(f"tenure doctor finds nothing on {machine.name}", lambda: machine.attempt("tenure doctor")[0] == 0)
     load.check()
 
 

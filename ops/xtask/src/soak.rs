@@ -15,7 +15,7 @@ use crate::repo::Repo;
 /// Amount of work.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Time for all tests together, after they are built. Those of fixed length take about 6 minutes on two cores.
+    /// Time for all tests together, after they are built. Those of fixed length take about 16 minutes on two cores.
     #[arg(long, value_name = "NUMBER", default_value_t = 240, value_parser = clap::value_parser!(u64).range(15..=10_000))]
     minutes: u64,
 }

@@ -104,7 +104,9 @@ impl Modules {
         memory: impl FnOnce() -> Account,
     ) -> Result<Arc<dyn Module>, ModuleError> {
         let (key, mut outcomes) = ((tenant, plugin.sha256), self.0.outcomes());
-        if matches!(outcomes.get(&key), Some(Err(ModuleError::NoMemory { bytes })) if memory().take(*bytes).is_some()) {
+        if let Some(Err(ModuleError::NoMemory { bytes })) = outcomes.get(&key)
+            && memory().take(0).is_some_and(|share| share.available() >= *bytes)
+        {
             outcomes.remove(&key);
         }
         let module = outcomes.get(&key).cloned().unwrap_or(Err(ModuleError::NotCompiled))?;

@@ -306,10 +306,15 @@ async fn a_plugin_that_keeps_failing_is_quarantined_with_an_event() {
 
 /// Runs `tenure plugin-check` with lower limits than the control plane does.
 fn check(module: &[u8], memory_bytes: u64, cpu_seconds: u64) -> Output {
+    check_with(module, memory_bytes, cpu_seconds, &[])
+}
+
+fn check_with(module: &[u8], memory_bytes: u64, cpu_seconds: u64, flags: &[&str]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_tenure"))
         .arg("plugin-check")
         .arg(format!("--memory-bytes={memory_bytes}"))
         .arg(format!("--cpu-seconds={cpu_seconds}"))
+        .args(flags)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -401,13 +406,23 @@ fn a_module_that_needs_too_much_memory_to_compile_is_not_accepted() {
 /// Data nodes compile in their own process, so this memory is that of all tenants.
 #[test]
 fn a_small_module_that_would_take_much_memory_of_a_node_is_not_accepted() {
-    // The compiler keeps a table of all locals for all blocks.
-    let (locals, blocks) = (" i32".repeat(4900), " (block (br_if 0 (local.get 0)))".repeat(900));
-    let reads = String::from_iter((0..4900).map(|local| format!(" (drop (local.get {local}))")));
-    let more = format!("{MEMORY} (func (local{locals}){blocks}{reads})");
-    let checked = check(&assembled(&text(&manifest("a", "1.0.0"), &more)), 2 * MEMORY_BYTES, 120);
-    let outcome = String::from_utf8_lossy(&checked.stdout);
-    assert!(outcome.contains("more than 160 MiB of memory"), "{checked:?}");
+    for (blocks, is_accepted) in [(0, true), (500, false)] {
+        // The compiler keeps a table of all locals for all blocks.
+        let (locals, blocks) = (" i32".repeat(4900), " (block (br_if 0 (local.get 0)))".repeat(blocks));
+        let reads = String::from_iter((0..4900).map(|local| format!(" (drop (local.get {local}))")));
+        let more = format!("{MEMORY} (func (local{locals}){blocks}{reads})");
+        let module = assembled(&text(&manifest("a", "1.0.0"), &more));
+        let checked = check_with(&module, MEMORY_BYTES, 120, &["--compiling-bytes=50331648"]);
+        let expected = if is_accepted {
+            "manifest"
+        } else {
+            "more than 48 MiB of memory"
+        };
+        assert!(
+            String::from_utf8_lossy(&checked.stdout).contains(expected),
+            "{checked:?}"
+        );
+    }
 }
 
 /// Writes more than fits into a shard of 1 MiB. Returns how many large and how many small keys are left.

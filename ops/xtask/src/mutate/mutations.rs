@@ -828,6 +828,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "replica::tests::ceiling::a_lower_limit_fails_no_write_while_keys_are_evicted_and_makes_a_snapshot_due",
     },
     Mutation {
+        name: "modules-within-pool",
+        file: "dataplane/server/src/control/modules.rs",
+        text: "memory.take(bytes).ok_or(",
+        without: "memory.take(0).ok_or(",
+        target: "--package tenure-server --lib",
+        test: "control::tests::plugins::compiled_modules_count_as_memory_of_each_tenant_that_has_them",
+    },
+    Mutation {
+        name: "imports-before-tenant",
+        file: "controlplane/server/src/requests/tenants.rs",
+        text: ".has_imports(name)",
+        without: ".has_imports(\"\")",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::tenants::a_tenant_leaves_no_files_to_import_to_the_next_one_of_its_name",
+    },
+    Mutation {
         name: "growth-waits",
         file: "dataplane/server/src/replica/growth.rs",
         text: "needed >= threshold / 6 * 7 &&",

@@ -167,7 +167,9 @@ async fn compiled_modules_count_as_memory_of_each_tenant_that_has_them() {
 
         wanted.push(with("e", 5, 4));
         control.accept(desired(2, wanted.clone())).await.unwrap();
-        applied(&control, |applied| reasons(applied).contains("less memory left")).await;
+        let is_decided = |applied: &Applied| applied.is_complete(2) && !reasons(applied).contains("not on this node");
+        applied(&control, is_decided).await;
+        assert!(reasons(&control.applied.borrow()).contains("less memory left"));
         connect(&wanted[4]).await.ask("T.READ k", NOT_READY).await;
 
         // Another tenant gets the module that was refused.

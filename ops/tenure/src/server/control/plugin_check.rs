@@ -31,6 +31,9 @@ pub(crate) struct Arguments {
     /// Maximum processor time of this process.
     #[arg(long, value_name = "SECONDS")]
     cpu_seconds: u64,
+    /// Maximum growth of the resident memory of this process.
+    #[arg(long, value_name = "BYTES", default_value_t = COMPILING_BYTES_MAX)]
+    compiling_bytes: u64,
 }
 
 /// Result of a check.
@@ -58,9 +61,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let host = PluginHost::new(options).or_hint(DEFECT)?;
     let before = peak_resident_bytes();
     let outcome = match host.check(&module) {
-        Ok(_) if peak_resident_bytes().saturating_sub(before) > COMPILING_BYTES_MAX => Outcome::Unfit(format!(
+        Ok(_) if peak_resident_bytes().saturating_sub(before) > arguments.compiling_bytes => Outcome::Unfit(format!(
             "the module took more than {} MiB of memory to compile: make its largest functions smaller",
-            COMPILING_BYTES_MAX >> 20
+            arguments.compiling_bytes >> 20
         )),
         Ok(manifest) => {
             let manifest = serde_json::to_value(&manifest);
