@@ -255,7 +255,7 @@ def kubernetes_resources():
     ready("shop-redis")
     maxmemory = lambda: int(client().config_get("maxmemory")["maxmemory"])
     assert maxmemory() == 300 << 20
-    refuses(apply("shop-redis", shards=2), "shards cannot be changed")
+    refuses(apply("shop-redis", tls=False), "tls cannot be changed")
     refuses(apply("1st"), "begin with a letter")
     run("tenure cluster update shop-redis --memory 100mb --wait")
     until("the change is taken back", lambda: maxmemory() == 300 << 20)
@@ -283,7 +283,13 @@ def kubernetes_resources():
     ready("sharded")
     sharded = client("sharded", redis.RedisCluster)
     assert all(sharded.set(key, key) for key in "abcdef")
-    say("nothing of others is overwritten; clusters are kept, deleted and restored; cluster mode works")
+    run(apply("sharded", shards=2, memory="16Mi", memoryMax="64Mi"))
+    ready("sharded")
+    spec = tenure("cluster show sharded")["cluster"]["spec"]
+    assert (spec["shards"], spec["memory_bytes_max"]) == (2, 64 << 20), spec
+    sharded = client("sharded", redis.RedisCluster)
+    assert all(sharded.get(key) == key for key in "abcdef")
+    say("nothing of others is overwritten; clusters are kept, deleted, restored and resharded")
 
     run("tenure ca prepare")
     until("the Secret has both CAs", lambda: secret()["ca.crt"].count("BEGIN") == 2)
