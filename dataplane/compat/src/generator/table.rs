@@ -194,7 +194,7 @@ pub(super) struct Argument {
     pub(super) arguments: Vec<Argument>,
 }
 
-/// Whether the references disagree about these arguments, with each other or with themselves.
+/// Whether the references disagree about these arguments, with each other, or with an earlier version or another encoding.
 pub(super) fn is_disputed(purpose: Purpose, name: &str, arguments: &[String]) -> bool {
     let after = |token: &str| {
         let at = arguments.iter().position(|word| word.eq_ignore_ascii_case(token))?;
@@ -202,8 +202,8 @@ pub(super) fn is_disputed(purpose: Purpose, name: &str, arguments: &[String]) ->
     };
     match (purpose, name) {
         (Purpose::Replay, _) => false,
-        // Valkey wraps a huge index around, and refuses the lowest count.
-        (Purpose::Valkey, "lset" | "lrem") => arguments.get(1).is_some_and(|number| number.len() >= 19),
+        // Unlike Redis 7.0, both wrap a huge index around, and refuse the lowest count.
+        (_, "lset" | "lrem") => arguments.get(1).is_some_and(|number| number.len() >= 19),
         // Valkey refuses an unknown type.
         (Purpose::Valkey, "scan") => {
             after("type").is_some_and(|kind| !["string", "list", "set", "zset", "hash", "stream"].contains(&kind))

@@ -64,6 +64,9 @@ def filter_failure(context, failure, case, response):
     if kind == "EnsureResourceAvailability":
         # Schemathesis guesses which field names a resource. Paths have the names of tenants and clusters, not their ids.
         return not case.formatted_path.rsplit("/", 1)[-1].startswith(("ten_", "clu_"))
+    if kind in ("AcceptedNegativeData", "RejectedPositiveData") and response.status_code == 413:
+        # No schema can limit the size of a body.
+        return False
     if kind == "UseAfterFree":
         # A removal answers 202, and the node is there until its operation ends.
         return not case.formatted_path.startswith("/v1/admin/nodes/")
