@@ -206,7 +206,7 @@ async fn write_all(cluster: &Cluster) {
     }
     assert!(unused.is_empty(), "writes.txt lacks {unused:?}");
 
-    // These take a payload, or are larger than a record.
+    // A script can hold neither the payload of this version, nor a value that is larger than a record.
     let payload: Vec<u8> = cmd("DUMP").arg("hash").query_async(&mut client).await.unwrap();
     cmd("RESTORE")
         .arg("restored")
