@@ -48,7 +48,6 @@ use crate::server::log_client::{TIMEOUTS, addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::private_folder::close_to_others;
 use crate::server::process::Process;
-use crate::server::snapshot_store::Location;
 use crate::server::{logging, open_files};
 use crate::stop_signals::StopSignals;
 
@@ -116,7 +115,8 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
         settings: settings.text(),
         ..config.options()
     };
-    let shared_store = settings.snapshots.as_ref().map(Location::open_optional).transpose()?;
+    let snapshots = config.snapshots.as_ref();
+    let object_store = snapshots.map(|store| store.location()?.open_optional()).transpose()?;
     if let Some(cluster) = options.clients.cluster_on_shared_port(&world) {
         let error = anyhow!("shared_port under [clients] is the port of the cluster {cluster}");
         return Err(Failure::new(
@@ -130,7 +130,7 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
         log: Arc::new(log),
         clock: Arc::new(MachineClock),
         identity,
-        process: Arc::new(Own(process.clone(), shared_store)),
+        process: Arc::new(Own(process.clone(), object_store)),
         backups,
         supplied: trust.supplied.subscribe(),
         ca_pem: trust.ca_pem.clone(),
@@ -174,7 +174,7 @@ async fn run_control(config: Config, process: Process) -> Result<(), Failure> {
     Ok(())
 }
 
-/// This process, and the object store that it names to nodes.
+/// This process, and the object store of its configuration.
 struct Own(Process, Option<tenure_snapshots::Store>);
 
 #[async_trait]
