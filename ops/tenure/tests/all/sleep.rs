@@ -110,7 +110,10 @@ async fn a_cluster_wakes_for_its_first_get_also_without_the_control_plane_and_it
         .map(|client| Box::pin(async { cmd("PING").query_async::<()>(client).await }));
     let closed = futures::future::select_all(pings).await.0.unwrap_err();
     assert!(closed.is_connection_dropped() && !closed.is_timeout(), "{closed}");
-    first_get(&mut at_url(&cluster).await, "with the next one frozen").await;
+    // The frozen node still listens on the same address, so every second attempt hangs.
+    let attempts = (0..24).map(|_| Box::pin(at_url(&cluster)));
+    let mut client = futures::future::select_all(attempts).await.0;
+    first_get(&mut client, "with the next one frozen").await;
     plane.data.resume(last).unwrap();
 }
 
