@@ -2,8 +2,8 @@
 # Builds the package that the test upgrades from, once, and keeps it in a folder.
 #   previous.sh FOLDER TARGET_FOLDER
 set -euo pipefail
-# The oldest commit from which an upgrade has to work: the first with `tenure upgrade`.
-commit=5d84730560df2a8ad418aaec1e415d2468b7598d
+# The oldest commit from which an upgrade has to work: the one that has kept the files of 0.1.0.
+commit=e3bd7a8413f9356559aa01e8a7a2a072fb3721c9
 folder=$1 release=$(realpath -m "$2/release")
 
 [ "$(cat "$folder/commit" 2>/dev/null)" != $commit ] || exit 0
