@@ -84,7 +84,10 @@ pub(crate) enum Child {
     PluginCheck(plugin_check::Arguments),
     /// Compile the scripts that a data node sends. Run by data nodes.
     #[command(hide = true)]
-    ScriptCompiler,
+    ScriptCompiler {
+        /// Maximum memory of the process, without its program and its stack.
+        memory_bytes: u64,
+    },
     /// Help a data node to install its handler of faults. Run by data nodes.
     #[command(hide = true)]
     FaultHelper(DieWithParent),
@@ -98,7 +101,7 @@ impl Child {
         match self {
             Self::PluginCheck(arguments) => plugin_check::run(&arguments),
             Self::HealthCheck { address } => check_health(address).or_hint("tenure doctor says why"),
-            Self::ScriptCompiler => script_compiler::run(),
+            Self::ScriptCompiler { memory_bytes } => script_compiler::run(memory_bytes),
             Self::FaultHelper(parent) => parent
                 .apply()
                 .and_then(|()| fault_handler::run_helper().or_hint("see tenure server data --help")),

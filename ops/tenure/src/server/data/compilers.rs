@@ -1,6 +1,7 @@
 //! Compiles scripts in processes of their own: `tenure script-compiler`, which is this same program.
 //! Guarantees that whatever code contains, its compilation ends by its deadline and harms no other. A thread never waits for the code of
 //! another one: it takes an idle process, or starts one. A process inherits no environment, and no file that the node has opened.
+//! Code that needs much memory gets only what the node leaves unused, because a container may be killed as a whole at its limit.
 
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -18,6 +19,13 @@ use tracing::warn;
 
 use crate::server::confine::THIS_PROGRAM;
 use crate::server::data::script_compiler::Frame;
+use crate::server::memory::unused_bytes;
+
+/// Memory limit of a usual process. It needs a quarter of that to start, and the rest is enough for about 200 KiB of code.
+const USUAL_BYTES: u64 = 64 << 20;
+
+/// Highest memory limit of a process. Enough for any code of 1 MiB, and for longer code that is mostly data.
+const LARGE_BYTES: u64 = 512 << 20;
 
 /// Maximum number of idle processes.
 const IDLE_MAX: usize = 8;
@@ -36,6 +44,9 @@ const RESULTS: [&str; 5] = ["compiled", "invalid", "too-complex", "timeout", "un
 pub(super) struct Compilers {
     program: PathBuf,
     idle: Mutex<Vec<Process>>,
+    unused_bytes: fn() -> u64,
+    /// Sum of the memory limits of the processes that have more than the usual one.
+    lent_bytes: Mutex<u64>,
     warned_at: Mutex<Option<Instant>>,
     compilations: IntCounterVec,
     starts: IntCounter,
@@ -56,6 +67,8 @@ impl Compilers {
         Ok(Self {
             program: THIS_PROGRAM.into(),
             idle: Mutex::default(),
+            unused_bytes,
+            lent_bytes: Mutex::default(),
             warned_at: Mutex::default(),
             compilations,
             starts,
@@ -64,23 +77,54 @@ impl Compilers {
 
     fn compile_uncounted(&self, code: &[u8], deadline: Instant) -> Result<Vec<u8>, CompileError> {
         let idle = lock(&self.idle).pop();
-        match idle.map(|process| self.ask(process, code, deadline)) {
+        let usual = match idle.map(|process| self.ask(process, code, deadline)) {
             // Only the end of a new process is a verdict. A used one may have been killed while it was idle, or have less memory left.
             None | Some(Err(Lost::Crashed | Lost::Failed(_))) => {
-                let started = self.start().map_err(Lost::Failed);
+                let started = self.start(USUAL_BYTES).map_err(Lost::Failed);
                 started.and_then(|process| self.ask(process, code, deadline))
             }
             Some(answered) => answered,
+        };
+        match usual {
+            Err(Lost::Crashed) => self.compile_large(code, deadline),
+            answered => answered,
         }
         .unwrap_or_else(|lost| Err(self.error_of(lost)))
     }
 
-    fn start(&self) -> io::Result<Process> {
+    /// Compiles code in a process of its own, with memory that neither the node nor another such process has.
+    fn compile_large(&self, code: &[u8], deadline: Instant) -> Result<Compiled, Lost> {
+        let unused_bytes = (self.unused_bytes)();
+        let bytes = {
+            let mut lent_bytes = lock(&self.lent_bytes);
+            // The other half is for the node, which goes on meanwhile.
+            let bytes = (unused_bytes / 2).saturating_sub(*lent_bytes).min(LARGE_BYTES);
+            *lent_bytes += bytes;
+            bytes
+        };
+        let compiled = if bytes > USUAL_BYTES {
+            let started = self.start(bytes).map_err(Lost::Failed);
+            started.and_then(|mut process| process.compile(code, deadline))
+        } else {
+            Err(Lost::Crashed)
+        };
+        *lock(&self.lent_bytes) -= bytes;
+        match compiled {
+            // Only the highest limit gives a verdict, so that it is the same on all nodes.
+            Err(Lost::Crashed) if bytes < LARGE_BYTES => Err(Lost::Failed(io::Error::other(format!(
+                "a script needs more memory than the {} MiB that the node can spare",
+                bytes.max(USUAL_BYTES) >> 20
+            )))),
+            answered => answered,
+        }
+    }
+
+    fn start(&self, memory_bytes: u64) -> io::Result<Process> {
         let (socket, of_child) = UnixStream::pair()?;
         // With a working directory or a hook, `spawn` could copy the page tables of the whole node.
         let child = Command::new(&self.program)
             .arg0("tenure")
-            .arg("script-compiler")
+            .args(["script-compiler", &memory_bytes.to_string()])
             .env_clear()
             .stdin(Stdio::piped())
             .stdout(OwnedFd::from(of_child))
@@ -246,7 +290,12 @@ mod tests {
         std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
         let compilers = Compilers::new(&Registry::new()).unwrap();
-        (Compilers { program, ..compilers }, folder)
+        let compilers = Compilers {
+            program,
+            unused_bytes: || 2 * LARGE_BYTES,
+            ..compilers
+        };
+        (compilers, folder)
     }
 
     fn compile(compilers: &Compilers) -> Compiled {
@@ -271,6 +320,23 @@ mod tests {
         let (compilers, folder) = compilers("");
         drop(folder);
         assert_eq!(compile(&compilers), Err(CompileError::Unavailable));
+    }
+
+    #[test]
+    fn large_code_gets_only_memory_that_is_unused_and_not_lent() {
+        const NEEDED: u64 = 200 << 20;
+        let (compilers, _folder) = compilers(&format!("[ $2 -ge {NEEDED} ] || exit 101; {READ}; {ANSWER}; exec cat"));
+        for (lent_bytes, expected) in [
+            (0, Ok(b"ok".to_vec())),
+            (LARGE_BYTES - NEEDED, Ok(b"ok".to_vec())),
+            (LARGE_BYTES - NEEDED + 1, Err(CompileError::Unavailable)),
+            (LARGE_BYTES, Err(CompileError::Unavailable)),
+        ] {
+            *lock(&compilers.lent_bytes) = lent_bytes;
+            assert_eq!(compile(&compilers), expected, "{lent_bytes} bytes are lent");
+            assert_eq!(*lock(&compilers.lent_bytes), lent_bytes);
+            assert!(lock(&compilers.idle).is_empty());
+        }
     }
 
     #[test]

@@ -17,9 +17,6 @@ use tenure_scripts::{CompileError, CompileInProcess, Compiler};
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::server::confine::confine;
 
-/// Maximum memory of the process, without its program and its stack. Enough for any code of 1 MiB, and for longer code that is mostly data.
-const MEMORY_BYTES_MAX: u64 = 512 << 20;
-
 /// Maximum stack of the process. The compiler recurses over the syntax tree, which can be about 12,000 levels deep.
 const STACK_BYTES_MAX: u64 = 16 << 20;
 
@@ -72,8 +69,9 @@ impl Frame {
     }
 }
 
-pub(crate) fn run() -> Result<(), Failure> {
-    let mut socket = prepare().context("could not limit this process").or_hint(DEFECT)?;
+pub(crate) fn run(memory_bytes: u64) -> Result<(), Failure> {
+    let prepared = prepare(memory_bytes).context("could not limit this process");
+    let mut socket = prepared.or_hint(DEFECT)?;
     while let Ok(Frame::Code(code)) = Frame::read(&mut socket) {
         let result = match CompileInProcess.compile(&code, Instant::now()) {
             Ok(bytecode) if bytecode.len() <= FRAME_BYTES_MAX as usize => Frame::Bytecode(bytecode),
@@ -88,7 +86,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 }
 
 /// Takes all that the process needs, and returns its socket. Afterwards it can't open files or sockets.
-fn prepare() -> io::Result<UnixStream> {
+fn prepare(memory_bytes: u64) -> io::Result<UnixStream> {
     let socket = io::stdout().as_fd().try_clone_to_owned()?;
     // A signal for the death of the parent would come when the node's thread ends that has started this process.
     thread::Builder::new().spawn(|| {
@@ -96,7 +94,7 @@ fn prepare() -> io::Result<UnixStream> {
         process::exit(0);
     })?;
     confine(&[
-        (Resource::Data, MEMORY_BYTES_MAX),
+        (Resource::Data, memory_bytes),
         (Resource::Stack, STACK_BYTES_MAX),
         (Resource::Nofile, 0),
     ])?;
