@@ -262,6 +262,19 @@ async fn without_a_required_certificate_no_password_is_checked_and_no_user_is_op
 }
 
 #[tokio::test(flavor = "local")]
+async fn an_open_cluster_runs_no_request_of_a_client_with_the_password_of_another_one() {
+    let (served, mut admin, _) = start("+@all ~* nopass").await;
+    for login in ["AUTH", "AUTH default", "AUTH ann", "AUTH bob", "HELLO 2 AUTH default"] {
+        let mut stray = served.connect().await;
+        let requests = [request(&format!("{login} 0123456789abcdef")), request("SET card 4111")];
+        let reply = line(&mut stray, requests.concat()).await;
+        assert!(reply.starts_with("-WRONGPASS"), "{login}: {reply}");
+        stray.expect_end().await;
+    }
+    admin.ask("EXISTS card", ":0\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn a_failed_login_holds_its_connection_up_and_no_other() {
     let (served, mut guesser, _) = start("+ping").await;
     let failures = || served.replica.tallies.denials[Reason::Login as usize].get();

@@ -1,6 +1,7 @@
 //! AUTH, and the check of passwords.
 //! Guarantees that response times reveal neither user names nor passwords: every attempt hashes the given password and compares hashes in
 //! constant time. A failure is answered late. A correct password never waits, so nobody can lock a user out by guessing.
+//! A client with a long password is served only by a cluster that has it: its address may belong to another tenant by now.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,9 @@ use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
+/// Length from which a password is a secret, as that of every cluster is. Shorter ones may be placeholders for a user with `nopass`.
+const SECRET_BYTES_MIN: usize = 16;
+
 pub(super) const AUTH: SessionCommand =
     SessionCommand::new(specs::AUTH.doc("Authenticates the connection.", "O(1)"), auth);
 
@@ -28,15 +32,19 @@ fn auth(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         3 => (&args[1], &args[2]),
         _ => return Err(CommandError::Syntax.into()),
     };
-    let is_open = |user: &Arc<User>| user.passwords == Allowed::All;
+    let is_open = |user: &Arc<User>| user.passwords == Allowed::All && !is_secret(password);
     if args.len() == 2 && call.replica.cluster().users.get(name).is_some_and(is_open) {
         return Err(SessionError::NoPasswordConfigured);
     }
     if let Err(error) = log_in(call, name, password) {
-        return refuse(call, name, error);
+        return refuse(call, name, password, error);
     }
     call.reply.ok();
     Ok(Next::Continue)
+}
+
+const fn is_secret(password: &[u8]) -> bool {
+    password.len() >= SECRET_BYTES_MIN
 }
 
 /// Logs the client in, if the password is one of the user's.
@@ -54,14 +62,20 @@ pub(super) fn log_in(call: &SessionCall<'_, '_>, name: &[u8], password: &[u8]) -
         .fold(Choice::from(0), |found, hash| found | sent.ct_eq(hash));
     // A transaction can't wait, so it could try any number of passwords.
     let may_try = !call.session.runs_queue() || call.client.failed_logins.get() == 0;
-    let user = user.filter(|user| may_try && (is_right.into() || user.passwords == Allowed::All));
+    let is_open = |user: &User| user.passwords == Allowed::All && !is_secret(password);
+    let user = user.filter(|user| may_try && (is_right.into() || is_open(user)));
     call.client
         .set_user(Some(Arc::clone(user.ok_or(SessionError::WrongPassword)?)));
     Ok(())
 }
 
 /// Records a failed login, and delays its error.
-pub(super) fn refuse(call: &mut SessionCall<'_, '_>, name: &[u8], error: SessionError) -> Result<Next, SessionError> {
+pub(super) fn refuse(
+    call: &mut SessionCall<'_, '_>,
+    name: &[u8],
+    password: &[u8],
+    error: SessionError,
+) -> Result<Next, SessionError> {
     let failures = call.client.failed_logins.get();
     call.client.failed_logins.set(failures.saturating_add(1));
     let context = if call.session.runs_queue() {
@@ -73,6 +87,11 @@ pub(super) fn refuse(call: &mut SessionCall<'_, '_>, name: &[u8], error: Session
         .note_denied(call.client, Reason::Login, context, name, &call.args[0]);
     if call.session.runs_queue() {
         return Err(error);
+    }
+    // Otherwise the requests that follow the login would run as this user.
+    if is_secret(password) && call.client.user().is_some_and(|user| user.passwords == Allowed::All) {
+        call.reply.error(error.to_string().as_bytes());
+        return Ok(Next::Close);
     }
     let delay = DELAY_MIN
         .saturating_mul(2_u32.saturating_pow(failures.into()))
