@@ -334,6 +334,26 @@ async fn old_replicas_redirect_while_they_have_clients_but_not_for_ever() {
 }
 
 #[tokio::test]
+async fn a_tenant_keeps_no_more_old_replicas_than_its_quota_except_the_latest() {
+    let mut fleet = Fleet::with_two_shards().await;
+    for shards in [1, 2] {
+        fleet.reshard(shards).await;
+    }
+    for (replicas_max, expected) in [
+        (6, "0001:2 0002:2 0003:2 0004 0005"),
+        (3, "0003:2 0004 0005"),
+        (1, "0003:2 0004 0005"),
+    ] {
+        let reply = fleet
+            .patch("/v1/tenants/demo", &json!({"replicas_max": replicas_max}))
+            .await;
+        assert_eq!(reply.is(), (200, ""), "{}", reply.text);
+        fleet.pass(Duration::from_secs(60)).await;
+        assert_eq!(fleet.names().await, expected, "{replicas_max} replicas");
+    }
+}
+
+#[tokio::test]
 async fn a_moment_is_restored_from_the_shards_that_had_its_slots() {
     let mut fleet = Fleet::with_two_shards().await;
     let mut moments: Vec<WallTime> = Vec::new();
