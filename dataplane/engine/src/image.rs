@@ -110,6 +110,8 @@ pub struct Image {
     event_classes: EventClasses,
     /// See [`Image::seal`].
     seal: Option<u64>,
+    /// Memory of the libraries and scripts of the [`Parent`]s that have not been joined yet.
+    parents_bytes: usize,
     messages: Messages,
     options: ImageOptions,
     mode: Mode,
@@ -183,6 +185,7 @@ impl Image {
             scripts: StoredScripts::default(),
             event_classes: EventClasses::default(),
             seal: None,
+            parents_bytes: 0,
             messages: Messages::default(),
             options,
             mode: Mode::Replica,

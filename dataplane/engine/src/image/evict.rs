@@ -47,7 +47,11 @@ impl Image {
 
     /// Bytes of memory that keys, libraries and scripts take.
     pub fn memory_bytes(&self) -> usize {
-        self.keyspace.memory_bytes() + self.libraries.memory_bytes() + self.scripts.memory_bytes()
+        self.keyspace.memory_bytes() + self.code_bytes() + self.parents_bytes
+    }
+
+    pub(super) fn code_bytes(&self) -> usize {
+        self.libraries.memory_bytes() + self.scripts.memory_bytes()
     }
 
     /// Whether keys, libraries and scripts take more memory than allowed.

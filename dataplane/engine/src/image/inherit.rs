@@ -53,7 +53,7 @@ impl Parent {
 
 impl Image {
     /// Takes over the keys of a parent that are in these slots. Takes time for each key, unless this image has none yet and the parent has
-    /// no others.
+    /// no others. The libraries and scripts of the parent count as memory of this image from now on.
     pub fn inherit(&mut self, mut parent: Self, slots: Slots) -> Parent {
         self.pass_time(parent.now);
         let mut keys = parent.keyspace.take();
@@ -69,6 +69,7 @@ impl Image {
                 });
             }
         }
+        self.parents_bytes += parent.code_bytes();
         Parent { slots, rest: parent }
     }
 
@@ -93,6 +94,7 @@ impl Image {
 
     /// Adds the libraries, scripts and settings of a parent, after its last record. In a conflict, the parent that was joined first wins.
     pub fn join(&mut self, Parent { rest, .. }: Parent) {
+        self.parents_bytes = self.parents_bytes.saturating_sub(rest.code_bytes());
         for (_, code) in rest.libraries.iter() {
             // Refused if there is one with this name, or no space.
             let _ = self.libraries.load(code);
@@ -108,7 +110,11 @@ impl Image {
     fn apply_inherited(&mut self, parent: &mut Parent, effect: &Effect<'_>) -> Result<(), InheritError> {
         match reach(effect, &parent.slots) {
             Reach::Own => drop(self.apply(effect)?),
-            Reach::Rest => drop(parent.rest.apply(effect)?),
+            Reach::Rest => {
+                let others_bytes = self.parents_bytes.saturating_sub(parent.rest.code_bytes());
+                parent.rest.apply(effect)?;
+                self.parents_bytes = others_bytes + parent.rest.code_bytes();
+            }
             Reach::Foreign => {}
             Reach::Both => return Err(InheritError::CrossesSlots),
             Reach::Database => self.clear_slots(&parent.slots),

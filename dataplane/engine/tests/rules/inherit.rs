@@ -136,6 +136,26 @@ fn a_merge_joins_libraries_and_scripts_and_the_first_parent_wins() {
 }
 
 #[test]
+fn the_libraries_of_a_parent_count_as_memory_of_the_child_before_the_join() {
+    let record = encoded(&[Effect::SetLibrary {
+        name: b"own",
+        code: b"#!lua name=own\n",
+    }]);
+    let expected = replayed(std::slice::from_ref(&record)).memory_bytes();
+    for is_in_snapshot in [true, false] {
+        let mut child = Image::new(options());
+        let earlier = Vec::from_iter(is_in_snapshot.then(|| record.clone()));
+        let mut parent = child.inherit(replayed(&earlier), Slots::all());
+        if !is_in_snapshot {
+            follow(&mut child, &mut parent, &record).unwrap();
+        }
+        assert_eq!(child.memory_bytes(), expected);
+        child.join(parent);
+        assert_eq!(child.memory_bytes(), expected);
+    }
+}
+
+#[test]
 fn a_seal_is_the_last_effect_and_is_kept_by_snapshots_but_not_by_children() {
     let mut parent = replayed(&[encoded(&[Effect::set(b"a", b"1")])]);
     parent.select(DatabaseNumber::new(3).unwrap());

@@ -128,6 +128,9 @@ async fn read_to_seals(replica: &Replica, heritage: &Heritage) -> Result<(), Int
     let mut parents = Vec::new();
     for source in &heritage.parents {
         parents.push(Followed::load(replica, source).await?);
+        if room_bytes(replica) == Some(0) {
+            return Err(TooLarge.into());
+        }
     }
     replica.apply_limits();
     let behind = Cell::new(parents.len());
