@@ -10,7 +10,7 @@ pub struct Operation {
     pub id: String,
     /// Kind of operation in kebab-case, `create-cluster`, `update-cluster`, `change-password`, `delete-cluster`,
     /// `failover`, `verify-log`, `create-snapshots`, `attach-plugin`, `detach-plugin`, `drain-node`, `remove-node`, `rebalance`,
-    /// `rotate-authority` or `upgrade`.
+    /// `reshard`, `rotate-authority` or `upgrade`.
     pub kind: String,
     /// Current state.
     pub state: OperationState,
