@@ -8,6 +8,8 @@ BY_STATE = {
     "precondition-failed",
     "idempotency-key-reused",
     "unfit",  # random bytes are no WebAssembly
+    "login-refused",  # a random password for the commands of the console
+    "no-reply",
     "no-capacity",  # 507
     "no-room-to-move",  # 507
     "cluster-unreachable",  # 503, after other requests have revoked or restarted its nodes
@@ -20,7 +22,10 @@ RELATIONS = [
     ("/name", "the name in the path"),
     ("/password", "rotate and replace"),
     ("/password", "16 to 128 printable"),  # absent, although the action needs it
-    ("/password", "another one than the cluster has"),
+    ("/password", "another one than"),
+    ("/own_port", ""),  # depends on the ports of the platform
+    ("/eviction_policy", "plugin"),
+    ("/restore/lsns", "the newest record"),
     ("retain_seconds", "only with a final snapshot"),
     ("/mode", "a standalone cluster has one shard"),
     ("/request_bytes_max", "for a shard with"),
@@ -47,7 +52,9 @@ RELATIONS = [
     ("from", "a time"),
     ("to", "a time"),
     ("/authorities_pem", "certificates of authorities in PEM format"),
+    ("/authorities_pem", "only for a cluster with TLS"),
     ("/commands", "lists of words"),
+    ("/commands", "can wait"),
     ("Idempotency-Key", "not for commands"),
 ]
 
@@ -75,6 +82,8 @@ def filter_failure(context, failure, case, response):
     problem = response.json()
     if case.method == "DELETE" and case.formatted_path.endswith("/users/default"):
         return problem["code"] != "invalid"
+    if "the user accepts any password" in problem["detail"]:
+        return False
     errors = problem.get("errors", [])
     return not (problem["code"] in BY_STATE or (errors and all(map(is_relation, errors))))
 
