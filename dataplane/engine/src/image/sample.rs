@@ -151,6 +151,23 @@ impl Image {
         }
     }
 
+    /// Returns the number of accesses in the batch that is being recorded.
+    pub(super) fn sampled_count(&self) -> usize {
+        self.sample
+            .as_ref()
+            .map_or(0, |recording| recording.batch.accesses.len())
+    }
+
+    /// Drops the changes that follow the first `count` accesses, because they were taken back. Some stay if the batch was taken or thinned meanwhile.
+    pub(super) fn unsample_changes(&mut self, count: usize) {
+        if let Some(recording) = &mut self.sample {
+            let accesses = &mut recording.batch.accesses;
+            let mut later = accesses.split_off(count.min(accesses.len()));
+            later.retain(|access| !matches!(access.kind, AccessKind::Write | AccessKind::Remove | AccessKind::Flush));
+            accesses.append(&mut later);
+        }
+    }
+
     fn scan_some(&self, recording: &mut Recording) {
         // The scan can wait, so it needn't lower the rate.
         let has_space = recording.batch.accesses.len() <= ACCESSES_MAX / 2;

@@ -55,6 +55,8 @@ pub(super) struct Undo {
     event_classes: EventClasses,
     /// Size of the messages at the beginning, in bytes.
     messages_bytes: usize,
+    /// Number of accesses in the sample at the beginning.
+    sampled: usize,
     /// Notes of the changes that enclose these.
     outer: Option<Box<Self>>,
 }
@@ -126,6 +128,7 @@ impl Image {
             written: (self.written.keys.len(), self.written.all),
             event_classes: self.event_classes,
             messages_bytes: self.messages.bytes(),
+            sampled: self.sampled_count(),
             outer: self.undo.take(),
         }));
     }
@@ -159,6 +162,7 @@ impl Image {
         self.written.all = written_all;
         self.event_classes = undo.event_classes;
         self.messages.truncate(undo.messages_bytes);
+        self.unsample_changes(undo.sampled);
     }
 
     /// Bytes that were copied to undo the changes. Small changes can copy much more than they write, so the caller limits this.

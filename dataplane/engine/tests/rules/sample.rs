@@ -50,6 +50,20 @@ fn a_command_is_recorded_as_what_it_means_for_a_cache() {
 }
 
 #[test]
+fn changes_that_are_taken_back_leave_the_sample() {
+    let mut shard = Shard::new();
+    take(&mut shard);
+    shard.run("SET a 1");
+    shard.primary.begin_undoable(usize::MAX);
+    for line in ["GET a", "DEL a", "SET b 1", "FLUSHDB"] {
+        shard.run_alone(line).unwrap();
+    }
+    shard.primary.roll_back();
+    let kinds = Vec::from_iter(take(&mut shard).accesses.iter().map(|access| access.kind));
+    assert_eq!(kinds, [Write, Hit]);
+}
+
+#[test]
 fn a_sample_begins_with_the_stored_keys_of_all_databases_and_their_last_uses() {
     let mut shard = Shard::new();
     for line in ["SET a 1 EX 100", "SET expired 1 EX 1", "SELECT 3"] {
