@@ -184,7 +184,8 @@ impl Unpacked {
             let process = Process::start(node, command, &self.path(node).join("output.log"));
             self.processes.push(process.unwrap());
         }
-        let ready = self.processes.iter().map(|process| process.wait_ready(TIMEOUT));
+        // Each data node first compiles the plugins, which is slow in a build for tests.
+        let ready = self.processes.iter().map(|process| process.wait_ready(TIMEOUT * 5));
         try_join_all(ready).await.unwrap();
     }
 
