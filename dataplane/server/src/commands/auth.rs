@@ -19,7 +19,7 @@ use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// Length from which a password is a secret, as that of every cluster is. Shorter ones may be placeholders for a user with `nopass`.
+/// Minimum length of a password that `nopass` refuses, in bytes. The password of every cluster is at least this long.
 const SECRET_BYTES_MIN: usize = 16;
 
 pub(super) const AUTH: SessionCommand =
