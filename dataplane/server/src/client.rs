@@ -6,6 +6,7 @@ mod departure;
 mod inbox;
 mod memory;
 mod monitors;
+mod quirks;
 mod tracker;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -20,7 +21,7 @@ use std::time::Duration;
 use tenure_engine::DatabaseNumber;
 use tenure_types::{BootTime, Selector, User};
 
-pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET, STUCK_AFTER};
+pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET};
 use self::inbox::Inbox;
 pub(crate) use self::inbox::{Push, UNREAD_BYTES_MAX, link_unread_bytes_max};
 pub(crate) use self::monitors::{MONITORS_MAX, MonitorLine};
@@ -282,6 +283,11 @@ impl Client {
             self.end.set(Some(reason));
             self.wake();
         }
+    }
+
+    /// Whether its requests still run. For that time it must get its messages and invalidations.
+    pub(crate) fn is_served(&self) -> bool {
+        self.end.get() <= Some(End::Leaving)
     }
 
     /// Returns the reason if the connection must end.

@@ -227,6 +227,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match end {
             None | Some(End::Leaving) => Ok(()),
             Some(End::SentAway) => {
+                if self.session.watch.is_some()
+                    && let Some(warning) = self.replica.frontend.lost_watch_warning(&self.client)
+                {
+                    self.output
+                        .push(&warning, self.session.protocol, self.replica.clock().boot());
+                }
                 // The reply to a blocked request may be ready.
                 self.input = BytesMut::new();
                 if self.phase == Phase::Serving {

@@ -93,7 +93,7 @@ impl Forwarders {
     }
 
     /// Returns `host:port` as a client has it in its URL, from the address to which it connected and the name in its TLS handshake. `None`
-    /// for an IPv6 address, which node-redis would split at its first colon.
+    /// for an IPv6 address, for which MOVING has no agreed syntax.
     pub(crate) fn stable_address(&self, to: SocketAddr, server_name: Option<&str>) -> Option<Box<str>> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let host = server_name.or(known.host.as_deref());

@@ -108,7 +108,7 @@ impl Channels {
         };
         let mut send = |head: &[&[u8]], receivers: &Receivers| {
             // A client that was closed for its many patterns must not cost a copy for each of them.
-            if receivers.values().all(|client| client.must_end().is_some()) {
+            if receivers.values().all(|client| !client.is_served()) {
                 return;
             }
             clients.push(

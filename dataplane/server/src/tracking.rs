@@ -225,16 +225,11 @@ impl Tracking {
         }
     }
 
-    /// Invalidates the whole cache of every client. Their keys stay tracked, because many versions of Lettuce ignore such a message.
+    /// Invalidates the whole cache of every client. Their keys stay tracked, because some libraries ignore such a message.
     pub(crate) fn invalidate_caches(&self, clients: &Clients, newest: Option<Ticket>) {
         for client in self.tables.borrow().clients.values() {
             self.send(client, &Invalidated::All, clients, newest);
         }
-    }
-
-    /// Invalidates the whole cache of a client, if it tracks keys.
-    pub(crate) fn invalidate_cache_of(&self, client: &Rc<Client>, clients: &Clients) {
-        self.send(client, &Invalidated::All, clients, None);
     }
 
     fn send(&self, client: &Rc<Client>, invalidated: &Invalidated, clients: &Clients, newest: Option<Ticket>) {

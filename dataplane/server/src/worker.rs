@@ -295,7 +295,6 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
     for client in replica.frontend.clients.list() {
         if !client.is_admitted() {
             any_waits = true;
-            replica.frontend.restart_if_stuck(&client);
             if now.elapsed_since(client.since) > LOGIN_TIMEOUT {
                 client.end(End::NoLogin);
             }

@@ -26,13 +26,16 @@ for number in itertools.count():
     time.sleep(0.02)
 """
 NODE = """
-const fs = require('fs'), Redis = require('ioredis'), { createClient } = require('redis');
+const fs = require('fs'), Redis = require('ioredis'), { createClient, SocketClosedUnexpectedlyError } = require('redis');
 const [url, prefix] = process.argv.slice(1);
 (async () => {
   const client = LINE;
   await (client instanceof Redis ? client.on('error', () => {}) : client.connect());
   for (let number = 0; ; number++) {
-    const outcome = await client.set(`${prefix}:${number}`, `${number}`).then(() => number, (error) => `! ${error}`);
+    // As connect.md says, an application repeats what node-redis fails when a planned change closes its connection.
+    const set = () => client.set(`${prefix}:${number}`, `${number}`);
+    const written = set().catch((error) => (error instanceof SocketClosedUnexpectedlyError ? set() : Promise.reject(error)));
+    const outcome = await written.then(() => number, (error) => `! ${error}`);
     console.log(Date.now() / 1000, outcome);
     await new Promise((resume) => setTimeout(resume, 20));
   }

@@ -1,14 +1,12 @@
 //! Departure of one client before a planned change: decides when it gets MOVING, and when its connection ends.
-//! Guarantees that no client gets MOVING if its library might then lose state without noticing. Reads no clock.
+//! Leaves to [`quirks`](super::quirks) which libraries get MOVING. Reads no clock.
 //!
-//! A client that gets MOVING completes its requests and connects again by itself. Any other one is closed between two requests. The
-//! format is that of Redis Enterprise (<https://redis.io/docs/latest/develop/clients/sch/>).
+//! A client that gets MOVING completes its requests and connects again by itself, or is closed when it is idle. Any other one is closed
+//! between two requests. The format is that of Redis Enterprise (<https://redis.io/docs/latest/develop/clients/sch/>).
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use tenure_engine::DatabaseNumber;
-use tenure_types::BootTime;
 use tokio::time::Instant;
 
 use super::{Client, ClientInfo, End, Push};
@@ -19,15 +17,11 @@ pub(crate) const QUIET: Duration = Duration::from_millis(250);
 /// Maximum time that a change waits for busy clients. New connections wait meanwhile.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time for which a connection stays open after MOVING. node-redis and ioredis close it only when they have a new one.
+/// Time in MOVING, and the maximum time that a stopping node waits for a client to leave.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time in MOVING without an address. Clients then connect again after half of it, which must be within [`DRAIN_TIMEOUT`].
 const MOVE_TIMEOUT_WITHOUT_ADDRESS: Duration = Duration::from_secs(1);
-
-/// Time after which a client that has never sent anything is taken for node-redis 6.4 after a lost connection. If that has ever followed
-/// MOVING, it connects but sends no handshake, for ever. Only another MOVING makes it start again.
-pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// Part of a client in a planned change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -61,10 +55,6 @@ pub(crate) struct Involved {
 pub(crate) struct Notifications {
     /// Whether MOVING names an address. Otherwise the client uses the one that it was configured with.
     pub(crate) has_address: bool,
-    /// Database at the time of the command, which libraries send at the end of their handshake.
-    pub(crate) database: DatabaseNumber,
-    /// Whether tracking was on at that time, without a redirection.
-    pub(crate) is_tracking: bool,
 }
 
 impl Involved {
@@ -80,20 +70,22 @@ impl Involved {
     /// Returns MOVING if a client that is leaving must get it now. `number` tells it from other notifications.
     pub(crate) fn tell(&mut self, number: u64, now: Instant) -> Option<Push> {
         let (client, info) = (&self.client, self.client.info.borrow());
-        let wanted = info.notifications.filter(|_| info.resp3)?;
-        let is_as_in_handshake = info.database == wanted.database && info.tracker.is_some() == wanted.is_tracking;
-        let keeps_state = info.subscriptions == [0; 3] && !info.is_monitor && is_as_in_handshake;
-        if client.is_told() || client.must_end().is_some() || !(keeps_state || info.reconnects_lazily()) {
+        let wanted = info.wanted_notifications()?;
+        if !info.follows_moving() || client.is_told() || client.must_end().is_some() {
             return None;
         }
-        let address = client.via.get()?.address.as_deref();
-        let (address, timeout, delay) = match wanted.has_address {
-            true => (Some(address?), MOVE_TIMEOUT, Duration::ZERO),
-            false => (None, MOVE_TIMEOUT_WITHOUT_ADDRESS, MOVE_TIMEOUT_WITHOUT_ADDRESS / 2),
+        let address = client.via.get()?.address.as_deref().filter(|_| wanted.has_address);
+        let (timeout, delay) = match address {
+            Some(_) => (MOVE_TIMEOUT, Duration::ZERO),
+            None => (MOVE_TIMEOUT_WITHOUT_ADDRESS, MOVE_TIMEOUT_WITHOUT_ADDRESS / 2),
         };
         client.departure.set(Departure::Told);
         self.quiet_at = now + delay + QUIET;
-        Some(Push::moving(number, timeout, address))
+        Some(Push::notification(
+            "MOVING",
+            &[number, timeout.as_secs()],
+            Some(address),
+        ))
     }
 
     /// Notes whether a client that is leaving has sent more. Returns the reason to end its connection now, if there is one.
@@ -104,10 +96,7 @@ impl Involved {
             (self.activity, self.quiet_at) = (client.activity(), self.quiet_at.max(now + QUIET));
         }
         let (closes, timeout) = match client.is_told() {
-            true => (
-                self.is_quiet(now) && (info.reconnects_lazily() || info.is_blocked),
-                MOVE_TIMEOUT,
-            ),
+            true => (self.is_quiet(now), MOVE_TIMEOUT),
             false => (age >= QUIET, DRAIN_TIMEOUT),
         };
         match age >= timeout {
@@ -128,28 +117,14 @@ impl Client {
         self.departure.get() == Departure::Told
     }
 
-    /// Returns MOVING for a forwarded client that has never sent anything, see [`STUCK_AFTER`].
-    pub(crate) fn moving_if_stuck(&self, number: u64, now: BootTime) -> Option<Push> {
-        let is_stuck = self.input_bytes.get() == 0 && now.elapsed_since(self.since) > STUCK_AFTER;
-        let address = self.via.get().filter(|_| is_stuck)?.address.as_deref()?;
-        Some(Push::moving(number, MOVE_TIMEOUT, Some(address)))
-    }
-
     fn activity(&self) -> u64 {
         self.input_bytes.get().wrapping_add(self.commands.get())
     }
 }
 
-impl Push {
-    fn moving(number: u64, timeout: Duration, address: Option<&str>) -> Self {
-        Self::notification("MOVING", &[number, timeout.as_secs()], Some(address))
-    }
-}
-
 impl ClientInfo {
-    /// Whether the library answers MOVING like a closed connection, when it next uses the connection. It restores its subscriptions and
-    /// its database, which node-redis 6.4 doesn't. But it first sends one more request, unless it finds the connection closed.
-    fn reconnects_lazily(&self) -> bool {
-        self.library_name.starts_with(b"redis-py")
+    /// Returns the notifications that the client has asked for, if its protocol has pushes.
+    pub(crate) fn wanted_notifications(&self) -> Option<Notifications> {
+        self.notifications.filter(|_| self.resp3)
     }
 }

@@ -224,7 +224,7 @@ impl Clients {
     pub(crate) fn push<'c>(&self, to: impl Iterator<Item = &'c Rc<Client>>, push: &Push, all_bytes_max: usize) {
         // The list of pushes may have twice the capacity that it needs.
         let bytes = 2 * size_of::<Push>() + push.bytes.len();
-        for client in to.filter(|client| client.must_end().is_none()) {
+        for client in to.filter(|client| client.is_served()) {
             let unread_bytes_max = match &*client.info.borrow() {
                 info if info.is_link => link_unread_bytes_max(all_bytes_max),
                 info if info.is_monitor => MONITOR_UNREAD_BYTES_MAX,

@@ -3,7 +3,7 @@
 //! node meanwhile. Leaves to [`Involved`] the decisions about each client, and to its connection the moment between two requests.
 //!
 //! ```text
-//!   hold new connections ──▶ MOVING ──▶ close the others ──▶ all quiet ──▶ hand over or stop ──▶ told clients close, or time out
+//!   hold new connections ──▶ MOVING ──▶ close between requests ──▶ all quiet ──▶ close the rest ──▶ hand over or stop
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -77,7 +77,7 @@ impl Frontend {
         while (self.advance_departures(&awaits_owner) || is_arriving() || runs_script()) && Instant::now() < deadline {
             sleep(INTERVAL).await;
         }
-        self.end_untold(|client| change.sends_away(client));
+        self.end_clients(|client| change.sends_away(client));
         vacated
     }
 
@@ -117,7 +117,7 @@ impl Frontend {
             return;
         };
         let info = client.info.borrow();
-        let (is_link, wants_notifications) = (info.is_link, info.resp3 && info.notifications.is_some());
+        let (is_link, wants_notifications) = (info.is_link, info.wanted_notifications().is_some());
         drop(info);
         if change.sends_away(client) {
             // Other replicas get the messages of the last requests, too.
@@ -125,11 +125,7 @@ impl Frontend {
                 self.send_away(client);
             }
         } else if wants_notifications && client.departure.get() == Departure::None {
-            let numbers = [self.notification_number(client), MOVE_TIMEOUT.as_secs()];
-            self.push(
-                [client].into_iter(),
-                &Push::notification("FAILING_OVER", &numbers, None),
-            );
+            self.push([client].into_iter(), &self.failing_over(client));
             self.begin_departure(client, Departure::FailingOver);
         }
     }
@@ -142,12 +138,15 @@ impl Frontend {
         }
     }
 
-    /// Makes a client connect again if it seems to be stuck after an earlier MOVING. It has not logged in, so it would be closed anyway.
-    pub(crate) fn restart_if_stuck(&self, client: &Rc<Client>) {
-        if let Some(moving) = client.moving_if_stuck(self.notification_number(client), self.clock.boot()) {
-            self.push([client].into_iter(), &moving);
-            client.end(End::Leaving);
-        }
+    /// Returns the warning for a client that is closed while it watches keys, if its library needs one.
+    pub(crate) fn lost_watch_warning(&self, client: &Client) -> Option<Push> {
+        let info = client.info.borrow();
+        (info.wanted_notifications().is_some() && info.overlooks_lost_watch()).then(|| self.failing_over(client))
+    }
+
+    fn failing_over(&self, client: &Client) -> Push {
+        let numbers = [self.notification_number(client), MOVE_TIMEOUT.as_secs()];
+        Push::notification("FAILING_OVER", &numbers, None)
     }
 
     fn begin_departure(&self, client: &Rc<Client>, departure: Departure) {
@@ -159,14 +158,14 @@ impl Frontend {
 
     /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
-        self.end_untold(|client| client.is_forwarded() && self.topology.layout().is_standalone());
+        self.end_clients(|client| client.is_forwarded() && self.topology.layout().is_standalone());
     }
 
-    /// Runs no further request of these clients, except of those that close their connections themselves.
-    fn end_untold(&self, which: impl Fn(&Client) -> bool) {
-        let clients = self.clients.list();
-        let untold = clients.iter().filter(|client| which(client) && !client.is_told());
-        untold.for_each(|client| client.end(End::SentAway));
+    /// Runs no further request of these clients.
+    fn end_clients(&self, which: impl Fn(&Client) -> bool) {
+        for client in self.clients.list().iter().filter(|client| which(client)) {
+            client.end(End::SentAway);
+        }
     }
 
     /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.
@@ -181,11 +180,7 @@ impl Frontend {
             match client.departure.get() {
                 Departure::Leaving | Departure::Told if client.must_end() < Some(End::SentAway) => {
                     if let Some(moving) = involved.tell(number, now) {
-                        // node-redis keeps its cache when it moves, although the next connection doesn't track those keys. It also caches
-                        // no reply to a request that it has sent before an invalidation, and sends none here after MOVING.
-                        self.tracking.invalidate_cache_of(&client, &self.clients);
                         push(moving);
-                        self.tracking.invalidate_cache_of(&client, &self.clients);
                     }
                     if let Some(end) = involved.look_at(now) {
                         client.end(end);
@@ -207,7 +202,7 @@ impl Frontend {
         is_busy
     }
 
-    /// Returns the number of a notification. redis-py ignores one that it has seen, whichever connection and node it came from.
+    /// Returns the number of a notification. It must differ between connections and nodes: see `client/quirks.rs`.
     fn notification_number(&self, client: &Client) -> u64 {
         self.clock.wall().as_unix_millis().saturating_add(client.id)
     }

@@ -9,7 +9,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::client::STUCK_AFTER;
+/// Time after which a client that has sent nothing is forwarded anyway. Without TLS and a password, it may be idle for any time.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 /// Interval between two looks at an incomplete header. Load balancers send theirs in one piece.
 const PEEK_INTERVAL: Duration = Duration::from_millis(20);
@@ -17,7 +18,7 @@ const PEEK_INTERVAL: Duration = Duration::from_millis(20);
 /// Reads the PROXY header of a load balancer, and no byte more. Returns the client, if there is a header that names one.
 pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
     let mut first = vec![0; Balanced::BYTES_MAX];
-    while let Ok(Ok(arrived @ 1..)) = timeout(STUCK_AFTER, socket.peek(&mut first)).await {
+    while let Ok(Ok(arrived @ 1..)) = timeout(SILENT_AFTER, socket.peek(&mut first)).await {
         match Balanced::parse(&first[..arrived]) {
             Balanced::Absent => break,
             Balanced::Incomplete => sleep(PEEK_INTERVAL).await,
@@ -28,10 +29,10 @@ pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<S
     Ok(None)
 }
 
-/// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that may be
-/// [stuck](STUCK_AFTER), which only the primary can help.
+/// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that is
+/// [silent](SILENT_AFTER).
 pub(crate) async fn read(client: &TcpStream) -> io::Result<Hello> {
-    if timeout(STUCK_AFTER, client.peek(&mut [0])).await.is_err() {
+    if timeout(SILENT_AFTER, client.peek(&mut [0])).await.is_err() {
         return Ok(Hello::default());
     }
     let mut parser = HelloParser::default();

@@ -141,8 +141,8 @@ async fn a_client_that_sends_nothing_reaches_the_primary_after_a_while() {
     let world = World::new().await;
     world.fence_for(1, 0).await;
     let mut client = world.connect().await;
-    world.accept(1, b"").await.send("MOVING").await;
-    client.expect("MOVING").await;
+    world.accept(1, b"").await.send("hello").await;
+    client.expect("hello").await;
 }
 
 #[tokio::test]

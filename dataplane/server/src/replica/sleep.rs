@@ -30,7 +30,7 @@ use crate::relay::is_unreachable;
 /// Time for which requests wait for a replica that wakes and makes no progress.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same without room: enough for a move, and less than the 5 s after which redis-py gives up without the reason.
+/// The same without room: enough for a move, and less than the default timeout of libraries. See `client/quirks.rs`.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Maximum time for which a replica is kept while it sleeps without a connection. Long enough for a last scrape of its metrics.
@@ -361,8 +361,7 @@ impl Replica {
         self.set_watched(false);
     }
 
-    /// Frees the interpreter of a replica that is asleep without clients. As long as its connection lasts, ioredis relies on a script that
-    /// it has sent with EVAL.
+    /// Frees the interpreter of a replica that is asleep without clients. Connected ones may rely on its scripts: see `client/quirks.rs`.
     pub(crate) fn forget_scripts_if_unused(&self) {
         if self.frontend.clients.len() == 0 && self.is_resting() && self.is_asleep() {
             self.scripts.unload();

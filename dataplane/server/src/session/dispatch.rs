@@ -104,8 +104,8 @@ impl Dispatch<'_, '_> {
                 Writer::new(self.output, request.protocol, usize::MAX).null_array();
                 Ok(Next::Continue)
             }
-            // Libraries connect again after a closed connection, but some treat this error as fatal. A Celery worker exits.
-            Outcome::Failed(_) if self.client.must_end().is_some() || self.client.is_told() => Ok(Next::Close),
+            // Libraries connect again after a closed connection, but some treat this error as fatal: see `client/quirks.rs`.
+            Outcome::Failed(_) if self.client.must_end().is_some() => Ok(Next::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
                 Ok(Next::Continue)
@@ -246,10 +246,6 @@ impl Dispatch<'_, '_> {
         let Some(name) = args.get(0) else {
             return Ok(Next::Continue);
         };
-        if self.turn.standing() != Standing::Primary && self.client.is_told() {
-            // Without a reply: the client has not moved in time, and an error would keep it here.
-            return Ok(Next::Close);
-        }
         // 1. Find the command, and wait for the tenant's quotas and for plugins that start.
         let found = self.find(name, args);
         let known = found.as_ref().ok().and_then(Option::as_ref);
@@ -285,7 +281,7 @@ impl Dispatch<'_, '_> {
             Err(moved @ Rejection::Moved { .. })
                 if self.turn.standing() == Standing::Sealed && command.spec().flags.has(Flags::ALLOW_SUBSCRIBED) =>
             {
-                // A subscriber of go-redis ignores errors, and would wait here for messages. It tries again if the connection ends.
+                // Some subscribers ignore errors, and would wait here for messages: see `client/quirks.rs`.
                 let moved = self.reject(Some(&command), moved);
                 self.write_error(&moved.text());
                 return Ok(Next::Close);
@@ -572,7 +568,7 @@ impl Dispatch<'_, '_> {
         let next = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
             self.write_error(&rejection.text());
-            // Lettuce looks for another node for requests without keys only when it connects again.
+            // Some libraries look for another node only when they connect again: see `client/quirks.rs`.
             match matches!(rejection, Rejection::Refused(Refusal::Sealed)) {
                 true => Next::Close,
                 false => Next::Continue,

@@ -15,6 +15,7 @@ mod support;
 mod api_commands;
 mod built_in_plugins;
 mod certificates;
+mod client_state;
 mod command_line;
 mod compatibility_page;
 mod conformance;

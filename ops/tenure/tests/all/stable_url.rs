@@ -1,6 +1,7 @@
 //! One URL for ever: redis-py, ioredis and node-redis use a cluster with their default settings and without any knowledge of clusters.
 //! They go on after a planned failover, after `kill -9` of the primary's node, and when the replica that replaced that node is the primary.
-//! Planned changes give them no error at all, and neither do changes of the cluster, moves of its replicas or large requests.
+//! Planned changes, changes of the cluster, moves of its replicas and large requests give them no error, except that node-redis reports
+//! closed connections, and its client repeats the commands that have failed.
 //! Their caches follow the data through all of that.
 //! `tests/clients/install.sh` installs the libraries. If they are missing, a message says so; with `CI=true`, the test fails.
 

@@ -1,10 +1,10 @@
 // Runs producers, a worker and a subscriber for ever, and prints each result or error on a line. It never sends a command again by itself.
 const report = (error) => console.log(`error ${error.name}: ${error.message}`.replaceAll('\n', ' '));
 
-async function repeat(step) {
+async function repeat(step, pauseMillis = 5) {
   for (;;) {
     await step().catch(report);
-    await new Promise((done) => setTimeout(done, 5));
+    await new Promise((done) => setTimeout(done, pauseMillis));
   }
 }
 

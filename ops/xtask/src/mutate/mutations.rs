@@ -697,7 +697,15 @@ pub(crate) const ALL: &[Mutation] = &[
         text: "(change, replica.vacate(change).await)",
         without: "(change, ())",
         target: "--package tenure-server --lib",
-        test: "connection::tests::departure::a_client_is_served_after_moving_while_new_ones_wait_and_it_closes_the_connection_itself",
+        test: "connection::tests::departure::a_client_is_served_after_moving_while_new_ones_wait",
+    },
+    Mutation {
+        name: "moving-only-if-tested",
+        file: "dataplane/server/src/client/departure.rs",
+        text: "!info.follows_moving() || ",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::departure::only_tested_libraries_get_moving",
     },
     Mutation {
         name: "lingering-close",

@@ -30,12 +30,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         }
         _ => return Err(CommandError::Syntax.into()),
     };
-    let mut info = call.client.info.borrow_mut();
-    info.notifications = is_on.then_some(Notifications {
-        has_address,
-        database: call.session.database,
-        is_tracking: info.tracker.as_ref().is_some_and(|tracker| tracker.redirect.is_none()),
-    });
+    call.client.info.borrow_mut().notifications = is_on.then_some(Notifications { has_address });
     call.reply.ok();
     Ok(Next::Continue)
 }

@@ -91,8 +91,7 @@ impl View {
         self.topology.epoch_of(shard.stream)
     }
 
-    /// Returns the nodes of all shards. A node whose shard was replaced poses as the first one, like the URL. Lettuce needs a node that is
-    /// marked as the own one, and would keep the old node for ever if that listed itself.
+    /// Returns the nodes of all shards. A node whose shard was replaced poses as the first one, like the URL: see `client/quirks.rs`.
     pub(crate) fn all_members(&self) -> Vec<Member<'_>> {
         let mut members = Vec::from_iter(self.cluster.shards.iter().flat_map(|shard| self.members(shard)));
         if let Some(first) = members.first_mut() {

@@ -5,13 +5,17 @@ use tenure_types::{Epoch, NodeId};
 use tokio::net::TcpStream;
 
 use super::handover::{on_two_nodes, order_handover, until_read};
-use crate::client::{End, STUCK_AFTER};
+use crate::client::{End, LOGIN_TIMEOUT};
 use crate::forwarded::{ACCEPTED, ALIVE, Forwarded, HEARTBEAT_INTERVAL, MOVING, STOPPING};
 use crate::testing::{Peer, Served, header, serve, until};
 use crate::worker::sweep_replica;
 
 const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON";
 const REDIS_PY: &str = "CLIENT SETINFO LIB-NAME redis-py";
+const TESTED: &str = "CLIENT SETINFO LIB-VER 8.2.1";
+
+/// Handshake of a client that gets MOVING.
+const TOLD: &[&str] = &[ON, REDIS_PY, TESTED];
 
 /// End of MOVING: the seconds and the stable address.
 const TO_URL: &str = ":5\r\n$14\r\n192.0.2.1:7600\r\n";
@@ -61,45 +65,45 @@ async fn complete_handover(served: &Served) {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_client_is_served_after_moving_while_new_ones_wait_and_it_closes_the_connection_itself() {
+async fn a_client_is_served_after_moving_while_new_ones_wait() {
     let served = serve(on_two_nodes()).await;
-    let (mut told, mut heartbeats) = (client(&served, &[ON]).await, open(&served, false).await);
+    let (mut told, mut heartbeats) = (client(&served, TOLD).await, open(&served, false).await);
     order_handover(&served);
     expect_moving(&mut told, TO_URL).await;
     told.ask("INCR a", ":1\r\n").await;
     heartbeats.expect([MOVING]).await;
     open(&served, true).await.expect_end().await;
     complete_handover(&served).await;
-    assert_eq!(served.newest_client().must_end(), None);
-    told.request("PING").await;
     told.expect_end().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn the_cache_of_a_client_is_invalidated_before_and_after_moving() {
+async fn a_client_that_is_leaving_gets_invalidations_as_long_as_it_is_served() {
     let served = serve(on_two_nodes()).await;
-    let mut peer = client(&served, &["CLIENT TRACKING ON", ON]).await;
-    order_handover(&served);
-    let all = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
-    peer.expect(all).await;
-    expect_moving(&mut peer, &format!("{TO_URL}{all}")).await;
+    let mut peer = client(&served, &["CLIENT TRACKING ON", "GET a", "WATCH b"]).await;
+    served.newest_client().end(End::Leaving);
+    served.connect().await.ask("SET a 1", "+OK\r\n").await;
+    peer.ask("UNWATCH", ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n+OK\r\n")
+        .await;
+    peer.expect_end().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn only_clients_that_would_lose_no_state_get_moving() {
+async fn only_tested_libraries_get_moving() {
     let served = serve(on_two_nodes()).await;
     let without_address = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none";
-    let cases: [(&[&str], _); 10] = [
-        (&[], None),
-        (&[ON, "HELLO 2"], None),
-        (&[ON, "SUBSCRIBE c"], None),
-        (&[ON, "SELECT 1"], None),
-        (&[ON, "CLIENT TRACKING ON"], None),
-        (&["SELECT 1", ON], Some(TO_URL)),
-        (&[without_address], Some(":1\r\n_\r\n")),
-        (&[ON, REDIS_PY], Some(TO_URL)),
-        (&[ON, REDIS_PY, "SELECT 1"], Some(TO_URL)),
-        (&[ON, REDIS_PY, "SUBSCRIBE c"], Some(TO_URL)),
+    let cases: [(&[&str], _); 11] = [
+        (&[ON], None),
+        (&[ON, "CLIENT SETINFO LIB-NAME node-redis", TESTED], None),
+        (&[ON, "CLIENT SETINFO LIB-NAME redis-pyx", TESTED], None),
+        (&[ON, REDIS_PY], None),
+        (&[ON, REDIS_PY, "CLIENT SETINFO LIB-VER 8.20.0"], None),
+        (&[REDIS_PY, TESTED], None),
+        (&[ON, REDIS_PY, TESTED, "HELLO 2"], None),
+        (TOLD, Some(TO_URL)),
+        (&[ON, "CLIENT SETINFO LIB-NAME redis-py(rq_v2)", TESTED], Some(TO_URL)),
+        (&[ON, REDIS_PY, TESTED, "SELECT 1", "SUBSCRIBE c"], Some(TO_URL)),
+        (&[without_address, REDIS_PY, TESTED], Some(":1\r\n_\r\n")),
     ];
     let mut peers = Vec::new();
     for (requests, _) in cases {
@@ -116,19 +120,23 @@ async fn only_clients_that_would_lose_no_state_get_moving() {
 
 /// redis-py sends its next request on an open connection, also after MOVING. The old primary could not answer it.
 #[tokio::test(flavor = "local")]
-async fn an_idle_connection_of_redis_py_is_closed_before_the_handover() {
+async fn an_idle_connection_is_closed_after_moving_and_before_the_handover() {
     let served = serve(on_two_nodes()).await;
-    let _idle = client(&served, &[ON, REDIS_PY]).await;
-    let idle = served.newest_client();
+    let (mut idle, mut busy) = (client(&served, TOLD).await, client(&served, &["WATCH a"]).await);
     order_handover(&served);
-    until(|| served.replica.standing() != Standing::Primary).await;
-    assert_eq!(idle.must_end(), Some(End::Leaving));
+    expect_moving(&mut idle, TO_URL).await;
+    // Requests of the other client delay the handover.
+    while served.replica.frontend.clients.list()[0].must_end().is_none() {
+        busy.ask("PING", "+PONG\r\n").await;
+    }
+    assert_eq!(served.replica.frontend.clients.list()[0].must_end(), Some(End::Leaving));
+    idle.expect_end().await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_wait_ends_with_null_only_if_it_has_a_timeout_and_its_client_got_moving() {
     let served = serve(on_two_nodes()).await;
-    let (mut timed, mut endless) = (client(&served, &[ON]).await, client(&served, &[ON]).await);
+    let (mut timed, mut endless) = (client(&served, TOLD).await, client(&served, TOLD).await);
     let mut untold = client(&served, &[]).await;
     until_read(&served, &mut timed, "BRPOP jobs 1000").await;
     until_read(&served, &mut endless, "BRPOP jobs 0").await;
@@ -207,17 +215,17 @@ async fn clients_behind_a_silent_node_are_closed_and_get_no_job() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_forwarded_client_that_never_begins_its_login_gets_moving_and_is_closed() {
+async fn a_forwarded_client_that_never_begins_its_login_is_closed_without_moving() {
     let mut cluster = on_two_nodes();
     cluster.users = crate::Users::of_default(Some([7; 32]));
     let served = serve(cluster).await;
-    let (mut stuck, mut slow) = (open(&served, true).await, open(&served, true).await);
-    stuck.expect([ACCEPTED]).await;
-    slow.expect([ACCEPTED]).await;
-    slow.ask("GET a", "-NOAUTH Authentication required.\r\n").await;
-    served.clock.advance(2 * STUCK_AFTER);
-    sweep_replica(&served.replica, STUCK_AFTER);
-    expect_moving(&mut stuck, TO_URL).await;
-    stuck.expect_end().await;
-    slow.ask("GET a", "-NOAUTH ").await;
+    let mut silent = open(&served, true).await;
+    silent.expect([ACCEPTED]).await;
+    until(|| served.replica.frontend.clients.len() == 1).await;
+    for _ in 0..3 {
+        served.clock.advance(LOGIN_TIMEOUT / 2);
+        sweep_replica(&served.replica, LOGIN_TIMEOUT);
+        tokio::task::yield_now().await;
+    }
+    silent.expect_end().await;
 }

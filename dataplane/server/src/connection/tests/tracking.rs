@@ -230,6 +230,17 @@ async fn no_invalidation_ends_up_in_an_exported_file() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn keys_stay_tracked_after_the_invalidation_of_all_caches() {
+    let (served, mut writer) = serve_peer(cluster()).await;
+    let mut reader = tracker(&served, "").await;
+    reader.ask("GET a", NULL).await;
+    served.replica.frontend.invalidate_caches();
+    reader.expect(ALL).await;
+    writer.ask("SET a 1", OK).await;
+    reader.expect(invalidation("a")).await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn swapping_databases_invalidates_everything() {
     let (served, mut writer) = serve_peer(cluster()).await;
     writer.ask("SET k v", OK).await;
