@@ -17,6 +17,7 @@ mod mutations;
 mod promises;
 mod pure_dependencies;
 mod pure_source;
+mod quirks;
 mod released;
 mod sources;
 mod tests;
@@ -122,6 +123,11 @@ pub(crate) const ALL: &[Check] = &[
         name: "promises",
         rule: "every Rust file starts with a description",
         run: Run::Tree(promises::run),
+    },
+    Check {
+        name: "quirks",
+        rule: "special cases for client libraries are in one file, with their tests",
+        run: Run::Tree(quirks::run),
     },
     Check {
         name: "links",
