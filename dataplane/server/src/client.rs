@@ -124,6 +124,10 @@ pub(crate) enum End {
     /// The client must connect again before a planned change. It is served until all of its requests are answered, or one of them blocks.
     #[error("the client must connect again")]
     Leaving,
+    /// The planned change can wait no longer. No further request reaches the data. Followed by `SentAway` at once, or when an open
+    /// transaction has failed.
+    #[error("the client must end its transaction")]
+    Aborting,
     /// The replica stops, or the client came by the stable address of its cluster, which now leads elsewhere. No further request runs.
     /// Pending replies are sent first.
     #[error("the client is no longer served here")]
@@ -285,9 +289,9 @@ impl Client {
         }
     }
 
-    /// Whether its requests still run. For that time it must get its messages and invalidations.
+    /// Whether its requests are still answered. For that time it must get its messages and invalidations.
     pub(crate) fn is_served(&self) -> bool {
-        self.end.get() <= Some(End::Leaving)
+        self.end.get() <= Some(End::Aborting)
     }
 
     /// Returns the reason if the connection must end.

@@ -200,8 +200,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.stop = stop;
         self.release();
-        self.send(cx)?;
-        if self.handled_end == Some(End::Leaving) && self.is_between_requests() {
+        if !self.delays_replies() {
+            self.send(cx)?;
+        }
+        if matches!(self.handled_end, Some(End::Leaving | End::Aborting)) && self.is_between_requests() {
             // In the same poll as the last reply, so that a pool finds the connection closed before it is used again.
             self.close();
         }
@@ -226,6 +228,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.handled_end = end;
         match end {
             None | Some(End::Leaving) => Ok(()),
+            Some(End::Aborting) if self.is_in_transaction() && !self.has_begun_request() => {
+                // The connection stays open while the next primary changes keys.
+                let frontend = &self.replica.frontend;
+                frontend.tracking.invalidate_cache_of(&self.client, &frontend.clients);
+                Ok(())
+            }
+            Some(End::Aborting) => {
+                self.client.end(End::SentAway);
+                self.handle_end()
+            }
             Some(End::SentAway) => {
                 if self.session.watch.is_some()
                     && let Some(warning) = self.replica.frontend.lost_watch_warning(&self.client)
@@ -516,11 +528,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
+    /// Whether the replies to a client that is leaving wait until all of its requests are answered. Each reply makes a busy client send
+    /// more, so it would never be between two requests, and one of its pipelines would be cut.
+    fn delays_replies(&self) -> bool {
+        let has_requests = || {
+            let is_unfinished = !self.input.is_empty() || self.output.first_ticket().is_some();
+            matches!(self.stop, Stop::LimitReached | Stop::Backlogged { .. })
+                || self.stop == Stop::Drained && is_unfinished
+        };
+        self.handled_end == Some(End::Leaving)
+            && self.phase == Phase::Serving
+            && has_requests()
+            && !self.output.is_full(0)
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        self.session.transaction.is_some() || self.session.watch.is_some()
+    }
+
+    /// Whether a request has begun to run, and would go on in a later turn.
+    fn has_begun_request(&self) -> bool {
+        let session = &self.session;
+        session.blocked().is_some() || session.script.is_some() || session.deferred.is_some()
+    }
+
     /// Whether the client has no request that an end of the connection would cut. One that is blocked has had no effect yet.
     fn is_between_requests(&self) -> bool {
-        let is_in_transaction = self.session.transaction.is_some() || self.session.watch.is_some();
-        let is_idle = self.stop == Stop::Drained && self.input.is_empty() && !is_in_transaction;
-        (is_idle || self.stop == Stop::Blocked) && self.output.is_empty()
+        let is_idle = self.stop == Stop::Drained && self.input.is_empty();
+        (is_idle || self.stop == Stop::Blocked) && self.output.is_empty() && !self.is_in_transaction()
     }
 
     fn is_done(&self, stop: Stop) -> bool {

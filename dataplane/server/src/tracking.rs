@@ -232,6 +232,11 @@ impl Tracking {
         }
     }
 
+    /// Invalidates the whole cache of a client, if it tracks keys.
+    pub(crate) fn invalidate_cache_of(&self, client: &Rc<Client>, clients: &Clients) {
+        self.send(client, &Invalidated::All, clients, None);
+    }
+
     fn send(&self, client: &Rc<Client>, invalidated: &Invalidated, clients: &Clients, newest: Option<Ticket>) {
         if let Some((to, push)) = route(client, invalidated, clients, newest) {
             clients.push([&to].into_iter(), &push, self.all_bytes_max.get());

@@ -17,7 +17,7 @@ pub(crate) const QUIET: Duration = Duration::from_millis(250);
 /// Maximum time that a change waits for busy clients. New connections wait meanwhile.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time in MOVING, and the maximum time that a stopping node waits for a client to leave.
+/// Maximum time until a client that is leaving is closed, also within a transaction. MOVING names it.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time in MOVING without an address. Clients then connect again after half of it, which must be within [`DRAIN_TIMEOUT`].
@@ -95,13 +95,11 @@ impl Involved {
         if self.activity != client.activity() || info.input_bytes > 0 {
             (self.activity, self.quiet_at) = (client.activity(), self.quiet_at.max(now + QUIET));
         }
-        let (closes, timeout) = match client.is_told() {
-            true => (self.is_quiet(now), MOVE_TIMEOUT),
-            false => (age >= QUIET, DRAIN_TIMEOUT),
-        };
-        match age >= timeout {
-            true => Some(End::SentAway),
-            false => closes.then_some(End::Leaving),
+        match client.is_told() {
+            _ if age >= MOVE_TIMEOUT => Some(End::SentAway),
+            true => self.is_quiet(now).then_some(End::Leaving),
+            false if age >= DRAIN_TIMEOUT => Some(End::Aborting),
+            false => (age >= QUIET).then_some(End::Leaving),
         }
     }
 

@@ -12,6 +12,8 @@
 //!   Test: `restores_forks_locks_and_waiting_clients_work_across_a_resharding`.
 //! - **Lettuce 6** ignores the invalidation of a whole cache. So its keys stay tracked.
 //!   Test: `keys_stay_tracked_after_the_invalidation_of_all_caches`.
+//! - **ioredis 5 and 6** and **node-redis 6.4** send the rest of a transaction on their next connection. So it fails before it is closed.
+//!   Test: `a_transaction_that_outlasts_the_handover_fails_on_its_own_connection`.
 //! - **ioredis 6** sends the source of a script once per connection. So a sleeping replica keeps its scripts while it has clients.
 //!   Test: `whatever_is_stored_beside_the_keys_is_there_for_the_first_request`.
 //! - **redis-py 8** forgets the URL once it knows the nodes of a cluster. So the control plane keeps old replicas that have clients.

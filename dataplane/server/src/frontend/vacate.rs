@@ -161,10 +161,13 @@ impl Frontend {
         self.end_clients(|client| client.is_forwarded() && self.topology.layout().is_standalone());
     }
 
-    /// Runs no further request of these clients.
+    /// Runs no further request of these clients. Those that are leaving have a deadline, and so may first end their transaction.
     fn end_clients(&self, which: impl Fn(&Client) -> bool) {
         for client in self.clients.list().iter().filter(|client| which(client)) {
-            client.end(End::SentAway);
+            client.end(match client.departure.get() {
+                Departure::Leaving | Departure::Told => End::Aborting,
+                Departure::None | Departure::FailingOver | Departure::Left => End::SentAway,
+            });
         }
     }
 

@@ -4,6 +4,7 @@
 //! that a rejected command has changed nothing. Leaves to `checks` which requests are rejected, to `throttle` and `waits` which
 //! ones wait, and to the connection when replies are sent, and how many requests a turn has.
 
+mod abort;
 mod checks;
 mod throttle;
 mod waits;
@@ -19,7 +20,7 @@ use tenure_ownership::{Standing, Ticket};
 pub(super) use self::throttle::Throttle;
 use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
 use crate::access::Context;
-use crate::client::{Client, MonitorLine};
+use crate::client::{Client, End, MonitorLine};
 use crate::frontend::{BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
@@ -264,6 +265,11 @@ impl Dispatch<'_, '_> {
             return self.run_timed(&command, args);
         }
         self.client.info.borrow_mut().command = command.name();
+        if self.client.must_end() == Some(End::Aborting)
+            && let Some(outcome) = self.abort_transaction(&command)
+        {
+            return outcome;
+        }
         if let Some(transaction) = &mut self.session.transaction
             && command.spec().flags.has(Flags::RUNS_QUEUE)
         {

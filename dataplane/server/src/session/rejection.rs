@@ -65,6 +65,9 @@ pub(crate) enum Rejection {
     Redirect { address: Address },
     #[error("CLUSTERDOWN Hash slot not served")]
     SlotNotServed,
+    /// Not TRYAGAIN, after which libraries repeat only this command.
+    #[error("EXECABORT A planned change has ended WATCH, and this command has not run. Start again with WATCH")]
+    WatchEnded,
     /// EXEC itself was rejected.
     #[error("EXECABORT Transaction discarded because of: {}", without_code(because))]
     Exec { because: Box<Rejection> },
@@ -159,6 +162,7 @@ impl Rejection {
             | Self::SlotNotServed
             | Self::Exec { .. }
             | Self::Refused(_)
+            | Self::WatchEnded
             | Self::Session(_) => self.to_string().into_bytes().into(),
         }
     }

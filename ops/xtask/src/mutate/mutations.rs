@@ -708,6 +708,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::departure::only_tested_libraries_get_moving",
     },
     Mutation {
+        name: "abort-before-close",
+        file: "dataplane/server/src/frontend/vacate.rs",
+        text: "Departure::Told => End::Aborting,",
+        without: "Departure::Told => End::SentAway,",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::departure::a_transaction_that_outlasts_the_handover_fails_on_its_own_connection",
+    },
+    Mutation {
         name: "lingering-close",
         file: "dataplane/server/src/connection.rs",
         text: "Box::pin(linger(&mut self.socket)).await;",

@@ -89,6 +89,74 @@ async fn a_client_that_is_leaving_gets_invalidations_as_long_as_it_is_served() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn a_transaction_that_outlasts_the_handover_fails_on_its_own_connection() {
+    let served = serve(on_two_nodes()).await;
+    let (ok, queued) = ("+OK\r\n", "+QUEUED\r\n");
+    let refused =
+        "-EXECABORT A planned change has ended WATCH, and this command has not run. Start again with WATCH\r\n";
+    let cases: [(&[&str], &[_]); 6] = [
+        (
+            &["WATCH a"],
+            &[
+                ("PING", "+PONG\r\n"),
+                ("MULTI", ok),
+                ("INCR a", queued),
+                ("EXEC", "_\r\n"),
+            ],
+        ),
+        (&["WATCH a"], &[("GET a", refused)]),
+        (&["WATCH a"], &[("UNWATCH", ok)]),
+        (&["MULTI"], &[("INCR a", queued), ("EXEC", "")]),
+        (&["MULTI"], &[("DISCARD", ok)]),
+        (&["WATCH a", "MULTI"], &[]),
+    ];
+    let mut peers = Vec::new();
+    for (before, _) in cases {
+        let mut peer = client(&served, &[]).await;
+        for request in before {
+            peer.ask(request, ok).await;
+        }
+        peers.push(peer);
+    }
+    order_handover(&served);
+    complete_handover(&served).await;
+    for (peer, (_, after)) in peers.iter_mut().zip(cases) {
+        for (request, reply) in after {
+            peer.ask(request, reply).await;
+        }
+        peer.expect_end().await;
+    }
+    assert_eq!(served.replica.report().keys, 0);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_stays_for_its_transaction_loses_its_cache() {
+    let served = serve(on_two_nodes()).await;
+    let mut peer = client(&served, &["CLIENT TRACKING ON", "WATCH a"]).await;
+    served.stop();
+    peer.expect(">2\r\n$10\r\ninvalidate\r\n_\r\n").await;
+    peer.ask("MULTI", "+OK\r\n").await;
+    peer.ask("EXEC", "_\r\n").await;
+    peer.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_is_leaving_gets_its_last_replies_together() {
+    let served = serve(on_two_nodes()).await;
+    let mut peer = client(&served, &["WATCH a"]).await;
+    let leaving = served.newest_client();
+    let sent_bytes = leaving.output_bytes.get();
+    leaving.end(End::Leaving);
+    served.hold();
+    peer.send("UNWATCH\r\nINCR a\r\n").await;
+    until(|| served.replica.pending_wake_ups() == 1).await;
+    assert_eq!(leaving.output_bytes.get(), sent_bytes);
+    served.release();
+    peer.expect("+OK\r\n:1\r\n").await;
+    peer.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
 async fn only_tested_libraries_get_moving() {
     let served = serve(on_two_nodes()).await;
     let without_address = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none";
