@@ -40,16 +40,24 @@ async fn libraries_keep_their_database_subscriptions_cache_and_name_across_plann
         }
     }
 
-    for step in 1..=4 {
+    for step in 1..=5 {
         for client in &mut clients {
             client.send(step).await;
         }
         check(&shop, &clients, step, "before").await;
-        if step == 3 {
-            let primary = plane.shard("shop").owner.unwrap();
-            plane.shell.succeeds(&["node", "drain", &primary, "--wait"]);
-        } else {
-            plane.shell.succeeds(&FAILOVER);
+        let primary = plane.shard("shop").owner.unwrap();
+        match step {
+            // The primary stays, so a library can open its next connection while it still has the old one.
+            3 => {
+                for node in plane.nodes().iter().filter(|node| node.name != primary) {
+                    plane
+                        .shell
+                        .succeeds(&["node", "drain", &node.name, "--keep-replicas", "--wait"]);
+                    plane.shell.succeeds(&["node", "undrain", &node.name]);
+                }
+            }
+            4 => _ = plane.shell.succeeds(&["node", "drain", &primary, "--wait"]),
+            _ => _ = plane.shell.succeeds(&FAILOVER),
         }
         check(&shop, &clients, step, "after").await;
     }

@@ -22,18 +22,20 @@ const libraries = {
     };
   },
   async ioredis() {
-    const connect = (more) => new (require('ioredis'))(url, { connectionName: name, tls: { ca }, ...more }).on('error', report);
+    const connect = () => new (require('ioredis'))(url, { connectionName: name, tls: { ca } }).on('error', report);
     const subscriber = connect().on('message', heard).on('smessage', heard).on('pmessage', (_, channel, text) => heard(channel, text));
-    // ioredis has no cache. An application turns tracking on whenever a connection is ready.
-    const tracker = connect().on('ready', () => tracker.client('TRACKING', 'ON').catch(report));
-    await tracker.select(1);
+    // ioredis has no cache. An application turns tracking on whenever a connection is ready. Of several, some are forwarded.
+    const trackers = Array.from({ length: 6 }, () => connect());
+    trackers.forEach((tracker) => tracker.on('ready', () => tracker.client('TRACKING', 'ON').catch(report)));
+    const allTrack = async () => !(await Promise.all(trackers.map((tracker) => tracker.client('GETREDIR')))).includes(-1);
+    await trackers[0].select(1);
     return {
       async writer() {
         const client = connect();
         return { select: (database) => client.select(database), send: (...words) => client.call(...words) };
       },
       subscribe: (command, channel) => subscriber[command.toLowerCase()](channel),
-      read: async (key) => ((await tracker.client('GETREDIR')) == 0 ? tracker.get(key) : 'untracked'),
+      read: async (key) => ((await allTrack()) ? trackers[0].get(key) : 'untracked'),
     };
   },
 };
