@@ -109,7 +109,8 @@ impl Judge {
     }
 
     fn check_key<M: Model>(&self, key: Key, operations: &[Operation<M>]) -> Result<(), Objection> {
-        let history: Vec<_> = operations.iter().map(rewrite).collect();
+        let matters = |call: &&Operation<M>| call.answer.is_some() || !M::is_unobserved(&call.input, operations);
+        let history: Vec<_> = operations.iter().filter(matters).map(rewrite).collect();
         // The function that also returns the data for a page reports timeouts as wrong histories (porcupine-rs 0.3.0).
         match porcupine_rs::check_operations_timeout(&history, self.within) {
             CheckResult::Ok => Ok(()),
@@ -355,6 +356,7 @@ mod tests {
         // The search tries all orders of the unknown writes before it finds that no operation wrote the value.
         let mut operations: Vec<Operation<Register>> = (0..40).map(|value| open(1, 0, Write(value))).collect();
         operations.push(answered(2, 1, 2, Read, Value(Some(99))));
+        operations.extend((0..40).map(|value| answered(2, 3, 4, Read, Value(Some(value)))));
         let judge = Judge {
             within: Duration::from_millis(10),
             ..judge(&folder)
@@ -362,7 +364,7 @@ mod tests {
         let objections = judge.check(&history(&operations)).unwrap_err();
         let [
             Objection::Undecided {
-                operations: 41,
+                operations: 81,
                 unknown: 40,
                 ..
             },

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::hash::Hash;
 
+use crate::Operation;
+
 /// Sequential specification of one type of key.
 pub trait Model: Clone + Debug + Send + Sync + 'static {
     /// Name of the model, and prefix of its keys.
@@ -20,4 +22,10 @@ pub trait Model: Clone + Debug + Send + Sync + 'static {
     /// Returns the state after the operation, or `None` if the answer is impossible in this state. An unknown answer
     /// (`None`) matches any.
     fn step(state: &Self::State, input: &Self::Input, answer: Option<&Self::Answer>) -> Option<Self::State>;
+
+    /// Whether no answer in `history` can depend on this operation, whose outcome is unknown. The search leaves it out, because each
+    /// such operation can double its time. A wrong `true` can't hide a fault: the operation may never have run.
+    fn is_unobserved(_input: &Self::Input, _history: &[Operation<Self>]) -> bool {
+        false
+    }
 }

@@ -1,6 +1,6 @@
 //! Register: a single value that is overwritten, read, and changed by compare-and-set.
 
-use crate::Model;
+use crate::{Model, Operation};
 
 /// Model of a register. Written values are unique, so that a read identifies the write that it saw.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +51,18 @@ impl Model for Register {
             RegisterInput::Swap { .. } => (*state, RegisterAnswer::Swapped(false)),
         };
         answer.is_none_or(|answer| *answer == expected).then_some(after)
+    }
+
+    fn is_unobserved(input: &RegisterInput, history: &[Operation<Self>]) -> bool {
+        let (RegisterInput::Write(value) | RegisterInput::Swap { new: value, .. }) = *input else {
+            return true;
+        };
+        !history.iter().any(|other| match other.input {
+            RegisterInput::Write(_) => false,
+            RegisterInput::Read => other.answer == Some(RegisterAnswer::Value(Some(value))),
+            // Any value can make a swap fail.
+            RegisterInput::Swap { old, .. } => old == value || other.answer == Some(RegisterAnswer::Swapped(false)),
+        })
     }
 }
 
@@ -141,6 +153,30 @@ mod tests {
             answered(3, 5, 6, Read, Value(Some(8))),
         ]);
         refuses::<Register>(&[answered(3, 0, 1, Read, Value(Some(8))), open(2, 2, Write(8))]);
+    }
+
+    #[test]
+    fn a_history_with_many_failed_writes_is_decided() {
+        let ending_with = |seen| {
+            let mut history = vec![answered(1, 0, 1, Write(7), Written)];
+            history.extend((100..200).map(|value| open(1, 2, Write(value))));
+            history.push(answered(2, 3, 4, Read, Value(seen)));
+            history
+        };
+        accepts::<Register>(&ending_with(Some(7)));
+        accepts::<Register>(&ending_with(Some(150)));
+        refuses::<Register>(&ending_with(None));
+    }
+
+    #[test]
+    fn a_write_with_an_unknown_outcome_can_decide_a_swap() {
+        for (old, is_swapped) in [(7, false), (8, true)] {
+            accepts::<Register>(&[
+                answered(1, 0, 1, Write(7), Written),
+                open(2, 2, Write(8)),
+                answered(1, 3, 4, Swap { old, new: 9 }, Swapped(is_swapped)),
+            ]);
+        }
     }
 
     #[test]

@@ -144,10 +144,8 @@ impl Load {
             seed: 0,
         }
         .check(&complete);
-        println!(
-            "{:?}, errors: {errors:?}",
-            checked.unwrap_or_else(|objections| panic!("{objections}"))
-        );
+        println!("errors: {errors:?}");
+        println!("{:?}", checked.unwrap_or_else(|objections| panic!("{objections}")));
         errors
     }
 }
