@@ -19,6 +19,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use tenure_engine::DatabaseNumber;
+use tenure_ownership::Ticket;
 use tenure_types::{BootTime, Selector, User};
 
 pub(crate) use self::departure::{DRAIN_TIMEOUT, Departure, Involved, MOVE_TIMEOUT, Notifications, QUIET};
@@ -46,6 +47,9 @@ pub(crate) struct Client {
     pub(crate) last_active: Cell<BootTime>,
     /// Time since which its first held reply or its next request waits for the log. `None` if neither waits.
     pub(crate) held_since: Cell<Option<BootTime>>,
+    /// Newest turn that WAIT covers: that of its latest write, or of an uncommitted one that it has read. At first the newest one before it
+    /// connected, because a library may have replaced the connection between a write and its WAIT.
+    pub(crate) written: Cell<Ticket>,
     /// Bytes that it has sent.
     pub(crate) input_bytes: Cell<u64>,
     /// Bytes that were sent to it.
@@ -103,7 +107,7 @@ pub(crate) struct ClientInfo {
     pub(crate) tracker: Option<Box<Tracker>>,
     /// Whether it has sent MONITOR.
     pub(crate) is_monitor: bool,
-    /// Whether it waits for keys, or for the end of a pause.
+    /// Whether it waits for keys, for replicas, or for the end of a pause.
     pub(crate) is_blocked: bool,
     /// Number of commands queued since MULTI. `None` outside of a transaction.
     pub(crate) queued: Option<u32>,
@@ -176,6 +180,7 @@ impl Client {
             since: now,
             last_active: Cell::new(now),
             held_since: Cell::new(None),
+            written: Cell::default(),
             input_bytes: Cell::new(0),
             output_bytes: Cell::new(0),
             commands: Cell::new(0),
@@ -224,6 +229,11 @@ impl Client {
     #[inline]
     pub(crate) fn has_user(&self) -> bool {
         self.is_unrestricted.get() || self.user.borrow().is_some()
+    }
+
+    /// Whether it has proved who it is: a user, or another replica.
+    pub(crate) fn has_logged_in(&self) -> bool {
+        self.has_user() || self.info.borrow().is_link
     }
 
     /// Whether it is logged in as a user who may do everything.

@@ -84,10 +84,10 @@ pub(crate) struct Connection<S> {
     handled_end: Option<End>,
     /// Whether the socket may still buffer bytes that were written to it, as TLS does.
     unflushed: bool,
-    /// Ticket for which a wake-up was requested because a reply waits for it.
-    wake_up_for_reply: Option<Ticket>,
+    /// Latest ticket for which a wake-up was requested because a reply waits for it.
+    wake_up_for_reply: Ticket,
     /// Newest ticket for which a wake-up was requested because the log is behind.
-    wake_up_for_backlog: Option<Ticket>,
+    wake_up_for_backlog: Ticket,
     /// Reason why the latest turn ended.
     stop: Stop,
     /// Time since which the first request in the input waits for that reason. `None` if none waits.
@@ -129,9 +129,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !client.has_user() {
             client.set_user(routes.cluster().users.initial(&client, replica.clock().wall()));
         }
+        client.written.set(replica.released());
         replica.frontend.clients.add(&client);
         let (mut output, mut phase) = (Output::default(), Phase::Serving);
-        if session.has_logged_in(&client)
+        if client.has_logged_in()
             && !(login::has_room(&replica, &mut output) && login::admit(&replica, &client, &mut output, 0))
         {
             phase = Phase::Closing;
@@ -154,8 +155,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             phase,
             handled_end: None,
             unflushed: false,
-            wake_up_for_reply: None,
-            wake_up_for_backlog: None,
+            wake_up_for_reply: Ticket::default(),
+            wake_up_for_backlog: Ticket::default(),
             stop: Stop::Drained,
             waits_since: None,
         }
@@ -402,7 +403,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::AwaitsUnpause { .. }
             | Stop::AwaitsWakeUp => {}
         }
-        // Time spent blocked on keys, in CLIENT PAUSE or above a quota is not counted as latency.
+        // Time spent blocked, in CLIENT PAUSE or above a quota is not counted as latency.
         if !self.session.is_throttled()
             && !matches!(
                 done.stop,
@@ -475,24 +476,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.client.held_since.get() != since {
             self.client.held_since.set(since);
         }
-        let ticket = self.output.first_ticket();
-        if ticket.is_some() && ticket != self.wake_up_for_reply {
-            self.request_wake_up(ticket);
+        if let Some(ticket) = self
+            .output
+            .first_ticket()
+            .filter(|ticket| *ticket != self.wake_up_for_reply)
+        {
+            self.replica.wake_when_released(ticket, &self.client);
+            self.wake_up_for_reply = ticket;
         }
-        self.wake_up_for_reply = ticket;
     }
 
     fn request_backlog_wake_up(&mut self, newest: Ticket) {
         // A wake-up for an older ticket comes at another time, and one from an earlier role never.
-        if self.wake_up_for_backlog < Some(newest) {
-            self.request_wake_up(Some(newest));
-            self.wake_up_for_backlog = Some(newest);
-        }
-    }
-
-    fn request_wake_up(&self, ticket: Option<Ticket>) {
-        if let Some(ticket) = ticket {
-            self.replica.wake_when_released(ticket, &self.client);
+        if self.wake_up_for_backlog < newest {
+            self.replica.wake_when_released(newest, &self.client);
+            self.wake_up_for_backlog = newest;
         }
     }
 
@@ -535,6 +533,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let is_unfinished = !self.input.is_empty() || self.output.first_ticket().is_some();
             matches!(self.stop, Stop::LimitReached | Stop::Backlogged { .. })
                 || self.stop == Stop::Drained && is_unfinished
+                || self.session.blocked().is_some_and(|request| !request.has_keys())
         };
         self.handled_end == Some(End::Leaving)
             && self.phase == Phase::Serving
@@ -552,10 +551,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         session.blocked().is_some() || session.script.is_some() || session.deferred.is_some()
     }
 
-    /// Whether the client has no request that an end of the connection would cut. One that is blocked has had no effect yet.
+    /// Whether the client has no request that an end of the connection would cut. One that is blocked on keys has had no effect yet.
     fn is_between_requests(&self) -> bool {
         let is_idle = self.stop == Stop::Drained && self.input.is_empty();
-        (is_idle || self.stop == Stop::Blocked) && self.output.is_empty() && !self.is_in_transaction()
+        let awaits_keys = self.session.blocked().is_some_and(|request| request.has_keys());
+        (is_idle || awaits_keys) && self.output.is_empty() && !self.is_in_transaction()
     }
 
     fn is_done(&self, stop: Stop) -> bool {

@@ -2,6 +2,7 @@
 //! Guarantees that no wait, watch or cache outlasts the role in which it began. Leaves to the replica when its role changes. Never touches
 //! the data, the lease or the log.
 
+mod acks;
 mod blocked;
 mod pause;
 mod users;
@@ -14,7 +15,8 @@ use std::sync::Arc;
 
 use tenure_engine::{Lookups, Message, key_slot};
 
-pub(crate) use self::blocked::{Blocked, BlockedRequest, Outcome};
+pub(crate) use self::acks::{Ack, Acks, Offset};
+pub(crate) use self::blocked::{Awaited, Blocked, BlockedRequest, Outcome};
 use self::pause::Pause;
 pub(crate) use self::pause::Paused;
 use self::vacate::Vacating;
@@ -40,6 +42,7 @@ pub(crate) struct Frontend {
     pub(crate) blocked: Blocked,
     pub(crate) channels: Rc<Channels>,
     pub(crate) links: Links,
+    pub(crate) acks: Acks,
     pub(crate) tracking: Tracking,
     /// Last reply of TIME, in microseconds since 1970.
     pub(crate) told_micros: Cell<u64>,
@@ -61,6 +64,7 @@ impl Frontend {
             blocked: Blocked::default(),
             channels: Rc::default(),
             links: Links::default(),
+            acks: Acks::default(),
             tracking: Tracking::new(budget.memory_bytes.take_anyway(0), drop_in_background),
             told_micros: Cell::new(0),
             access_digest: Cell::new(0),
@@ -96,7 +100,7 @@ impl Frontend {
         self.clients.push(to, push, self.all_bytes_max());
     }
 
-    /// Number of clients that wait for keys or for the end of a pause.
+    /// Number of clients that wait for keys, for replicas or for the end of a pause.
     pub(crate) fn blocked_clients(&self) -> usize {
         self.blocked.len() + self.pause.waiting_clients()
     }
@@ -140,14 +144,15 @@ impl Frontend {
             self.invalidate_caches();
         }
         self.blocked.fail_all(|_| UNBLOCKED.into());
+        self.acks.reset();
     }
 
     /// Notes that the slots have passed to the shards of `cluster`. Redirects blocked requests there, and closes subscribers that would miss
     /// messages: those of shard channels, and all if there are keyspace events. The others get their messages through links.
     pub(crate) fn note_seal(&self, cluster: &ClusterLayout, has_events: bool) {
-        self.blocked.fail_all(|key| {
-            let slot = key_slot(key);
-            moved(slot, cluster.shard_of(slot.get())).to_string().into()
+        self.blocked.fail_all(|key| match key.map(key_slot) {
+            Some(slot) => moved(slot, cluster.shard_of(slot.get())).to_string().into(),
+            None => UNBLOCKED.into(),
         });
         self.channels.visit(|topic, _, client| {
             if topic == Topic::ShardChannel || has_events && topic != Topic::Relay {

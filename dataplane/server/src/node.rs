@@ -74,7 +74,7 @@ pub struct DataNodeOptions {
     pub workers: NonZeroUsize,
     /// Lease length (L) of the epochs that the node requests. Default 3 s; 1.2 s in the fast profile. Since 0.1.
     pub lease: LeaseLength,
-    /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAIT. The caller keeps it
+    /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAITAOF. The caller keeps it
     /// current. Default 2. Since 0.1.
     pub durable_copies: Arc<AtomicUsize>,
     /// IP address on which all ports listen. May be a wildcard. Default 127.0.0.1.

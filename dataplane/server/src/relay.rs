@@ -5,7 +5,7 @@
 //! other end a link is a subscriber like any other: its messages wait for the log, and it is closed if it is slow.
 //!
 //! Guarantees that a message arrives at most once, and after earlier ones from the same replica. Messages that are published while a link is
-//! broken are lost. With TLS, a link shows its secret only to a server that has the cluster's key.
+//! broken are lost. With TLS, a link shows its secret only to a server that has the cluster's key. [`acks`] has the links for WAIT.
 //!
 //! ```text
 //!   PUBSUB RELAY secret same-shard|other-shard  ──▶
@@ -13,6 +13,8 @@
 //!   PUBSUB RELAY secret in-use|probe            ──▶            between the replicas of a cluster that can sleep
 //!                                               ◀──  [relay]
 //! ```
+
+mod acks;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,10 +36,12 @@ use tenure_types::{Address, ClusterSpec, StreamId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 use tracing::warn;
 
+pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks};
 use crate::budget::{Budget, Connected, Share};
 use crate::forwarded::Header;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
@@ -61,10 +65,10 @@ const CALLS_MAX: usize = 32;
 /// Answer to all of these requests, as an array of one word.
 pub(crate) const CONFIRMATION: &[u8] = b"relay";
 
-/// Maximum time that the first subscriber waits for the links.
+/// Maximum time that the first subscriber, or the first `WAIT 0`, waits for the links.
 pub(crate) const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Timeout for opening a link.
+/// Timeout for opening a link, and for an answer on it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pause before a broken link is opened again. Doubles after each attempt that fails or whose link breaks soon.
@@ -107,6 +111,7 @@ pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
 
 /// Keeps links to the other replicas while this one has subscribers. Never returns.
 pub(crate) async fn relay(replica: &Replica) -> Infallible {
+    let warned_at = Cell::new(None);
     loop {
         replica.frontend.links.close().await;
         let unused = async {
@@ -115,42 +120,70 @@ pub(crate) async fn relay(replica: &Replica) -> Infallible {
                 sleep(LINGER).await;
             }
         };
+        let links = Box::pin(keep_links(
+            replica,
+            Duration::ZERO,
+            |_| true,
+            |peer, untried| peer.keep_link(replica, &warned_at, untried),
+            || replica.frontend.links.open(),
+        ));
         tokio::select! {
-            never = Box::pin(keep_links(replica)) => match never {},
+            never = links => match never {},
             () = unused => {}
         }
     }
 }
 
-/// Keeps a link to each other replica of the layout.
-async fn keep_links(replica: &Replica) -> Infallible {
-    let warned_at = Cell::new(None);
-    // Each of the first links holds a sender until it was tried once.
+/// Token that each of the first links holds until it was tried once.
+type Untried = Option<mpsc::Sender<Infallible>>;
+
+/// Runs `keep` for each other replica that is wanted, as long as the layout has it and for `linger` more. Calls `on_tried` when the first
+/// links were tried, or after [`SUBSCRIBE_TIMEOUT`].
+async fn keep_links<F: Future<Output = Infallible>>(
+    replica: &Replica,
+    linger: Duration,
+    is_wanted: impl Fn(&Peer) -> bool,
+    keep: impl Fn(Peer, Untried) -> F,
+    on_tried: impl FnOnce(),
+) -> Infallible {
     let (untried, mut tried) = mpsc::channel::<Infallible>(1);
     let mut untried = Some(untried);
     let mut ready = pin!(async {
         let _ = timeout(SUBSCRIBE_TIMEOUT, tried.recv()).await;
-        replica.frontend.links.open();
+        on_tried();
         std::future::pending().await
     });
     let mut changes = replica.topology().layout_changes();
-    let mut links: BTreeMap<Peer, AbortHandle> = BTreeMap::new();
+    // Each with the time of its end, if the layout has lost its peer.
+    let mut links: BTreeMap<Peer, (AbortHandle, Option<Instant>)> = BTreeMap::new();
     let mut running = FuturesUnordered::new();
     loop {
         let mut removed = std::mem::take(&mut links);
-        for peer in peers(replica) {
-            let handle = removed.remove(&peer).unwrap_or_else(|| {
-                let (link, handle) = abortable(peer.clone().keep_link(replica, &warned_at, untried.clone()));
+        for peer in peers(replica).into_iter().filter(&is_wanted) {
+            let handle = removed.remove(&peer).map(|(handle, _)| handle);
+            let handle = handle.unwrap_or_else(|| {
+                let (link, handle) = abortable(keep(peer.clone(), untried.clone()));
                 running.push(link);
                 handle
             });
-            links.insert(peer, handle);
+            links.insert(peer, (handle, None));
         }
-        removed.values().for_each(AbortHandle::abort);
+        let now = Instant::now();
+        for (peer, (handle, end)) in removed {
+            let end = end.unwrap_or(now + linger);
+            // Two links must not speak for one address.
+            if end <= now || links.keys().any(|other| other.address == peer.address) {
+                handle.abort();
+            } else {
+                links.insert(peer, (handle, Some(end)));
+            }
+        }
+        let next_end = links.values().filter_map(|(_, end)| *end).min();
         untried = None;
         tokio::select! {
             never = &mut ready => return never,
             Ok(()) = changes.changed() => {}
+            () = sleep_until(next_end.unwrap_or(now)), if next_end.is_some() => {}
             // Only a link that was aborted ends.
             Some(_) = running.next() => {}
         }
@@ -208,7 +241,9 @@ enum LinkError {
     #[error("the tenant has used up its share of this node's memory for connections")]
     NoMemory,
     #[error("the replica did not answer within {CONNECT_TIMEOUT:?}")]
-    TimedOut,
+    TimedOut(#[from] Elapsed),
+    #[error("the replica shows no data")]
+    NoData,
     #[error("the replica closed the connection")]
     Closed,
     #[error("the replica answered: {0}")]
@@ -233,13 +268,8 @@ impl Peer {
     }
 
     /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
-    async fn keep_link(
-        self,
-        replica: &Replica,
-        warned_at: &Cell<Option<Instant>>,
-        mut untried: Option<impl Sized>,
-    ) -> Infallible {
-        let (mut pause, mut broken) = (RETRY_AFTER_MIN, None);
+    async fn keep_link(self, replica: &Replica, warned_at: &Cell<Option<Instant>>, mut untried: Untried) -> Infallible {
+        let (mut backoff, mut broken) = (Backoff::default(), None);
         let address = &self.address;
         let shard = match self.stream == replica.stream() {
             true => SAME_SHARD,
@@ -248,31 +278,33 @@ impl Peer {
         loop {
             let opened = timeout(CONNECT_TIMEOUT, self.open(replica, shard)).await;
             drop(untried.take());
-            let error = match opened.unwrap_or(Err(LinkError::TimedOut)) {
+            let opened_at = Instant::now();
+            let error = match opened.unwrap_or_else(|late| Err(late.into())) {
                 Ok(link) => {
                     broken = None;
-                    let opened_at = Instant::now();
                     let Err(error) = link.deliver_all(replica).await;
-                    if opened_at.elapsed() > RETRY_AFTER_MAX {
-                        pause = RETRY_AFTER_MIN;
-                    }
                     error
                 }
                 Err(error) => error,
             };
             let error = error_chain(&error);
-            if warned_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                warned_at.set(Some(Instant::now()));
+            if is_warning_due(warned_at) {
                 warn!(?replica, %address, error, "subscribers miss the messages of another replica, retrying");
             }
             broken.get_or_insert_with(|| Broken::count(replica));
-            sleep(pause).await;
-            pause = (pause * 2).min(RETRY_AFTER_MAX);
+            backoff.pause(opened_at).await;
         }
     }
 
     /// Sends a request with this last argument, and waits for its confirmation.
     async fn open(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
+        let mut link = self.connect(replica).await?;
+        link.send(&[kind]).await?;
+        link.next(|words| words.iter().eq([CONFIRMATION]).then_some(())).await?;
+        Ok(link)
+    }
+
+    async fn connect(&self, replica: &Replica) -> Result<Link, LinkError> {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
         let mut socket = TcpStream::connect(self.address.to_string()).await?;
@@ -281,7 +313,7 @@ impl Peer {
         if self.shares_port {
             socket.write_all(&Header::naming(self.stream).encode()).await?;
         }
-        let mut socket: Box<dyn Socket> = match &cluster.tls {
+        let socket: Box<dyn Socket> = match &cluster.tls {
             Some(shown) => {
                 let connector = TlsConnector::from(tls::peer_config(shown)?);
                 Box::new(
@@ -292,25 +324,40 @@ impl Peer {
             }
             None => Box::new(socket),
         };
-        let words: [&[u8]; 4] = [b"PUBSUB", b"RELAY", &secret(&cluster, self.stream), kind];
-        let mut request = BytesMut::new();
-        let mut writer = ReplyWriter::new(&mut request, Version::Resp2);
-        writer.array(words.len());
-        words.iter().for_each(|word| writer.bulk(word));
-        socket.write_all(&request).await?;
-        socket.flush().await?;
-        let mut link = Link {
+        Ok(Link {
             socket,
+            secret: secret(&cluster, self.stream),
             // The limit of requests may be raised while the link is open.
             parser: RequestParser::new(limit(ClusterSpec::REQUEST_BYTES_MAX) + HEAD_BYTES_MAX),
             input: BytesMut::new(),
             budget: Rc::clone(budget),
             large: None,
             _connected: connected,
-        };
-        link.next(|words| words.iter().eq([CONFIRMATION]).then_some(())).await?;
-        Ok(link)
+        })
     }
+}
+
+/// Pause before a broken link is opened again.
+#[derive(Default)]
+struct Backoff(Duration);
+
+impl Backoff {
+    async fn pause(&mut self, opened_at: Instant) {
+        self.0 = match opened_at.elapsed() > RETRY_AFTER_MAX {
+            true => RETRY_AFTER_MIN,
+            false => (self.0 * 2).clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX),
+        };
+        sleep(self.0).await;
+    }
+}
+
+/// Whether the last warning is old enough for another one. If so, notes the time.
+fn is_warning_due(warned_at: &Cell<Option<Instant>>) -> bool {
+    let is_due = warned_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due {
+        warned_at.set(Some(Instant::now()));
+    }
+    is_due
 }
 
 trait Socket: AsyncRead + AsyncWrite + Unpin {}
@@ -320,6 +367,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 /// Open link. The messages on it have the form of requests.
 struct Link {
     socket: Box<dyn Socket>,
+    secret: [u8; 32],
     parser: RequestParser,
     input: BytesMut,
     budget: Rc<Budget>,
@@ -329,6 +377,17 @@ struct Link {
 }
 
 impl Link {
+    /// Sends a request with these arguments after the secret.
+    async fn send(&mut self, arguments: &[&[u8]]) -> Result<(), LinkError> {
+        let head: [&[u8]; 3] = [b"PUBSUB", b"RELAY", &self.secret];
+        let mut request = BytesMut::new();
+        let mut writer = ReplyWriter::new(&mut request, Version::Resp2);
+        writer.array(head.len() + arguments.len());
+        head.iter().chain(arguments).for_each(|word| writer.bulk(word));
+        self.socket.write_all(&request).await?;
+        Ok(self.socket.flush().await?)
+    }
+
     async fn deliver_all(mut self, replica: &Replica) -> Result<Infallible, LinkError> {
         let deliver = |words: Args<'_>| {
             let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
@@ -346,7 +405,7 @@ impl Link {
     }
 
     /// Waits for the next array of words, and passes it to a function. That returns `None` if it expects other words.
-    async fn next(&mut self, take: impl FnOnce(Args<'_>) -> Option<()>) -> Result<(), LinkError> {
+    async fn next<T>(&mut self, take: impl FnOnce(Args<'_>) -> Option<T>) -> Result<T, LinkError> {
         loop {
             if let Some(error) = self.input.strip_prefix(b"-") {
                 // After a comma, an older version repeats the arguments with the secret.
@@ -356,12 +415,12 @@ impl Link {
             match self.parser.parse(&self.input)? {
                 Parsed::Request { consumed } => {
                     let words = Args::new(self.parser.source(&self.input), self.parser.parts());
-                    take(words).ok_or(LinkError::Unexpected)?;
+                    let taken = take(words).ok_or(LinkError::Unexpected)?;
                     self.input.advance(consumed);
                     if self.large.take().is_some() {
                         self.input = BytesMut::from(&self.input[..]);
                     }
-                    return Ok(());
+                    return Ok(taken);
                 }
                 Parsed::Empty { consumed } => self.input.advance(consumed),
                 Parsed::Incomplete { missing } => {

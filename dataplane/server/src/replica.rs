@@ -73,7 +73,7 @@ use crate::budget::Share;
 use crate::client::Client;
 use crate::clocks::{Clocks, Reading};
 use crate::cluster_name::ClusterName;
-use crate::frontend::Frontend;
+use crate::frontend::{Frontend, Offset};
 use crate::layout::{ClusterLayout, limit};
 use crate::plugin::{Evictor, PluginError, Plugins};
 use crate::pubsub::Topic;
@@ -329,6 +329,11 @@ impl Replica {
     /// Returns the newest released ticket. Replies up to it may leave.
     pub(crate) fn released(&self) -> Ticket {
         self.state.borrow().released()
+    }
+
+    /// Returns the offset of the committed data that the image holds.
+    pub(crate) fn offset(&self) -> Offset {
+        self.state.borrow().offset()
     }
 
     /// Returns the time at which the log last accepted a slice of a turn that isn't complete yet.

@@ -53,7 +53,7 @@ pub(crate) struct Session {
     /// Subscriptions. `None` if there are none.
     pub(crate) subscriber: Option<Box<Subscriber>>,
     pub(crate) sync: SyncState,
-    /// Request that waits for keys. Later requests wait for it.
+    /// Request that is blocked. Later requests wait for it.
     blocked: Option<Rc<BlockedRequest>>,
     /// Outcome for which the first request in the input waits.
     pub(crate) deferred: Option<Deferred>,
@@ -107,11 +107,6 @@ impl Session {
         }
     }
 
-    /// Whether the client has proved who it is: a user, or another replica.
-    pub(crate) fn has_logged_in(&self, client: &Client) -> bool {
-        client.has_user() || self.subscriptions(Topic::Relay) > 0
-    }
-
     /// Returns the number of subscriptions of a topic.
     pub(crate) fn subscriptions(&self, topic: Topic) -> usize {
         self.subscriber.as_ref().map_or(0, |subscriber| subscriber.len(topic))
@@ -137,7 +132,7 @@ impl Session {
         self.runs_queue
     }
 
-    /// The request that waits for keys.
+    /// The request that is blocked.
     pub(crate) fn blocked(&self) -> Option<&Rc<BlockedRequest>> {
         self.blocked.as_ref()
     }
@@ -154,7 +149,7 @@ impl Session {
         if self.is_exporting() { Vec::new() } else { pushes }
     }
 
-    /// Drops the request that waits for keys.
+    /// Drops the request that is blocked.
     pub(crate) fn unblock(&mut self, blocked: &Blocked) {
         if let Some(request) = self.blocked.take() {
             blocked.remove(&request);
@@ -186,7 +181,6 @@ impl Session {
         info.watched = self.watch.as_ref().map_or(0, Watch::len);
         info.subscriptions =
             [Topic::Channel, Topic::Pattern, Topic::ShardChannel].map(|topic| shown(self.subscriptions(topic)));
-        info.is_link = self.subscriptions(Topic::Relay) > 0;
     }
 }
 

@@ -96,7 +96,7 @@ def one_machine_grows_and_shrinks():
     m3.refuses(f"tenure join {m2.address}", "no control plane answers")
     m3.run(f"rm /etc/tenure/data.toml; tenure join {m1.address}", "3 copies")
     m1.run("tenure cluster update shop --replicas 1 --wait")
-    until("WAIT counts the new copies", lambda: load.client().wait(1, 0) == 1)
+    until("WAITAOF counts the new copies", lambda: load.client().execute_command("WAITAOF", 0, 1, 0) == [1, 1])
     load.check()
 
     load = Load(url.replace(m1.address, HOST), m1.run("tenure ca show"))

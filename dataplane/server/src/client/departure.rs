@@ -103,6 +103,11 @@ impl Involved {
         }
     }
 
+    /// Whether a client that is leaving has used up half of its time. The other half is for the rest of its pipeline.
+    pub(crate) fn is_late(&self, now: Instant) -> bool {
+        self.client.departure.get() != Departure::FailingOver && now >= self.since + DRAIN_TIMEOUT / 2
+    }
+
     /// Whether a change needn't wait for the client.
     pub(crate) fn is_quiet(&self, now: Instant) -> bool {
         now >= self.quiet_at

@@ -1,15 +1,17 @@
 //! PUBSUB: shows the subscriptions on this replica, and opens the link of another one.
 
 use subtle::ConstantTimeEq;
-use tenure_engine::MessageKind;
 use tenure_engine::command::{Arity, Flags, Spec, specs};
 use tenure_engine::glob::Pattern;
+use tenure_engine::{CommandError, MessageKind};
+use tenure_ownership::Standing;
 
-use super::argument::to_text;
+use super::argument::{integer, to_text};
 use super::container::help;
 use crate::client::Push;
+use crate::frontend::{Awaited, Offset};
 use crate::pubsub::{Subscriber, Topic, kind_name};
-use crate::relay::{CONFIRMATION, IN_USE, PROBE, SAME_SHARD, secret};
+use crate::relay::{ACK_INTERVAL, APPLIED, CONFIRMATION, IN_USE, PROBE, SAME_SHARD, secret};
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const PUBSUB: SessionCommand = SessionCommand::container(
@@ -93,37 +95,55 @@ const NUMPAT: SessionCommand = SessionCommand::new(
     },
 );
 
-/// Request of another replica, see [`crate::relay`]. COMMAND doesn't list it. The connection gets messages, but no user.
-pub(super) const RELAY: SessionCommand = SessionCommand::new(
-    Spec {
-        name: "pubsub|relay",
-        arity: Arity::Exactly(4),
-        ..specs::PUBSUB_NUMPAT
-            .with(Flags::NO_AUTH.and(Flags::NO_MULTI).and(Flags::ADMIN))
-            .doc("Subscribes another replica to all messages.", "O(1)")
-    },
-    |call| {
-        let expected = secret(&call.replica.cluster(), call.replica.stream());
-        if !bool::from(call.args[2].ct_eq(&expected)) {
-            return Err(SessionError::WrongRelaySecret);
-        }
-        if &call.args[3] == IN_USE {
-            call.replica.hear_use(call.turn.standing());
-        }
-        if [IN_USE, PROBE].contains(&&call.args[3]) {
-            call.reply.array(1);
-            call.reply.bulk(CONFIRMATION);
-            return Ok(Next::Close);
-        }
-        let kinds: &[_] = match &call.args[3] == SAME_SHARD {
-            true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],
-            false => &[MessageKind::Plain],
-        };
-        let link = Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
-        let link = call.session.subscriber.insert(link);
-        kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
-        let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
-        call.replica.frontend.push([call.client].into_iter(), &confirmation);
-        Ok(Next::Continue)
-    },
-);
+const RELAY_SPEC: Spec = Spec {
+    name: "pubsub|relay",
+    arity: Arity::AtLeast(4),
+    ..specs::PUBSUB_NUMPAT
+        .with(Flags::NO_AUTH.and(Flags::NO_MULTI).and(Flags::ADMIN))
+        .doc("Serves the link of another replica.", "O(1)")
+};
+
+/// Request of another replica, see [`crate::relay`]. COMMAND doesn't list it. The connection gets no user.
+pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| {
+    let expected = secret(&call.replica.cluster(), call.replica.stream());
+    if !bool::from(call.args[2].ct_eq(&expected)) {
+        return Err(SessionError::WrongRelaySecret);
+    }
+    if &call.args[3] == IN_USE {
+        call.replica.hear_use(call.turn.standing());
+    }
+    if [IN_USE, PROBE].contains(&&call.args[3]) {
+        call.reply.array(1);
+        call.reply.bulk(CONFIRMATION);
+        return Ok(Next::Close);
+    }
+    call.client.info.borrow_mut().is_link = true;
+    if &call.args[3] == APPLIED {
+        return applied(call);
+    }
+    let kinds: &[_] = match &call.args[3] == SAME_SHARD {
+        true => &[MessageKind::Plain, MessageKind::Sharded, MessageKind::Event],
+        false => &[MessageKind::Plain],
+    };
+    let link = Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));
+    let link = call.session.subscriber.insert(link);
+    kinds.iter().for_each(|kind| link.add(Topic::Relay, kind_name(*kind)));
+    let confirmation = Push::of_words([CONFIRMATION].into_iter(), None);
+    call.replica.frontend.push([call.client].into_iter(), &confirmation);
+    Ok(Next::Continue)
+});
+
+/// Tells the primary whether this replica has applied the log up to an offset.
+fn applied(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
+    // Without a password it is the user `default`, and would wait for the tenant's quota.
+    call.client.set_user(None);
+    let number = |at| integer(call.args.get(at).ok_or(CommandError::Syntax)?).map(i64::cast_unsigned);
+    let (losses, records) = (number(4)?, number(5)?);
+    let offset = Offset { losses, records };
+    let follows = call.turn.standing() == Standing::Replica;
+    if follows && call.turn.offset() < offset {
+        return Ok(call.block(&RELAY_SPEC, Awaited::Offset(offset), Some(ACK_INTERVAL)));
+    }
+    call.reply.integer(if follows { 1 } else { -1 });
+    Ok(Next::Continue)
+}

@@ -16,7 +16,7 @@ pub(super) const ROLE: SessionCommand = SessionCommand::new(
 fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
     if view.is_primary(call.turn.standing()) {
-        let others = view.own_replicas();
+        let others = view.own_replicas(&call.replica.frontend.acks);
         call.reply.array(3);
         call.reply.bulk(b"master");
         call.reply.integer(0);

@@ -1,16 +1,19 @@
 //! WAIT and WAITAOF.
-//! Guarantees that all earlier writes of the connection are on the reported number of disks.
+//! Guarantees that all earlier writes of the connection are applied by the reported number of replicas, or are on that number of disks.
 //!
-//! Every acknowledged write is on `durable_copies` disks, so these commands only wait for the acknowledgement: their
+//! Every acknowledged write is on `durable_copies` disks, so WAITAOF only waits for the acknowledgement: its
 //! reply depends on all keys, and is held until everything that was executed before is committed. One copy counts as
-//! the disk of the primary, the others as replicas. There are never more copies, whatever number is requested, so the
+//! the disk of the primary, the others as replicas. There are never more copies, whatever number is requested, so its
 //! timeout has no effect.
 
 use std::sync::atomic::Ordering;
 
+use tenure_engine::CommandError;
 use tenure_engine::command::{Flags, specs};
+use tenure_ownership::Standing;
 
 use super::argument::{integer, timeout};
+use crate::frontend::Awaited;
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
 
 pub(super) const WAIT: SessionCommand = SessionCommand::new(
@@ -30,10 +33,19 @@ pub(super) const WAITAOF: SessionCommand = SessionCommand::new(
 );
 
 fn wait(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
-    integer(&call.args[1])?;
-    timeout(&call.args[2])?;
-    call.turn.look_at_all();
-    call.reply.integer(replica_copies(call));
+    check_primary(call, "WAIT")?;
+    let needed = integer(&call.args[1])?;
+    let timeout = Some(timeout(&call.args[2])?).filter(|timeout| !timeout.is_zero());
+    let (frontend, ticket) = (&call.replica.frontend, call.turn.covering(call.client.written.get()));
+    frontend.acks.request(ticket);
+    if frontend.enough_acks(ticket, needed).is_none() && !call.turn.is_atomic() {
+        if frontend.may_await_replicas(call.client) {
+            return Ok(call.block(&specs::WAIT, Awaited::Replicas { ticket, needed }, timeout));
+        }
+        // Without a timeout, a program has no reason to look at the number.
+        timeout.ok_or(SessionError::WaitEnded)?;
+    }
+    call.reply.integer(frontend.count_acks(ticket));
     Ok(Next::Continue)
 }
 
@@ -41,13 +53,23 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if !(0..=1).contains(&integer(&call.args[1])?) {
         return Err(SessionError::LocalCopies);
     }
-    integer(&call.args[2])?;
+    if integer(&call.args[2])? < 0 {
+        return Err(CommandError::NotPositive.into());
+    }
     timeout(&call.args[3])?;
+    check_primary(call, "WAITAOF")?;
     call.turn.look_at_all();
     call.reply.array(2);
     call.reply.integer(1);
     call.reply.integer(replica_copies(call));
     Ok(Next::Continue)
+}
+
+fn check_primary(call: &SessionCall<'_, '_>, command: &'static str) -> Result<(), SessionError> {
+    match call.turn.standing() == Standing::Replica {
+        true => Err(SessionError::WaitOnReplica { command }),
+        false => Ok(()),
+    }
 }
 
 fn replica_copies(call: &SessionCall<'_, '_>) -> i64 {
@@ -65,13 +87,12 @@ mod tests {
     use crate::commands::harness::Server;
 
     #[test]
-    fn wait_returns_the_number_of_copies_that_every_write_has() {
+    fn waitaof_returns_the_number_of_copies_that_every_write_has() {
         Server::new().check(&[
-            ("WAIT 0 0", "(integer) 1"),
-            ("WAIT 5 100", "(integer) 1"),
             ("WAITAOF 1 5 100", "[(integer) 1 (integer) 1]"),
             ("WAIT a 0", "(error) ERR value is not an integer or out of range"),
             ("WAIT 0 a", "(error) ERR timeout is not an integer or out of range"),
+            ("WAITAOF 0 -1 0", "(error) ERR value is out of range, must be positive"),
             ("WAIT 0 -1", "(error) ERR timeout is negative"),
             (
                 "WAITAOF 2 0 0",
@@ -81,11 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_depends_on_all_earlier_writes() {
+    fn waitaof_depends_on_all_earlier_writes() {
         let mut server = Server::new();
-        for line in ["WAIT 0 0", "WAITAOF 0 0 0"] {
-            server.run(line);
-            assert!(server.looked_at_all, "{line}");
-        }
+        server.run("WAITAOF 0 0 0");
+        assert!(server.looked_at_all);
     }
 }

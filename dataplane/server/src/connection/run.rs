@@ -64,7 +64,7 @@ pub(super) enum Stop {
     AwaitsUnpause { request_bytes: usize },
     /// The next request waits for memory for its reply, which has at least this many bytes.
     AwaitsMemory { bytes: usize },
-    /// A request waits for keys.
+    /// A request waits for keys or for replication.
     Blocked,
     /// A script is paused, so that other connections can be served.
     Scripting,
@@ -161,7 +161,7 @@ impl<'c> Run<'c> {
                     let mut dispatch = self.dispatch(&mut turn);
                     let (next, writes) = (dispatch.request(args), dispatch.has_run_write);
                     if !is_admitted
-                        && self.session.has_logged_in(self.client)
+                        && self.client.has_logged_in()
                         && !login::admit(self.replica, self.client, self.output, reply)
                     {
                         break Stop::Closing;
@@ -243,7 +243,8 @@ impl<'c> Run<'c> {
     fn finish(&mut self, next: Next, writes: bool, turn: &mut Turn<'c>) -> Option<Stop> {
         turn.charge_effects();
         let hold = turn.take_hold();
-        if hold.is_some() {
+        if let Some(ticket) = hold {
+            self.client.written.update(|before| before.max(ticket));
             self.replica.tallies.replies_held.update(|count| count + 1);
         }
         let timed = Timed::one(self.waits_since.unwrap_or(turn.now()), writes);

@@ -25,3 +25,4 @@ mod statistics;
 mod tracking;
 mod transactions;
 mod usage;
+mod wait;

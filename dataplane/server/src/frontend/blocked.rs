@@ -1,4 +1,4 @@
-//! Clients that are blocked on keys, as by BLPOP.
+//! Clients that are blocked: on keys, as by BLPOP, or on replication, as by WAIT.
 //! Guarantees first come, first served: once a command has changed a key, the clients that are blocked on it are served before the next
 //! command runs, as in Redis. Until then a blocked client costs memory and nothing else. All of them get an error when the shard changes
 //! its owner. Leaves to the session: running the commands, and the replies.
@@ -8,13 +8,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::time::Duration;
 
-use tenure_engine::command::{Command, Wait};
+use tenure_engine::command::{Command, Spec, Wait};
 use tenure_engine::{Args, DatabaseNumber, KeyPosition, Lookups, OwnedArgs, Protocol};
 use tenure_ownership::Ticket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::Offset;
 use crate::client::Client;
 use crate::output::Chunks;
 
@@ -24,13 +26,14 @@ const KEY_BYTES: usize = 160;
 /// Placeholder type name for requests that are run again after any change of a key.
 const ANY_CHANGE: &str = "";
 
-/// A request that waits until one of its keys holds a value of the right type.
+/// Request that is blocked.
 #[derive(Debug)]
 pub(crate) struct BlockedRequest {
     /// Number in the order of arrival.
     number: u64,
     pub(crate) client: Rc<Client>,
-    pub(crate) command: &'static Command,
+    pub(crate) spec: &'static Spec,
+    pub(crate) awaited: Awaited,
     pub(crate) args: OwnedArgs,
     pub(crate) protocol: Protocol,
     /// Name of the type that the command needs, or [`ANY_CHANGE`].
@@ -47,12 +50,25 @@ pub(crate) struct BlockedRequest {
     outcome: RefCell<Option<Outcome>>,
 }
 
+/// Event that ends a wait.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Awaited {
+    /// One of the keys holds a value of the right type. Then the command runs again.
+    Keys(&'static Command),
+    /// Enough replicas have applied the turns up to the ticket.
+    Replicas { ticket: Ticket, needed: i64 },
+    /// This replica has applied the log up to the offset. Its primary asks that.
+    Offset(Offset),
+}
+
 /// End of a wait.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// The command found what it needs. Its reply may leave after the ticket.
     Served { reply: Chunks, hold: Option<Ticket> },
-    /// The client gets null.
+    /// A request without keys has its answer.
+    Answered(i64),
+    /// The client gets null, or without keys the number so far.
     TimedOut,
     /// The client gets an error.
     Failed(Cow<'static, str>),
@@ -72,13 +88,15 @@ struct Queues {
     /// Numbers of the requests by key and by the type that they need.
     by_key: BTreeSet<(KeyPosition, &'static str, u64)>,
     by_deadline: BTreeSet<(Instant, u64)>,
+    /// Requests without keys, by number.
+    keyless: BTreeMap<u64, Rc<BlockedRequest>>,
     /// Changed keys whose clients were not served yet.
     changed: ChangedKeys,
     /// Whether any of the keys may have changed. Its own flag, since a transaction can change all keys thousands of times.
     all_changed: bool,
     /// Number of commands and records that have written while requests were blocked.
     writes: u64,
-    next_number: u64,
+    last_number: u64,
 }
 
 impl Queues {
@@ -116,6 +134,15 @@ impl ChangedKeys {
 }
 
 impl BlockedRequest {
+    /// Whether it waits for keys, and not for replication.
+    pub(crate) fn has_keys(&self) -> bool {
+        matches!(self.awaited, Awaited::Keys(_))
+    }
+
+    pub(super) fn has_timeout(&self) -> bool {
+        self.deadline.is_some()
+    }
+
     /// Whether it has run, and its connection has not taken the reply yet.
     pub(crate) fn is_served(&self) -> bool {
         matches!(*self.outcome.borrow(), Some(Outcome::Served { .. }))
@@ -174,24 +201,68 @@ impl Blocked {
         wait: Wait,
         position: impl Fn(&[u8]) -> KeyPosition,
     ) -> Rc<BlockedRequest> {
-        let mut queues = self.queues.borrow_mut();
-        let number = queues.next_number;
-        queues.next_number += 1;
         let keys = wait.keys.filter_map(|place| Some((position(args.get(place)?), place)));
-        let request = Rc::new(BlockedRequest {
-            number,
-            client: Rc::clone(client),
-            command,
+        self.insert(BlockedRequest {
             args: wait.args.unwrap_or_else(|| args.to_owned()),
             protocol,
             type_name: wait.type_name.unwrap_or(ANY_CHANGE),
             keys: keys.collect(),
-            deadline: wait.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+            ..self.next_request(client, &command.spec, Awaited::Keys(command), wait.timeout)
+        })
+    }
+
+    /// Blocks a client until [`Blocked::answer_keyless`] has its answer.
+    pub(crate) fn add_keyless(
+        &self,
+        client: &Rc<Client>,
+        spec: &'static Spec,
+        awaited: Awaited,
+        timeout: Option<Duration>,
+    ) -> Rc<BlockedRequest> {
+        self.insert(self.next_request(client, spec, awaited, timeout))
+    }
+
+    /// Ends the waits without keys for which `answer` returns a number.
+    pub(super) fn answer_keyless(&self, answer: impl Fn(Awaited) -> Option<i64>) {
+        let answered = |request: &Rc<BlockedRequest>| Some((answer(request.awaited)?, Rc::clone(request)));
+        let requests = Vec::from_iter(self.queues.borrow().keyless.values().filter_map(answered));
+        for (number, request) in requests {
+            self.finish(&request, Outcome::Answered(number));
+        }
+    }
+
+    /// Returns a request with the next number, and without arguments.
+    fn next_request(
+        &self,
+        client: &Rc<Client>,
+        spec: &'static Spec,
+        awaited: Awaited,
+        timeout: Option<Duration>,
+    ) -> BlockedRequest {
+        let mut queues = self.queues.borrow_mut();
+        queues.last_number += 1;
+        BlockedRequest {
+            number: queues.last_number,
+            client: Rc::clone(client),
+            spec,
+            awaited,
+            args: OwnedArgs::default(),
+            protocol: Protocol::default(),
+            type_name: ANY_CHANGE,
+            keys: BTreeMap::new(),
+            deadline: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             is_postponed: Cell::default(),
             tried_at: Cell::new(queues.writes),
             reply_bytes_min: Cell::default(),
             outcome: RefCell::default(),
-        });
+        }
+    }
+
+    fn insert(&self, request: BlockedRequest) -> Rc<BlockedRequest> {
+        let (mut queues, number, request) = (self.queues.borrow_mut(), request.number, Rc::new(request));
+        if !request.has_keys() {
+            queues.keyless.insert(number, Rc::clone(&request));
+        }
         let entries = request.keys.keys().map(|key| (*key, request.type_name, number));
         queues.by_key.extend(entries);
         if let Some(deadline) = request.deadline {
@@ -208,6 +279,7 @@ impl Blocked {
     pub(crate) fn remove(&self, request: &BlockedRequest) {
         let queues = &mut *self.queues.borrow_mut();
         queues.requests.remove(&request.number);
+        queues.keyless.remove(&request.number);
         for position in request.keys.keys() {
             queues.by_key.remove(&(*position, request.type_name, request.number));
         }
@@ -248,15 +320,13 @@ impl Blocked {
         request.is_some()
     }
 
-    /// Ends all waits with an error. `error` gets a key of the request.
-    pub(super) fn fail_all(&self, error: impl Fn(&[u8]) -> Cow<'static, str>) {
+    /// Ends all waits with an error. `error` gets a key of the request, if it has one.
+    pub(super) fn fail_all(&self, error: impl Fn(Option<&[u8]>) -> Cow<'static, str>) {
         let queues = self.queues.take();
-        self.queues.borrow_mut().next_number = queues.next_number;
+        self.queues.borrow_mut().last_number = queues.last_number;
         for request in queues.requests.into_values() {
             let key = request.keys.values().find_map(|at| request.args.as_args().get(*at));
-            request
-                .outcome
-                .replace(Some(Outcome::Failed(error(key.unwrap_or_default()))));
+            request.outcome.replace(Some(Outcome::Failed(error(key))));
             request.client.wake();
         }
     }
@@ -264,7 +334,7 @@ impl Blocked {
     /// Notes changed keys, to serve the clients that are blocked on them.
     pub(crate) fn note_written(&self, written: &Lookups) {
         let mut queues = self.queues.borrow_mut();
-        if queues.requests.is_empty() {
+        if queues.by_key.is_empty() {
             return;
         }
         queues.writes += 1;
@@ -334,12 +404,12 @@ impl Blocked {
         queues.requests.get(number).cloned()
     }
 
-    /// Ends the waits of these clients before their deadlines. Waits without one go on.
-    pub(super) fn time_out_early(&self, which: impl Fn(&Client) -> bool) {
-        let ends = |request: &&Rc<BlockedRequest>| request.deadline.is_some() && which(&request.client);
-        let requests: Vec<_> = self.queues.borrow().requests.values().filter(ends).cloned().collect();
-        for request in requests {
-            self.finish(&request, Outcome::TimedOut);
+    /// Ends the waits for which `outcome` returns one.
+    pub(super) fn end_early(&self, outcome: impl Fn(&BlockedRequest) -> Option<Outcome>) {
+        let ended = |request: &Rc<BlockedRequest>| Some((outcome(request)?, Rc::clone(request)));
+        let requests = Vec::from_iter(self.queues.borrow().requests.values().filter_map(ended));
+        for (outcome, request) in requests {
+            self.finish(&request, outcome);
         }
     }
 

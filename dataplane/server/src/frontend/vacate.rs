@@ -15,8 +15,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::Frontend;
+use super::{Frontend, Outcome};
 use crate::client::{Client, DRAIN_TIMEOUT, Departure, End, Involved, MOVE_TIMEOUT, Push, QUIET};
+use crate::session::SessionError;
 
 /// Interval between two looks at the clients that are leaving.
 const INTERVAL: Duration = Duration::from_millis(25);
@@ -169,6 +170,7 @@ impl Frontend {
                 Departure::None | Departure::FailingOver | Departure::Left => End::SentAway,
             });
         }
+        self.end_waits();
     }
 
     /// Takes the next step of each client that has a part in a change. Returns whether one that is leaving may send more requests.
@@ -200,9 +202,28 @@ impl Frontend {
                 Departure::None | Departure::Leaving | Departure::Told | Departure::Left => false,
             }
         });
-        // Their libraries wait for the reply before they move. Null is no valid reply without a timeout, so those clients are closed.
-        self.blocked.time_out_early(Client::is_told);
+        self.end_waits();
         is_busy
+    }
+
+    /// Ends the blocked requests of clients that leave.
+    fn end_waits(&self) {
+        self.blocked
+            .end_early(|request| match (request.has_keys(), request.has_timeout()) {
+                // Its library waits for the reply before it moves.
+                (true, true) => request.client.is_told().then_some(Outcome::TimedOut),
+                // Null is no valid reply without a timeout, so the client is closed.
+                (true, false) => None,
+                (false, _) if self.may_await_replicas(&request.client) => None,
+                (false, true) => Some(Outcome::TimedOut),
+                (false, false) => Some(Outcome::Failed(SessionError::WaitEnded.to_string().into())),
+            });
+    }
+
+    /// Whether a planned change leaves a client time for WAIT. If it cut the pipeline, a library might repeat the writes in it.
+    pub(crate) fn may_await_replicas(&self, client: &Client) -> bool {
+        let is_late = |involved: &Involved| involved.is_late(Instant::now());
+        client.must_end() < Some(End::Aborting) && !self.vacating.involved.borrow().get(&client.id).is_some_and(is_late)
     }
 
     /// Returns the number of a notification. It must differ between connections and nodes: see `client/quirks.rs`.

@@ -263,6 +263,7 @@ impl Replica {
         }
         // Record times never decrease, so later records must not be older.
         state.written_at = state.written_at.max(record.written_at);
+        self.frontend.note_applied(state.offset());
         if !is_whole {
             return Ok(());
         }

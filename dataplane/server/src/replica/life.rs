@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use tenure_ownership::Standing;
 use tokio::sync::watch;
 use tracing::{error, info};
 
@@ -17,6 +18,8 @@ use super::report::error_chain;
 use super::role::{Broken, Role};
 use super::sleep::{end_rests, sleep_due, wake};
 use super::take_over::{create, take_over};
+use crate::frontend::Change;
+use crate::relay::collect_acks;
 
 /// Runs the replica until `stop` is set.
 pub(crate) async fn run_replica(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
@@ -27,6 +30,7 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, mut stop: watch::Receiver<
         never = wake_waiting(&replica) => match never {},
         never = receive_renewals(&replica) => match never {},
         never = track_use(&replica) => match never {},
+        never = Box::pin(collect_acks(&replica)) => match never {},
         never = end_rests(&replica) => match never {},
         never = replica.frontend.blocked.time_out_at_deadlines() => match never {},
         never = replica.frontend.end_pauses() => match never {},
@@ -67,13 +71,25 @@ async fn run_until_broken(replica: &Rc<Replica>, mut stop: watch::Receiver<bool>
         info!(?replica, incarnation = %replica.incarnation(), "following");
         let taken = tokio::select! {
             taken = follow_until_taken(replica) => taken?,
-            () = stopped(&mut stop) => return Ok(()),
+            () = stopped(&mut stop) => return Box::pin(follow_until_vacated(replica)).await,
         };
         match own(replica, taken, stop.clone()).await? {
             Ended::Stopped => return Ok(()),
             Ended::Fenced | Ended::HandedOver | Ended::Abandoned => {}
         }
     }
+}
+
+/// Keeps the data of a stopping replica current for as long as its clients read it.
+async fn follow_until_vacated(replica: &Replica) -> Result<(), Broken> {
+    if replica.standing() == Standing::Replica {
+        tokio::select! {
+            biased;
+            _ = replica.vacate(Change::Stop) => {}
+            followed = follow(replica) => match followed? {},
+        }
+    }
+    Ok(())
 }
 
 /// Follows until this replica owns the shard.

@@ -16,6 +16,7 @@ use crate::background::drop_in_background;
 use crate::budget::{Budget, Share};
 use crate::client::Client;
 use crate::clocks::{Clocks, Reading};
+use crate::frontend::Offset;
 use crate::layout::{ClusterLayout, limit};
 use crate::plugin::Evictor;
 
@@ -119,6 +120,14 @@ impl State {
         match self.role.pipeline() {
             Some(pipeline) if pipeline.has_loaded() => pipeline.committed(),
             Some(_) | None => self.position.tail,
+        }
+    }
+
+    /// Returns that position in a form that other replicas can compare.
+    pub(super) fn offset(&self) -> Offset {
+        Offset {
+            losses: self.losses,
+            records: Lsn::count(self.committed_position()),
         }
     }
 

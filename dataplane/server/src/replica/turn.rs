@@ -24,7 +24,7 @@ use super::role::Role;
 use super::{Loading, Refusal, Replica, State};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
-use crate::frontend::Watch;
+use crate::frontend::{Offset, Watch};
 use crate::layout::limit;
 use crate::pubsub::Origin;
 use crate::statistics::Stopwatch;
@@ -212,6 +212,21 @@ impl<'r> Turn<'r> {
             .role
             .pipeline()
             .map_or(self.state.role_start, Pipeline::open_ticket)
+    }
+
+    /// Returns the ticket of the current role that covers a turn, and the changes of the running request.
+    pub(crate) fn covering(&self, ticket: Ticket) -> Ticket {
+        ticket.max(self.hold.unwrap_or(self.state.role_start))
+    }
+
+    /// Returns the offset of the committed data that the image holds.
+    pub(crate) fn offset(&self) -> Offset {
+        self.state.offset()
+    }
+
+    /// Whether a transaction or script is running.
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.transaction.is_some()
     }
 
     /// Whether a data command with these flags may run in this turn.

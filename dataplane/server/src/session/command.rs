@@ -1,12 +1,14 @@
 //! Commands that a session executes: their type, and what they get and return. Leaves to [`crate::commands`] what each of them does.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use tenure_engine::command::Spec;
 use tenure_engine::{Args, Reply};
 
 use super::{Found, Registered, Session, SessionError, Table};
 use crate::client::Client;
+use crate::frontend::Awaited;
 use crate::plugin::FoundPlugin;
 use crate::replica::{Replica, Turn};
 
@@ -34,6 +36,13 @@ pub(crate) struct SessionCall<'a, 'r> {
 }
 
 impl SessionCall<'_, '_> {
+    /// Blocks the client on replication. Not for transactions and scripts, which can't wait.
+    pub(crate) fn block(&mut self, spec: &'static Spec, awaited: Awaited, timeout: Option<Duration>) -> Next {
+        let blocked = &self.replica.frontend.blocked;
+        self.session.blocked = Some(blocked.add_keyless(self.client, spec, awaited, timeout));
+        Next::Block
+    }
+
     /// Returns all commands by name, then those of plugins. With `with_subcommands`, each is followed by its subcommands.
     pub(crate) fn all(&self, with_subcommands: bool) -> Vec<Registered> {
         let mut all = match with_subcommands {
@@ -63,7 +72,7 @@ pub(crate) enum Next {
     Continue,
     /// Close the connection after the reply is sent.
     Close,
-    /// Run no further request until keys have changed: the request is [`Session::blocked`]. Its reply so far is dropped.
+    /// Run no further request until a wait has ended: the request is [`Session::blocked`]. Its reply so far is dropped.
     Block,
     /// Keep the request in the input and retry it: the shard can't answer now, but soon will. It changes its owner, or runs a script.
     AwaitShard,

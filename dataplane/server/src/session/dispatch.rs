@@ -21,7 +21,7 @@ pub(super) use self::throttle::Throttle;
 use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
 use crate::access::Context;
 use crate::client::{Client, End, MonitorLine};
-use crate::frontend::{BlockedRequest, Outcome};
+use crate::frontend::{Awaited, BlockedRequest, Outcome};
 use crate::layout::limit;
 use crate::output::{Chunks, Writer};
 use crate::plugin::{PluginCommand, PluginError};
@@ -90,7 +90,7 @@ impl Dispatch<'_, '_> {
             return Next::Block;
         };
         self.session.blocked = None;
-        self.has_run_write |= request.command.spec.flags.may_write();
+        self.has_run_write |= request.spec.flags.may_write();
         let start = self.output.len();
         let outcome = match outcome {
             Outcome::Served { reply, hold } => {
@@ -98,21 +98,35 @@ impl Dispatch<'_, '_> {
                 self.turn.hold_until(hold);
                 Ok(Next::Continue)
             }
+            Outcome::Answered(number) => Ok(self.end_wait(&request, Some(number))),
             Outcome::TimedOut => {
-                let name = request.command.spec.name;
-                self.replica.statistics.count(name, Duration::ZERO, false);
-                self.client.commands.update(|count| count + 1);
-                Writer::new(self.output, request.protocol, usize::MAX).null_array();
-                Ok(Next::Continue)
+                let so_far = match request.awaited {
+                    Awaited::Keys(_) => None,
+                    Awaited::Replicas { ticket, .. } => Some(self.replica.frontend.count_acks(ticket)),
+                    Awaited::Offset(_) => Some(0),
+                };
+                Ok(self.end_wait(&request, so_far))
             }
             // Libraries connect again after a closed connection, but some treat this error as fatal: see `client/quirks.rs`.
-            Outcome::Failed(_) if self.client.must_end().is_some() => Ok(Next::Close),
+            Outcome::Failed(_) if request.has_keys() && self.client.must_end().is_some() => Ok(Next::Close),
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
                 Ok(Next::Continue)
             }
         };
         self.finish(start, outcome)
+    }
+
+    /// Records a blocked request that has not run again, and writes its reply: a number, or null.
+    fn end_wait(&mut self, request: &BlockedRequest, number: Option<i64>) -> Next {
+        self.replica.statistics.count(request.spec.name, Duration::ZERO, false);
+        self.client.commands.update(|count| count + 1);
+        let mut reply = Writer::new(self.output, request.protocol, usize::MAX);
+        match number {
+            Some(number) => reply.integer(number),
+            None => reply.null_array(),
+        }
+        Next::Continue
     }
 
     /// Serves the clients that are blocked on keys which were just changed.
@@ -154,11 +168,14 @@ impl Dispatch<'_, '_> {
     /// Runs a blocked request again, and keeps its reply for the connection. Returns false if it has to wait: for the log, for memory for
     /// its reply, or for the end of a pause.
     fn serve(&mut self, request: &BlockedRequest) -> bool {
-        if self.replica.frontend.paused().is_some() && request.command.spec.flags.may_write() {
+        let Awaited::Keys(command) = request.awaited else {
+            return true;
+        };
+        if self.replica.frontend.paused().is_some() && request.spec.flags.may_write() {
             return false;
         }
         // Its user may have changed since it blocked.
-        let (spec, args) = (&request.command.spec, request.args.as_args());
+        let (spec, args) = (request.spec, request.args.as_args());
         if let Err(rejection) = self.authorize(&request.client, spec, args, request.database(), Context::Client) {
             self.replica.statistics.record_rejection(spec.name);
             self.replica
@@ -181,12 +198,12 @@ impl Dispatch<'_, '_> {
         let mut writer = Writer::new(&mut reply, request.protocol, free_bytes.max(SHORT_REPLY_BYTES));
         let running = self.turn.client.replace(request.client.id);
         let no_touch = std::mem::replace(&mut self.turn.no_touch, request.client.info.borrow().no_touch);
-        let outcome = self.turn.run_blocked(request.command, args, &mut writer);
+        let outcome = self.turn.run_blocked(command, args, &mut writer);
         (self.turn.client, self.turn.no_touch) = (running, no_touch);
         self.replica
             .frontend
             .tracking
-            .note_command(&request.client, &request.command.spec, args);
+            .note_command(&request.client, request.spec, args);
         let outcome = outcome.and_then(|wait| Ok(writer.check_length().map(|()| wait)?));
         let hold_of_reply = self.turn.take_hold();
         self.turn.hold_until(hold);
@@ -217,7 +234,7 @@ impl Dispatch<'_, '_> {
         self.record(&Execution {
             client: &request.client,
             has_failed,
-            ..self.execution(&request.command.spec, args, took, reply.len())
+            ..self.execution(request.spec, args, took, reply.len())
         });
         clients.account_reply(&request.client, reply.len());
         let hold = hold_of_reply;

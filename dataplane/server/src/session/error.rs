@@ -162,6 +162,10 @@ pub(crate) enum SessionError {
     NotAMaster,
     #[error("ERR value is out of range, must be between 0 and 1")]
     LocalCopies,
+    #[error("ERR {command} cannot be used with replica instances. Send it to the primary")]
+    WaitOnReplica { command: &'static str },
+    #[error("UNBLOCKED A planned change has ended WAIT. Don't repeat the writes before it: send only WAIT again")]
+    WaitEnded,
     #[error("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")]
     SubcommandArguments { command: &'static str, subcommand: String },
     #[error("ERR Unknown option or number of arguments for CONFIG SET - '{name}'")]

@@ -49,6 +49,7 @@ mod plugins;
 mod processes;
 mod quotas;
 mod releases;
+mod replica_reads;
 mod resharding;
 mod schemathesis;
 mod scripts;

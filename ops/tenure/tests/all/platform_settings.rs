@@ -58,7 +58,7 @@ async fn running_nodes_follow_the_object_store_of_the_control_plane() {
     plane.start_nodes().await;
     let shop = plane.shell.create("shop", &[]);
     assert_eq!(shop.redis_cli("127.0.0.1", &["SET", "a", "1"], &old), "OK");
-    assert_eq!(shop.redis_cli("127.0.0.1", &["WAIT", "1", "0"], &old), "0");
+    assert_eq!(shop.redis_cli("127.0.0.1", &["WAITAOF", "0", "1", "0"], &old), "1\n0");
     plane.shell.succeeds(&["snapshot", "create", "shop", "--wait"]);
 
     name_store(&mut plane, &old, "paused_for = 'a'").await;

@@ -1019,4 +1019,28 @@ pub(crate) const ALL: &[Mutation] = &[
         target: "--package tenure-control-server --lib",
         test: "rest::tests::console::a_session_ends_by_signing_out_with_its_key_and_after_twelve_hours",
     },
+    Mutation {
+        name: "wait-own-writes",
+        file: "dataplane/server/src/connection/run.rs",
+        text: "before.max(ticket)",
+        without: "before.min(ticket)",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::wait::wait_counts_the_replicas_that_have_applied_the_writes_of_its_connection",
+    },
+    Mutation {
+        name: "wait-after-reconnect",
+        file: "dataplane/server/src/connection.rs",
+        text: "client.written.set(replica.released());",
+        without: "",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::wait::a_new_connection_waits_for_the_writes_before_it",
+    },
+    Mutation {
+        name: "ack-only-applied",
+        file: "dataplane/server/src/commands/pubsub.rs",
+        text: "call.turn.offset() < offset",
+        without: "call.turn.offset() < offset && false",
+        target: "--package tenure-server --lib",
+        test: "node::tests::relay::a_replica_acknowledges_only_what_it_has_applied",
+    },
 ];

@@ -1,4 +1,4 @@
-//! CLIENT UNBLOCK: ends the wait of a client that is blocked on keys.
+//! CLIENT UNBLOCK: ends the wait of a client that is blocked on keys or in WAIT.
 
 use tenure_engine::command::specs;
 

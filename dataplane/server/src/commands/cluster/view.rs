@@ -11,6 +11,7 @@ use tenure_ownership::Standing;
 use tenure_types::{Address, Epoch, NodeId};
 
 use crate::engines::Engines;
+use crate::frontend::Acks;
 use crate::layout::{ClusterLayout, ShardLayout, SlotRange};
 use crate::replica::Replica;
 use crate::topology::Topology;
@@ -155,12 +156,14 @@ impl View {
         self.own_shard()?.primary_address()
     }
 
-    /// Returns the addresses of the other replicas of this node's shard, without silent ones.
-    pub(crate) fn own_replicas(&self) -> Vec<Address> {
+    /// Returns the addresses of the other replicas of this node's shard, without silent ones and those that WAIT can't reach: programs pass
+    /// their number to WAIT.
+    pub(crate) fn own_replicas(&self, acks: &Acks) -> Vec<Address> {
         let members = self.own_shard().map(|shard| self.members(shard)).unwrap_or_default();
         let others = members
             .iter()
-            .filter(|member| !member.is_primary && !member.is_own && !member.is_silent);
+            .filter(|member| !member.is_primary && !member.is_own)
+            .filter(|member| !member.is_silent && !acks.is_offline(&member.address));
         others.map(|member| member.address.clone()).collect()
     }
 

@@ -330,7 +330,11 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let view = View::of(call.replica);
     let standing = call.turn.standing();
     let is_primary = view.is_primary(standing);
-    let followers = if is_primary { view.own_replicas() } else { Vec::new() };
+    let followers = if is_primary {
+        view.own_replicas(&call.replica.frontend.acks)
+    } else {
+        Vec::new()
+    };
     line(text, "role", if is_primary { "master" } else { "slave" });
     if let Some(primary) = view.own_primary().filter(|_| !is_primary) {
         line(text, "master_host", &primary.host);

@@ -1,4 +1,4 @@
-//! Pub/sub between the nodes of a cluster.
+//! Pub/sub and WAIT between the nodes of a cluster.
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -221,4 +221,38 @@ async fn a_link_is_not_opened_to_a_server_with_another_certificate() {
     assert!(acceptor.accept(impostor.accept().await.unwrap().0).await.is_err());
     subscriber.skip_until(":1\r\n").await;
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_replica_acknowledges_only_what_it_has_applied() {
+    let (world, layout) = (World::new(), shared());
+    let (log, clusters) = (FaultyLog::new(world.log.clone()), || vec![layout.clone()]);
+    let nodes = [
+        world.start(NODE, clusters()).await,
+        world.start_with(log.clone(), OTHER, clusters()).await,
+    ];
+    join_all(nodes.iter().map(ready)).await;
+    let (mut primary, mut replica) = (
+        connect(addresses(&layout)[0]).await,
+        connect(addresses(&layout)[1]).await,
+    );
+    replica.ask("READONLY", "+OK\r\n").await;
+    primary.ask("SET k v", "+OK\r\n").await;
+    until_linked(&mut replica, 0).await;
+    primary.ask("WAIT 1 0", ":1\r\n").await;
+    until_linked(&mut replica, 1).await;
+    replica.ask("GET k", "$1\r\nv\r\n").await;
+
+    log.refuse_readers(true);
+    log.stall_readers();
+    primary.ask("SET k w", "+OK\r\n").await;
+    // Longer than the replica waits before it says that it is behind.
+    primary.ask("WAIT 1 1200", ":0\r\n").await;
+    log.refuse_readers(false);
+    primary.ask("WAIT 1 0", ":1\r\n").await;
+    replica.ask("GET k", "$1\r\nw\r\n").await;
+    replica
+        .ask("WAIT 0 0", "-ERR WAIT cannot be used with replica instances")
+        .await;
+    join_all(nodes.map(DataNode::stop)).await;
 }

@@ -7,6 +7,7 @@ use tenure_types::Epoch;
 
 use super::super::own::{HANDOVER_RETRY_AFTER, HANDOVER_TIMEOUT};
 use super::world::{LEASE, World};
+use crate::client::{Client, QUIET};
 
 const FIRST: Epoch = Epoch::new(1);
 const SECOND: Epoch = Epoch::new(2);
@@ -214,4 +215,18 @@ async fn only_the_two_nodes_of_a_handover_poll_the_log_more_often() {
     assert!(asked(&third).await <= 6);
     tokio::time::sleep(second * 4).await;
     assert!(asked(&new).await <= 6, "only for a limited time");
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn a_stopping_replica_follows_the_log_until_its_clients_have_left() {
+    let primary = World::serving().await;
+    let (follower, address) = (primary.follower().await, "127.0.0.1:7001".parse().unwrap());
+    let client = Client::new(1, address, address, follower.replica.clock().boot());
+    follower.replica.frontend.clients.add(&client);
+    let reading = async {
+        tokio::time::sleep(QUIET / 2).await;
+        primary.write("SET k v").await;
+        follower.until(|| follower.command("GET k").0 == "\"v\"").await;
+    };
+    tokio::join!(follower.stop(), reading);
 }

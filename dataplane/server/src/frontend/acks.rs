@@ -1,0 +1,122 @@
+//! Acknowledgements of replicas, for WAIT: the newest turn of the primary that each of them has applied.
+//! Guarantees that a replica counts only while its link is open, and that nothing is kept from one role to the next. Leaves to
+//! `relay/acks.rs` to ask the replicas, which begins with the first WAIT of an epoch.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use tenure_ownership::Ticket;
+use tenure_types::Address;
+use tokio::sync::watch;
+
+use super::{Awaited, Frontend};
+
+/// Acknowledgements that a primary has from the other replicas of its shard.
+#[derive(Debug, Default)]
+pub(crate) struct Acks {
+    /// Replicas to which links are kept.
+    replicas: RefCell<BTreeMap<Address, Ack>>,
+    /// Whether each link was tried once, or has had its time for that.
+    is_complete: Cell<bool>,
+    /// Newest ticket that a WAIT has asked about. `None`: there was no WAIT in this role, so there are no links.
+    wanted: watch::Sender<Option<Ticket>>,
+}
+
+/// State of another replica, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ack {
+    /// The replica doesn't answer, or shows no data.
+    Offline,
+    /// The replica may show data, and has confirmed nothing on this link yet.
+    Behind,
+    /// The replica has applied the turns up to this ticket, and all earlier epochs.
+    Applied(Ticket),
+}
+
+/// Position in a stream that replicas can compare. A later one includes all that the log still has of an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Offset {
+    /// Number of times that the log has permanently lost records. It uses their positions again.
+    pub(crate) losses: u64,
+    pub(crate) records: u64,
+}
+
+impl Acks {
+    /// Whether WAIT is known not to count this replica.
+    pub(crate) fn is_offline(&self, replica: &Address) -> bool {
+        self.replicas.borrow().get(replica) == Some(&Ack::Offline)
+    }
+
+    /// Has the replicas asked about a ticket as soon as it is released.
+    pub(crate) fn request(&self, ticket: Ticket) {
+        if *self.wanted.borrow() < Some(ticket) {
+            self.wanted.send_replace(Some(ticket));
+        }
+    }
+
+    /// Returns a receiver of the newest requested ticket. That belongs to the current role, and is `None` at the start of each.
+    pub(crate) fn requests(&self) -> watch::Receiver<Option<Ticket>> {
+        self.wanted.subscribe()
+    }
+
+    /// Forgets all replicas, and has their links closed.
+    pub(super) fn reset(&self) {
+        self.replicas.take();
+        self.is_complete.set(false);
+        self.wanted.send_replace(None);
+    }
+}
+
+impl Frontend {
+    /// Returns the number of replicas that have applied the turns up to a ticket.
+    ///
+    /// A move adds a replica that the tenant hasn't asked for. That doesn't make up for one that is behind: programs take the number
+    /// that they have configured to mean all.
+    pub(crate) fn count_acks(&self, ticket: Ticket) -> i64 {
+        let replicas = self.acks.replicas.borrow();
+        let count = |min: Ack| replicas.values().map(|ack| i64::from(*ack >= min)).sum::<i64>();
+        let (online, applied) = (count(Ack::Behind), count(Ack::Applied(ticket)));
+        match online - applied {
+            0 => applied,
+            behind => (i64::from(self.topology.layout().spec.replicas) - behind).clamp(0, applied),
+        }
+    }
+
+    /// Returns that number if it ends a wait for `needed` replicas. `WAIT 0` only asks for the number, and so waits until it is known.
+    pub(crate) fn enough_acks(&self, ticket: Ticket, needed: i64) -> Option<i64> {
+        Some(self.count_acks(ticket)).filter(|count| *count >= needed && (needed > 0 || self.acks.is_complete.get()))
+    }
+
+    /// Forgets a replica whose link is no longer kept.
+    pub(crate) fn forget_ack(&self, replica: &Address) {
+        self.acks.replicas.borrow_mut().remove(replica);
+        self.answer_waits();
+    }
+
+    /// Notes the state of another replica, and answers the clients that have waited for it.
+    pub(crate) fn note_ack(&self, replica: &Address, ack: Ack) {
+        self.acks.replicas.borrow_mut().insert(replica.clone(), ack);
+        self.answer_waits();
+    }
+
+    /// Notes that each replica was asked once.
+    pub(crate) fn note_all_asked(&self) {
+        self.acks.is_complete.set(true);
+        self.answer_waits();
+    }
+
+    fn answer_waits(&self) {
+        self.blocked.answer_keyless(|awaited| match awaited {
+            Awaited::Replicas { ticket, needed } => self.enough_acks(ticket, needed),
+            Awaited::Keys(_) | Awaited::Offset(_) => None,
+        });
+    }
+
+    /// Notes that this replica has applied the log up to an offset, and answers a primary that waits for that.
+    pub(crate) fn note_applied(&self, applied: Offset) {
+        self.blocked.answer_keyless(|awaited| match awaited {
+            Awaited::Offset(offset) => (applied >= offset).then_some(1),
+            Awaited::Keys(_) | Awaited::Replicas { .. } => None,
+        });
+    }
+}
