@@ -44,6 +44,12 @@ pub struct Cluster {
     /// the TLS handshake (SNI). Absent if there is no such port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sni_url: Option<String>,
+    /// URL for reading. It leads to a replica, or to the primary if there is none, and refuses writes at both. Absent unless `reader` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader_url: Option<String>,
+    /// URL for reading on the port that all clusters share, such as `rediss://shop-ro.acme.redis.example.com:6379/0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader_sni_url: Option<String>,
     /// Addresses (`host:port`) of all replicas of the current shards. Clients that know Redis Cluster can connect to any of them.
     pub endpoints: Vec<String>,
     /// Names of the users that can log in.
@@ -224,6 +230,9 @@ pub struct CreateCluster {
     #[schema(minimum = 0, maximum = 3_024_000)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep_after_seconds: Option<u64>,
+    /// Whether a standalone cluster gets a second URL, for reading from replicas. Default false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<bool>,
     /// Labels, such as `{"team": "checkout"}`: at most 50. A key has 1 to 63 letters, digits and `-_./:`, and a value at most 255 bytes
     /// without control characters. Default none, also for a restored cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -295,6 +304,9 @@ pub struct UpdateCluster {
     #[schema(minimum = 0, maximum = 3_024_000)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep_after_seconds: Option<u64>,
+    /// Whether a standalone cluster has a second URL, for reading from replicas. With false, its clients are closed and its port is given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<bool>,
     /// Labels to set. `null` removes one, and others stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tags: Option<BTreeMap<String, Option<String>>>,
@@ -449,7 +461,7 @@ pub enum ReplicaRole {
     Loading,
     /// The replica serves reads and writes.
     Primary,
-    /// The replica follows the primary and serves reads of `READONLY` clients.
+    /// The replica follows the primary and serves reads.
     Replica,
     /// The primary cannot reach the log, so its lease has expired and it serves no requests.
     Lapsed,

@@ -57,6 +57,12 @@ pub struct ClusterSpec {
     /// Time without a data command after which the cluster sleeps, in seconds. Absent: it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sleep_after_seconds: Option<u64>,
+    /// Whether the cluster has a reader URL. Absent: it has none.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reader: bool,
+    /// Port of the reader URL, which the control plane has chosen. Absent if the cluster has no ports of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reader_port: Option<u16>,
 }
 
 /// Error in the settings of a cluster.
@@ -198,6 +204,8 @@ impl Default for ClusterSpec {
             connections_max: 10_000,
             clients_memory_bytes_max: None,
             sleep_after_seconds: None,
+            reader: false,
+            reader_port: None,
         }
     }
 }

@@ -586,6 +586,11 @@ pub struct Route {
     /// Whether the cluster can sleep. Its replicas then take clients while the shard has no primary.
     #[prost(bool, tag = "7")]
     pub sleeps: bool,
+    /// Like `port` and `server_name`, for the reader URL. It leads to a replica, or to the primary if none takes the client.
+    #[prost(uint32, tag = "8")]
+    pub reader_port: u32,
+    #[prost(string, tag = "9")]
+    pub reader_name: ::prost::alloc::string::String,
 }
 /// Cluster with at least one replica on the node. Lists all shards, because the node redirects clients to the others.
 #[derive(Clone, PartialEq, ::prost::Message)]

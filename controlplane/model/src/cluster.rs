@@ -58,6 +58,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns the ports of its URLs. In a resharding: those before it and after it.
+    pub fn client_ports(&self) -> impl Iterator<Item = u16> + use<> {
+        let other = self.resharding.and_then(|resharding| resharding.other.reader_port);
+        [self.port, self.spec.reader_port, other].into_iter().flatten()
+    }
+
     /// Returns the user with this name.
     pub fn user(&self, name: &str) -> Option<&User> {
         let at = self.users.binary_search_by(|user| user.name.as_str().cmp(name));

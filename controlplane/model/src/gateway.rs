@@ -7,6 +7,9 @@ use tenure_types::{Host, NodeId};
 
 use crate::{Cluster, PortRange};
 
+/// End of the name of a reader URL, after that of its cluster. In the same DNS label, so that a wildcard certificate covers both.
+pub const READER_SUFFIX: &str = "-ro";
+
 /// Part of every node's desired state that does not follow from the clusters. Stored, so that a change of the configuration or of a node's
 /// address begins a new generation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -71,6 +74,12 @@ impl SharedPort {
     pub fn server_name(&self, tenant: &str, cluster: &Cluster) -> Option<String> {
         let name = || format!("{}.{tenant}.{}", cluster.name, self.host);
         cluster.spec.tls.then(name)
+    }
+
+    /// Returns the same for its reader URL, such as `shop-ro.acme.redis.example.com`. `None` if it has none.
+    pub fn reader_name(&self, tenant: &str, cluster: &Cluster) -> Option<String> {
+        let name = || format!("{}{READER_SUFFIX}.{tenant}.{}", cluster.name, self.host);
+        (cluster.spec.tls && cluster.spec.reader).then(name)
     }
 }
 

@@ -44,7 +44,7 @@ pub use cluster::{
 pub use control_plane::{ControlPlane, Recalled, Recovery};
 pub use deleted::{DeletedCluster, DeletedShard, FinalSnapshot};
 pub use failover::{FailoverAttempt, FailoverOutcome, FailoverReason};
-pub use gateway::{Gateway, GatewayNode, SharedPort, free_client_port};
+pub use gateway::{Gateway, GatewayNode, READER_SUFFIX, SharedPort, free_client_port};
 pub use id::{
     ApiKeyId, AuditId, ClusterId, EventId, FailoverId, JoinTokenId, LineId, OperationId, PluginId, ShardId, TenantKey,
 };

@@ -1,8 +1,11 @@
 //! Stable addresses of clusters: the URLs of clients, and the names that certificates need for them.
 
+use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
-use tenure_control_model::{Cluster, PortRange, SharedPort, World};
+use tenure_control_model::{Cluster, Gateway, PortRange, SharedPort, World, Write, free_client_port};
+
+use crate::service::{ApiError, Code};
 
 /// Addresses at which applications connect. Every data node accepts clients of every cluster there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,9 +64,35 @@ impl Clients {
         Some(url(cluster, &shared.server_name(tenant, cluster)?, shared.port))
     }
 
+    /// Like [`Self::url`], for the reader URL.
+    pub(crate) fn reader_url(&self, world: &World, cluster: &Cluster) -> Option<String> {
+        Some(url(cluster, &self.host(world)?, cluster.spec.reader_port?))
+    }
+
+    /// Like [`Self::sni_url`], for the reader URL.
+    pub(crate) fn reader_sni_url(&self, tenant: &str, cluster: &Cluster) -> Option<String> {
+        let shared = self.shared()?;
+        Some(url(cluster, &shared.reader_name(tenant, cluster)?, shared.port))
+    }
+
+    /// Returns a port for a new URL: `preferred` if that is free. `taken`: one that the same request has chosen.
+    pub(crate) fn free_port(&self, world: &World, preferred: Option<u16>, taken: Option<u16>) -> Option<u16> {
+        let of_clusters = BTreeSet::from_iter(world.clusters.iter().flat_map(Cluster::client_ports).chain(taken));
+        // Nodes may have registered before these ports were configured.
+        let is_of_node = |port| {
+            let mut ports = world.nodes.iter().flat_map(|node| &node.ports);
+            ports.any(|range| (range.first..=range.last).contains(&port))
+        };
+        let is_taken = |port| of_clusters.contains(&port) || is_of_node(port);
+        let after = preferred
+            .filter(|port| !is_taken(*port))
+            .map(|port| port.saturating_sub(1));
+        free_client_port(&self.ports, after.unwrap_or(world.gateway.last_port), is_taken)
+    }
+
     /// Returns the first of these ports that is for clients, if any. Clusters keep their ports when the configuration changes.
     pub(crate) fn first_of(&self, ports: &[PortRange], world: &World) -> Option<u16> {
-        let of_clusters = world.clusters.iter().filter_map(|cluster| cluster.port);
+        let of_clusters = world.clusters.iter().flat_map(Cluster::client_ports);
         let single = of_clusters.chain(self.shared_port).map(|port| PortRange {
             first: port,
             last: port,
@@ -77,9 +106,25 @@ impl Clients {
     /// refuse the address of this cluster.
     pub fn cluster_on_shared_port(&self, world: &World) -> Option<String> {
         let shared = self.shared_port?;
-        let cluster = world.clusters.iter().find(|cluster| cluster.port == Some(shared))?;
+        let cluster = world
+            .clusters
+            .iter()
+            .find(|cluster| cluster.client_ports().any(|port| port == shared))?;
         Some(world.cluster_path(cluster))
     }
+}
+
+/// Returns the write after which the search for a free port goes on behind this one.
+pub(crate) fn port_taken(world: &World, last_port: u16) -> Write {
+    let gateway = world.gateway.clone();
+    Write::PutGateway(Gateway { last_port, ..gateway })
+}
+
+/// Returns the error for a URL that can't get a port.
+pub(crate) fn no_free_port() -> ApiError {
+    let detail = "every port for clients belongs to a cluster already: delete a cluster, or add ports to [clients] ports in the \
+                  configuration of the control plane";
+    ApiError::new(Code::NoCapacity, detail)
 }
 
 fn url(cluster: &Cluster, host: &str, port: u16) -> String {

@@ -154,8 +154,9 @@ impl<'a> Hosted<'a> {
 
     /// Returns the stable address of the cluster, with the preferred replica of the first shard first.
     fn route(&self) -> Option<wire::Route> {
-        let shared = self.world.gateway.shared();
-        let server_name = shared.and_then(|shared| shared.server_name(self.tenant.name.as_str(), self.row));
+        let (shared, tenant) = (self.world.gateway.shared(), self.tenant.name.as_str());
+        let server_name = shared.as_ref().and_then(|shared| shared.server_name(tenant, self.row));
+        let reader_name = shared.and_then(|shared| shared.reader_name(tenant, self.row));
         if self.row.port.is_none() && server_name.is_none() {
             return None;
         }
@@ -166,6 +167,8 @@ impl<'a> Hosted<'a> {
             tenant: self.tenant.number.get(),
             port: self.row.port.map_or(0, u32::from),
             server_name: server_name.unwrap_or_default(),
+            reader_port: self.row.spec.reader_port.map_or(0, u32::from),
+            reader_name: reader_name.unwrap_or_default(),
             stream: first.stream.to_bits(),
             any_replica: self.row.resharding.is_some(),
             sleeps: self.row.spec.sleep_after().is_some(),
@@ -279,6 +282,8 @@ mod tests {
             stream: world.shards[0].stream.to_bits(),
             replicas: vec![at(1, 7101), at(2, 7201)],
             any_replica: false,
+            reader_port: 0,
+            reader_name: String::new(),
             sleeps: false,
         };
         let gateway = wire::Gateway {

@@ -28,6 +28,7 @@ mod operations;
 mod options;
 mod plugin_check;
 mod processes;
+mod reader;
 mod reconcile;
 mod requests;
 mod rest;

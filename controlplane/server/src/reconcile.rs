@@ -44,6 +44,7 @@ use tenure_wire::control_v1::Engines;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
+pub(crate) use self::certificates::completed_certificate;
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
 use crate::focus::Focus;

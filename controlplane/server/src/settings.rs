@@ -100,6 +100,12 @@ pub(crate) const FIELDS: &[Field] = &[
         is_valid: |value| is_whole(value, 0..=ClusterSpec::SLEEP_AFTER_SECONDS_MAX),
     },
     Field {
+        name: "reader",
+        optional: true,
+        rule: "true or false",
+        is_valid: Value::is_boolean,
+    },
+    Field {
         name: "tags",
         optional: true,
         rule: TAGS,
@@ -127,6 +133,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
         restore_window_seconds,
         archive_bytes_max,
         sleep_after_seconds,
+        reader,
         tags,
         deletion_protection,
     } = requested;
@@ -161,6 +168,7 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
     };
     // A plugin's name is no policy: `allkeys-lru` is used while the plugin cannot run, and after it is detached.
     let policy = |name: &String| name.parse().unwrap_or(EvictionPolicy::AllKeysLru);
+    let reader = reader.unwrap_or(old.reader);
     let mut after = Cluster {
         spec: ClusterSpec {
             shards,
@@ -176,11 +184,17 @@ pub(crate) fn changed(before: &Cluster, requested: &UpdateCluster) -> Result<Clu
             sleep_after_seconds: sleep_after_seconds
                 .or(old.sleep_after_seconds)
                 .filter(|seconds| *seconds > 0),
+            reader,
+            reader_port: old.reader_port.filter(|_| reader),
             ..old
         },
         is_protected: deletion_protection.unwrap_or(before.is_protected),
         ..before.clone()
     };
+    if reader && after.spec.mode() == ClusterMode::Cluster {
+        let rule = "has to be off in cluster mode, where clients find the replicas by themselves: turn it off in this request, or before";
+        return Err(ApiError::invalid_field("/reader", rule));
+    }
     keep_grown_memory(&mut after.spec, &old);
     for (key, value) in tags.iter().flatten() {
         match value {

@@ -66,6 +66,7 @@ const MIGRATIONS: Migrations = &[
         "many clusters",
         include_str!("../migrations/postgres/0028_many_clusters.sql"),
     ),
+    (29, "readers", include_str!("../migrations/postgres/0029_readers.sql")),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

@@ -97,6 +97,7 @@ const MIGRATIONS: Migrations = &[
         "many clusters",
         include_str!("../migrations/sqlite/0028_many_clusters.sql"),
     ),
+    (29, "readers", include_str!("../migrations/sqlite/0029_readers.sql")),
 ];
 
 impl SqliteStore {

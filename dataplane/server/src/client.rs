@@ -38,7 +38,8 @@ pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
     pub(crate) local_address: SocketAddr,
-    /// Set if it came by the stable address of its cluster, which leads to the primary.
+    pub(crate) endpoint: Cell<Endpoint>,
+    /// Set if it came by a stable address of its cluster.
     pub(crate) via: OnceCell<Box<Via>>,
     /// Its part in a planned change.
     pub(crate) departure: Cell<Departure>,
@@ -74,6 +75,17 @@ pub(crate) struct Client {
     inbox: RefCell<Inbox>,
     end: Cell<Option<End>>,
     waker: RefCell<Option<Waker>>,
+}
+
+/// Kind of server that a client has connected to, which determines what it may expect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Endpoint {
+    /// The URL, or the own address of a primary. The client reads no key from a replica, unless it has sent READONLY. Final.
+    Primary,
+    /// The own address of a replica. In a standalone cluster the client reads there. Followed by `Primary` when it writes after a promotion.
+    Replica,
+    /// The reader URL. The client reads in any role, and never writes. Final.
+    Reader,
 }
 
 /// Path of a forwarded client.
@@ -175,6 +187,7 @@ impl Client {
             id,
             address,
             local_address,
+            endpoint: Cell::new(Endpoint::Primary),
             via: OnceCell::new(),
             departure: Cell::default(),
             since: now,
@@ -198,7 +211,17 @@ impl Client {
         })
     }
 
-    /// Whether it came by the stable address of its cluster.
+    /// Whether it came by the reader URL.
+    pub(crate) fn is_reader(&self) -> bool {
+        self.endpoint.get() == Endpoint::Reader
+    }
+
+    /// Whether it came by the URL that leads to the primary.
+    pub(crate) fn is_forwarded_to_primary(&self) -> bool {
+        self.is_forwarded() && !self.is_reader()
+    }
+
+    /// Whether it came by a stable address of its cluster.
     pub(crate) fn is_forwarded(&self) -> bool {
         self.via.get().is_some()
     }
@@ -206,6 +229,7 @@ impl Client {
     /// Marks it as forwarded.
     #[cfg(test)]
     pub(crate) fn forward_for_tests(&self) {
+        self.endpoint.set(Endpoint::Primary);
         self.via.get_or_init(|| {
             Box::new(Via {
                 forwarder: ForwarderId(1),

@@ -6,7 +6,7 @@
 //! ```text
 //!   client's connection   Header ──▶  ◀── ACCEPTED   then the bytes of client and replica
 //!   heartbeats            Header ──▶  ALIVE or STOPPING, twice a second ──▶  ◀── MOVING, before a planned change
-//!                                     ASKING, if the cluster can sleep  ──▶  ◀── ALIVE
+//!                                     ASKING, with sleep or readers     ──▶  ◀── ALIVE
 //! ```
 //!
 //! A replica in the same process gets the header as an [`Offer`], and then the socket of the client itself.
@@ -33,7 +33,7 @@ pub(crate) const ACCEPTED: u8 = 0x06;
 /// Heartbeat of a node that goes on forwarding.
 pub(crate) const ALIVE: u8 = b'A';
 
-/// The same, with the request for [`ALIVE`] as an answer. Nothing else shows that a replica which sleeps is frozen.
+/// The same, with the request for [`ALIVE`] as an answer. Nothing else shows that a replica which sleeps or follows is frozen.
 pub(crate) const ASKING: u8 = b'Q';
 
 /// Heartbeat of a node that stops or is drained. The replica sends the clients behind it away.

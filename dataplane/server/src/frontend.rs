@@ -25,7 +25,7 @@ pub(crate) use self::watch::Watch;
 use self::watch::Watches;
 use crate::background::drop_in_background;
 use crate::budget::Budget;
-use crate::client::{Client, Clients, End, Push};
+use crate::client::{Client, Clients, End, Endpoint, Push};
 use crate::clocks::Clocks;
 use crate::layout::{ClusterLayout, limit};
 use crate::pubsub::{Channels, Deadline, Links, Origin, Topic};
@@ -122,11 +122,32 @@ impl Frontend {
         self.blocked.note_written(written);
     }
 
-    /// Notes the keys that a record of the owner has changed. Aborts all transactions that watch a key.
+    /// Notes the keys that a record of the owner has changed.
     pub(crate) fn note_replayed(&self, written: &Lookups) {
-        self.blocked.note_written(written);
+        self.note_written(written);
         self.blocked.wake_if_changed();
-        self.watches.borrow().touch_all();
+    }
+
+    /// Returns the clients of the reader URL.
+    pub(crate) fn readers(&self) -> Vec<Rc<Client>> {
+        Vec::from_iter(self.clients.list().into_iter().filter(|client| client.is_reader()))
+    }
+
+    /// Whether the cluster is standalone, and a client has logged in here to read from a replica.
+    pub(crate) fn has_replica_clients(&self) -> bool {
+        let reads = |client: &Rc<Client>| client.has_user() && client.endpoint.get() != Endpoint::Primary;
+        self.topology.layout().is_standalone() && self.clients.list().iter().any(reads)
+    }
+
+    /// Notes that the replica is too stale to show its data. Closes the clients of the reader URL, so that they reach another one,
+    /// invalidates caches, and fails the requests that wait for keys with this error.
+    pub(crate) fn note_stale(&self, error: &str) {
+        if self.tracking.take_has_served() {
+            self.invalidate_caches();
+        }
+        self.end_clients(Client::is_reader);
+        self.blocked
+            .end_early(|request| request.has_keys().then(|| Outcome::Failed(error.to_owned().into())));
     }
 
     /// Notes that the replica is no longer the primary.

@@ -1,4 +1,5 @@
-//! Stable addresses of clusters: every data node accepts the clients of all clusters, and forwards them to the primary.
+//! Stable addresses of clusters: every data node accepts the clients of all clusters, and forwards them to the primary, or those of
+//! a reader URL to a replica.
 //! Guarantees that TLS stays end to end, that an idle connection holds no buffers, and that a client can always connect again after a
 //! failover, a lost node or a replaced replica. Leaves to the replica to close the connections when it is no longer the primary, and
 //! when this node stops or is drained.
@@ -17,6 +18,7 @@ pub(crate) mod hello;
 mod origin;
 mod pipes;
 mod resolver;
+mod rotation;
 mod route;
 #[cfg(test)]
 mod tests;
@@ -242,7 +244,7 @@ impl Forwarding {
         let Ok(to) = socket.local_addr().map(canonical) else {
             return;
         };
-        let addresses = Forwarded { client, to };
+        let addresses = Forwarded::new(client, to);
         let seat = self.lobby.enter(addresses.client.ip());
         tokio::spawn(Arc::clone(self).serve(socket, seat, addresses));
     }
@@ -292,9 +294,9 @@ impl Forwarding {
             .destinations
             .find(addresses.to.port(), hello.server_name.as_deref())
         {
-            Ok(destination) => Ok(Arrived {
+            Ok((destination, is_reader)) => Ok(Arrived {
                 socket,
-                addresses,
+                addresses: Forwarded { is_reader, ..addresses },
                 hello,
                 destination,
             }),

@@ -87,6 +87,10 @@ pub struct RouteLayout {
     pub port: Option<u16>,
     /// Name that clients send in the TLS handshake on the shared port, in lower case. `None`: there is none.
     pub server_name: Option<String>,
+    /// Like `port`, for the reader URL.
+    pub reader_port: Option<u16>,
+    /// Like `server_name`, for the reader URL.
+    pub reader_name: Option<String>,
     /// Stream of the cluster's first shard.
     pub stream: StreamId,
     /// Replicas of that shard.
@@ -95,6 +99,18 @@ pub struct RouteLayout {
     pub any_replica: bool,
     /// Whether the cluster can sleep. Its replicas then take clients while the shard has no primary.
     pub sleeps: bool,
+}
+
+impl RouteLayout {
+    /// Returns the ports of both URLs.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = u16> {
+        self.port.into_iter().chain(self.reader_port)
+    }
+
+    /// Returns the server names of both URLs.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.server_name.iter().chain(&self.reader_name)
+    }
 }
 
 /// Cluster of a tenant.

@@ -34,7 +34,7 @@ use tracing::{debug, error, warn};
 
 use self::heartbeats::{Forwarder, Heartbeats};
 use crate::access::{Context, Reason, log_in_by_certificate};
-use crate::client::{Client, ClientIds, Via};
+use crate::client::{Client, ClientIds, Endpoint, Via};
 use crate::connection::{Buffers, Connection};
 use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, read_header};
 use crate::frontend::Change;
@@ -100,6 +100,7 @@ struct Arrival {
     address: SocketAddr,
     /// Address to which the client has connected.
     local_address: SocketAddr,
+    endpoint: Endpoint,
     /// Process that says that it forwards the client.
     forwarder_id: Option<ForwarderId>,
     /// The same, if it is a known data node.
@@ -153,7 +154,7 @@ pub(crate) fn prepared(accepted: io::Result<(TcpStream, SocketAddr)>) -> io::Res
         .and_then(|()| stream.local_addr())
         .map_err(|_| ErrorKind::ConnectionAborted)?;
     let (client, to) = (canonical(client), canonical(to));
-    Ok((stream, Forwarded { client, to }))
+    Ok((stream, Forwarded::new(client, to)))
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -224,6 +225,7 @@ impl Listener {
         let mut arrival = Arrival {
             address: addresses.client,
             local_address: addresses.to,
+            endpoint: self.replica.endpoint(),
             forwarder_id: None,
             forwarder: None,
             server_name: None,
@@ -280,6 +282,11 @@ impl Listener {
         };
         let now = self.replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
+        client.endpoint.set(match arrival.endpoint {
+            // It may have been promoted during the handshake.
+            Endpoint::Replica => self.replica.endpoint(),
+            known @ (Endpoint::Primary | Endpoint::Reader) => known,
+        });
         if let Some(forwarder) = arrival.forwarder_id {
             let stable_address = |_| {
                 self.forwarders
@@ -356,9 +363,11 @@ impl Listener {
     /// shard, or the primary changes.
     fn admit(&self, header: &Header, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
         let forwarded = header.forwarded?;
-        if header.stream != self.replica.stream() || !self.replica.accept_forwarded() {
-            return None;
-        }
+        arrival.endpoint = match forwarded.is_reader {
+            _ if header.stream != self.replica.stream() => return None,
+            true => self.replica.accept_reader().then_some(Endpoint::Reader)?,
+            false => self.replica.accept_forwarded().then_some(Endpoint::Primary)?,
+        };
         arrival.forwarder_id = Some(header.forwarder);
         let node = self.forwarders.sender_of(header);
         if let Some(node) = node {

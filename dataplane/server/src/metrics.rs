@@ -301,6 +301,11 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
             );
         },
     ),
+    gauge(
+        "tenure_replica_staleness_seconds",
+        "Time since a replica was last known to have all writes. Up to 3 s is normal. From 10 s on it refuses reads.",
+        |shard, to| shard.staleness.into_iter().for_each(|time| to.add(time.as_secs_f64())),
+    ),
     counter(
         "tenure_exports_total",
         "RDB files that clients have requested by SYNC. Counted when the transfer ends.",

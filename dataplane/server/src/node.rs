@@ -204,8 +204,13 @@ impl DataNode {
             let (log, leases) = (Arc::clone(&renewing.log), Arc::clone(&renewing.leases));
             renew_all(log, leases, Arc::clone(&renewing.clock), every)
         });
-        let (log, watchers) = (Arc::clone(&shared.log), Arc::clone(&shared.watchers));
-        for_leases.run(move || observe_all(Arc::clone(&log), Arc::clone(&watchers), every));
+        let (log, watchers, clock) = (
+            Arc::clone(&shared.log),
+            Arc::clone(&shared.watchers),
+            Arc::clone(&shared.clock),
+        );
+        let now = move || clock.boot();
+        for_leases.run(move || observe_all(Arc::clone(&log), Arc::clone(&watchers), now.clone(), every));
         let (workers, watched) = watch::channel(Vec::new());
         let (watching, measured) = (Arc::clone(&shared), watched.clone());
         for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));

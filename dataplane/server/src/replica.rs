@@ -13,6 +13,7 @@ mod commit;
 mod config;
 mod export;
 mod follow;
+mod freshness;
 mod growth;
 mod idle;
 mod inherit;
@@ -26,6 +27,7 @@ mod measured;
 mod observe;
 mod own;
 mod owner_change;
+mod readers;
 mod renew;
 mod replicas;
 mod report;
@@ -84,6 +86,7 @@ use crate::topology::Topology;
 pub(crate) use self::config::{ReplicaConfig, Services};
 #[cfg(test)]
 pub(crate) use self::export::EXPORT_TIMEOUT;
+pub(crate) use self::freshness::STALENESS_MAX;
 pub(crate) use self::life::run_replica;
 pub use self::loading::Loading;
 pub(crate) use self::measured::Measured;
@@ -114,6 +117,8 @@ pub(crate) enum Refusal {
     NoRoom,
     #[error("READONLY You can't write against a read only replica.")]
     ReadOnly,
+    #[error("MASTERDOWN This replica can't reach its log, or is more than {} s behind it. Read from the primary", STALENESS_MAX.as_secs())]
+    Stale,
     #[error("TRYAGAIN The log grants this shard no credit to write, nothing was executed")]
     NoCredit,
     #[error("ERR The transaction or script writes more than {max} bytes")]
@@ -430,6 +435,7 @@ impl Replica {
         Measured {
             blocked_clients: self.frontend.blocked_clients(),
             clients_sent_away: self.frontend.clients_sent_away(),
+            staleness: state.staleness(now),
             pause_left: self.frontend.pause_left(),
             subscribers: self.frontend.channels.subscribers(),
             channels: self.frontend.channels.len(Topic::Channel),

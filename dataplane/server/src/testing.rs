@@ -47,7 +47,7 @@ pub(crate) struct Served {
     pub(crate) buffers: Rc<Buffers>,
     /// Addresses of data nodes. Empty at first.
     forwarders: Forwarders,
-    log: FaultyLog,
+    pub(crate) log: FaultyLog,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
@@ -375,8 +375,14 @@ impl Served {
 pub(crate) async fn observe_for_tests(log: Arc<dyn Log>, replicas: Rc<Replicas>, every: Duration) {
     let watchers = Arc::<Watchers>::default();
     let watcher = Watcher::new(&watchers);
-    let hearing = apply_observations(watcher, replicas, every);
-    futures::future::join(observe_all(log, watchers, every), hearing).await;
+    let hearing = apply_observations(watcher, Rc::clone(&replicas), every);
+    let now = || {
+        replicas
+            .list()
+            .first()
+            .map_or(BootTime::from_nanos(0), |replica| replica.clock().boot())
+    };
+    futures::future::join(observe_all(log, watchers, now, every), hearing).await;
 }
 
 /// Waits for a condition.

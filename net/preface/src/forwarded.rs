@@ -24,6 +24,9 @@ const ADDRESSES_BYTES: usize = 36;
 /// Start of the last field: the first type for own purposes, and the length of three ids and the proof.
 const IDS: [u8; 3] = [0xe0, 0, 56];
 
+/// The same for a client of a reader URL. Version 0.1.0 doesn't know this type, and so never lets such a client write.
+const READER_IDS: [u8; 3] = [0xe1, 0, 56];
+
 /// Size of the proof.
 const PROOF_BYTES: usize = 32;
 
@@ -59,6 +62,19 @@ pub struct Forwarded {
     pub client: SocketAddr,
     /// Stable address to which it connected.
     pub to: SocketAddr,
+    /// Whether that is the reader URL of its cluster.
+    pub is_reader: bool,
+}
+
+impl Forwarded {
+    /// Returns the addresses of a client that is no reader.
+    pub const fn new(client: SocketAddr, to: SocketAddr) -> Self {
+        Self {
+            client,
+            to,
+            is_reader: false,
+        }
+    }
 }
 
 /// Random id of a forwarding process. Another one after each start, and never shown to clients.
@@ -101,14 +117,16 @@ impl Header {
     /// Returns the bytes before the proof.
     fn content(&self) -> Vec<u8> {
         let (command, addresses) = match self.forwarded {
-            Some(Forwarded { client, to }) => {
+            Some(Forwarded { client, to, .. }) => {
                 let ports = [client.port().to_be_bytes(), to.port().to_be_bytes()].concat();
                 (PROXY, [&mapped(client), &mapped(to), &ports[..]].concat())
             }
             None => (LOCAL, vec![0; ADDRESSES_BYTES]),
         };
         let ids = [self.stream.to_bits(), self.forwarder.0, self.node.get()].map(u64::to_be_bytes);
-        [SIGNATURE, &command, &addresses, &IDS, ids.as_flattened()].concat()
+        let is_reader = self.forwarded.is_some_and(|forwarded| forwarded.is_reader);
+        let kind = if is_reader { READER_IDS } else { IDS };
+        [SIGNATURE, &command, &addresses, &kind, ids.as_flattened()].concat()
     }
 
     /// Returns the header in these bytes, or `None` if they are no header of ours.
@@ -120,15 +138,17 @@ impl Header {
             let ip = IpAddr::from(*ips.as_chunks::<16>().0.get(at)?).to_canonical();
             Some(SocketAddr::new(ip, u16::from_be_bytes(*ports.as_chunks().0.get(at)?)))
         };
-        let forwarded = match *command {
-            PROXY => Some(Forwarded {
+        let (kind, ids) = ids.split_first_chunk()?;
+        let forwarded = match (*command, *kind) {
+            (PROXY, IDS | READER_IDS) => Some(Forwarded {
                 client: address(0)?,
                 to: address(1)?,
+                is_reader: *kind == READER_IDS,
             }),
-            LOCAL if *addresses == [0; ADDRESSES_BYTES] => None,
+            (LOCAL, IDS) if *addresses == [0; ADDRESSES_BYTES] => None,
             _ => return None,
         };
-        let ids = ids.strip_prefix(&IDS)?.as_chunks().0;
+        let ids = ids.as_chunks().0;
         Some(Self {
             forwarded,
             stream: StreamId::from_bits(u64::from_be_bytes(*ids.first()?)),
@@ -158,6 +178,7 @@ mod tests {
             forwarded: Some(Forwarded {
                 client: "192.0.2.7:50000".parse().unwrap(),
                 to: "[2001:db8::1]:6379".parse().unwrap(),
+                is_reader: false,
             }),
             stream: StreamId::new(GroupId::new(2), 3),
             forwarder: ForwarderId(4),
@@ -174,6 +195,9 @@ mod tests {
             \xe0\x00\x38\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05pppppppppppppppppppppppppppppppp";
         assert_eq!(header.encode(), expected);
         assert_eq!(Header::parse(expected), Some(header));
+        header.forwarded.as_mut().unwrap().is_reader = true;
+        assert_eq!(header.encode()[52], 0xe1, "the type for a reader");
+        assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));
         header.forwarded = None;
         assert_eq!(header.encode()[12], 0x20, "the command LOCAL");
         assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));

@@ -16,6 +16,8 @@ from machines import CACHE, DIST, FLOATING_IP, HOST, S3, WORK, Machine, block, h
 
 # Time in which clients write again after the loss of a machine, in seconds.
 GAP_MAX = 6
+# Whether the release in previous.sh can read what this version writes. The changelog says if it can't.
+CAN_GO_BACK = False
 
 
 def run_lines(lines, machines):
@@ -282,7 +284,7 @@ def upgrade_and_rollback():
     m1.refuses("tenure upgrade", f"but m3 has {old}")
     install("/share/new.deb", machines[2:])
 
-    def halfway_and_back():
+    def halfway():
         upgrade = subprocess.Popen(m1.command("tenure upgrade"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         until("the first data node is upgraded", lambda: has(m1.attempt("tenure node show data-1")[1], new), 240)
         running = next(operation for operation in m1.json("tenure operation list --all-tenants")["items"] if operation["state"] == "RUNNING")
@@ -290,12 +292,14 @@ def upgrade_and_rollback():
         upgrade.wait()
         assert versions()["data-3"] == old and versions()["control"] == new
         m1.run("tenure snapshot create shop --wait; tenure cluster create meanwhile --wait")
-        install("./tenure.deb")
-        m1.run("tenure upgrade", f"all processes run {old}")
 
-    _, errors = load.during("an upgrade is rolled back halfway", halfway_and_back)
-    assert not errors and set(versions().values()) == {old}
-    install("/share/new.deb")
+    _, errors = load.during("an upgrade is cancelled halfway", halfway)
+    assert not errors
+    if CAN_GO_BACK:
+        install("./tenure.deb")
+        _, errors = load.during("it is rolled back", lambda: m1.run("tenure upgrade", f"all processes run {old}"))
+        assert not errors and set(versions().values()) == {old}
+        install("/share/new.deb")
     _, errors = load.during(f"an upgrade from {old} to {new}", lambda: m1.run("tenure upgrade", f"all processes run {new}"))
     assert not errors and set(versions().values()) == {new}
     assert {node["policy"] for node in m1.json("tenure node list")["items"]} == {"ACTIVE"}

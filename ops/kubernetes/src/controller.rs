@@ -420,9 +420,16 @@ impl Check<'_> {
             ("port", endpoint.port.to_string()),
             ("username", "default".to_owned()),
         ]);
-        let values = values.into_iter().chain(ca_pem.map(|pem| ("ca.crt", pem)));
+        let reader = endpoint
+            .reader()
+            .map(|reader| ("reader-url", reader.url(Some(password))));
+        let values = values
+            .into_iter()
+            .chain(reader)
+            .chain(ca_pem.map(|pem| ("ca.crt", pem)));
         let mut secret = found.clone();
         let data = secret.data.get_or_insert_default();
+        data.remove("reader-url");
         data.extend(values.map(|(key, value)| (key.to_owned(), ByteString(value.into()))));
         self.write(Some(found), secret).await.map(drop)
     }

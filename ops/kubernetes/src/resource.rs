@@ -26,7 +26,7 @@ const UNITS: [(&str, u64); 9] = [
 ];
 
 /// Fields of the API, as its errors name them, and those of the resource.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 13] = [
     ("/memory_bytes:", "spec.memory:"),
     ("/memory_bytes_max:", "spec.memoryMax:"),
     ("/replicas:", "spec.replicas:"),
@@ -35,6 +35,7 @@ const FIELDS: [(&str, &str); 12] = [
     ("/request_bytes_max:", "spec.requestMax:"),
     ("/restore_window_seconds:", "spec.restoreWindow:"),
     ("/sleep_after_seconds:", "spec.sleepAfter:"),
+    ("/reader:", "spec.reader:"),
     ("/tags:", "spec.tags:"),
     ("/restore:", "spec.restore:"),
     ("/restore/", "spec.restore."),
@@ -68,6 +69,7 @@ pub(crate) struct Spec {
     request_max: Option<Quantity>,
     restore_window: Option<String>,
     sleep_after: Option<String>,
+    reader: Option<bool>,
     tags: BTreeMap<String, String>,
     restore: Option<Source>,
     pub(crate) deletion_policy: DeletionPolicy,
@@ -121,6 +123,7 @@ impl Spec {
             tls: self.tls,
             restore_window_seconds: seconds(&self.restore_window).context("restoreWindow")?,
             sleep_after_seconds: seconds(&self.sleep_after).context("sleepAfter")?,
+            reader: self.reader,
             tags: Some(tags),
             restore: self.restore.as_ref().map(|source| Restore {
                 cluster: source.cluster.clone(),
@@ -156,11 +159,12 @@ fn bytes(quantity: &Quantity) -> Result<u64> {
 }
 
 /// Address of a cluster, as applications get it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     scheme: String,
     pub(crate) host: String,
     pub(crate) port: u16,
+    reader_port: Option<u16>,
 }
 
 impl Endpoint {
@@ -180,7 +184,14 @@ impl Endpoint {
                 |domain| format!("{}.{}.{domain}", cluster.name, cluster.tenant),
             ),
             port,
+            reader_port: cluster.spec.reader_port,
         })
+    }
+
+    /// Returns the address of the cluster's reader URL, if that has a port of its own.
+    pub(crate) fn reader(&self) -> Option<Self> {
+        let port = self.reader_port?;
+        Some(Self { port, ..self.clone() })
     }
 
     /// Returns the URL, with the user and this password if there is one.
@@ -240,11 +251,13 @@ mod tests {
             scheme: "rediss".to_owned(),
             host: "shop.demo.svc".to_owned(),
             port: 20_000,
+            reader_port: Some(20_001),
         };
         assert_eq!(
             endpoint.url(Some("a@b/c")),
             "rediss://default:a%40b%2Fc@shop.demo.svc:20000/0"
         );
         assert_eq!(endpoint.url(None), "rediss://shop.demo.svc:20000/0");
+        assert_eq!(endpoint.reader().unwrap().url(None), "rediss://shop.demo.svc:20001/0");
     }
 }

@@ -39,6 +39,7 @@ fn each_endpoint_has_its_method_path_and_body() {
         memory_bytes_max: None,
         sleep_after_seconds: None,
         own_port: None,
+        reader: None,
     };
     let body = r#"{"name":"shop","shards":2,"password":"0123456789abcdef"}"#;
     let tenant = CreateTenant {
@@ -294,6 +295,7 @@ fn debug_output_omits_the_body() {
         memory_bytes_max: None,
         sleep_after_seconds: None,
         own_port: None,
+        reader: None,
     };
     let call = calls::create_cluster("demo", &cluster, false);
     assert_eq!(format!("{call:?}"), "POST /v1/tenants/demo/clusters");

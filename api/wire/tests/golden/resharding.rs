@@ -20,6 +20,8 @@ pub(super) fn rows() -> Vec<Row> {
     };
     let route = Route {
         any_replica: true,
+        reader_port: 2,
+        reader_name: "a".to_owned(),
         ..Route::default()
     };
     let report = ReplicaReport {
@@ -35,7 +37,7 @@ pub(super) fn rows() -> Vec<Row> {
     };
     vec![
         Row::of(cluster, "62 0b  0a 03 0a0162  12 02 7b7d  18 01  6a 03 0a0161"),
-        Row::of(route, "30 01"),
+        Row::of(route, "30 01  40 02  4a 01 61"),
         Row::of(report, "10 06"),
         Row::of(moments, "0a 06  2a 04 08011002  10 01"),
     ]

@@ -68,9 +68,10 @@ export function connectTab(cluster) {
   const shown = local("connect", { client: "redis-cli" });
   const login = logins.get(cluster.id);
   // A known password is copied, but not shown.
-  const [url, masked] = login
-    ? [urlOf(cluster, login), urlOf(cluster, { ...login, password: "********" })]
-    : Array(2).fill(urlOf(cluster, { user: "default", password: "PASSWORD" }));
+  const withLogin = (url) => (login
+    ? [urlOf({ url }, login), urlOf({ url }, { ...login, password: "********" })]
+    : Array(2).fill(urlOf({ url }, { user: "default", password: "PASSWORD" })));
+  const [url, masked] = withLogin(cluster.url);
   const name = cluster.url === cluster.sni_url && cluster.url.match(/\/\/([^:]+)/)[1];
   const code = (url) => CLIENTS[shown.client]({ url, hasCa: Boolean(cluster.ca_pem), isCluster: cluster.spec.mode === "cluster", name })
     .filter((line) => line !== false).join("\n");
@@ -78,6 +79,9 @@ export function connectTab(cluster) {
   const advice = login ? "What you copy has the password." : "Put in the password of the user. If it is lost, replace it under Users.";
   const sharing = name ? html`<p>The port is shared with other clusters, so clients have to send the host name in TLS (SNI), as the code below does.</p>` : nothing;
   return html`${card("URL", html`<p>It stays the same through failovers and moves. ${advice}</p>${copyable("URL", url, masked)}${sharing}`)}
+    ${cluster.reader_url
+      ? card("Reader URL", html`<p>It leads to a replica, or to the primary if there is none, and refuses writes.</p>${copyable("reader URL", ...withLogin(cluster.reader_url))}`)
+      : nothing}
     ${cluster.ca_pem ? authority(cluster) : nothing}
     ${card("Code", copyable("code", code(url), code(masked)), choice("Client", clients, shown.client, (client) => update(shown, { client })))}`;
 }

@@ -7,6 +7,8 @@ import { navigate } from "../state.js";
 import { button, card, facts, html } from "../ui.js";
 import { POLICIES, apiOf, parseMemoryMax, parseSleep } from "./clusters.js";
 
+const SWITCH = { show: (isOn) => (isOn ? "on" : "off"), parse: (text) => text === "on", options: ["off", "on"] };
+
 // Settings by their flags on the command line: the field of the API, and functions to and from text.
 const SETTINGS = {
   shards: {
@@ -34,10 +36,8 @@ const SETTINGS = {
     show: (seconds) => (seconds ? exactDuration(seconds) : "never"), parse: parseSleep,
     hint: "Time without a data command, such as 10m, or never. A sleeping cluster takes no memory, and wakes for the next one.",
   },
-  "deletion-protection": {
-    label: "Deletion protection", field: "deletion_protection", show: (isOn) => (isOn ? "on" : "off"), parse: (text) => text === "on",
-    options: ["off", "on"], hint: "Refuses requests to delete the cluster.",
-  },
+  reader: { ...SWITCH, label: "Reader URL", field: "reader", hint: "A second URL of a standalone cluster. It leads to a replica, and refuses writes." },
+  "deletion-protection": { ...SWITCH, label: "Deletion protection", field: "deletion_protection", hint: "Refuses requests to delete the cluster." },
 };
 
 export function settingsTab(cluster) {

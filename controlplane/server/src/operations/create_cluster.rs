@@ -7,24 +7,25 @@ mod progress;
 mod restore;
 pub(super) mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tenure_admin::{self as api, ClusterChange, Restore};
 use tenure_control_model::{
-    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Gateway, Lineage, Operation,
-    OperationState, PLUGINS_OF_CLUSTER_MAX, Placed, PlacementRequest, Revision, Role, Shard, ShardId, SlotRange,
-    StepState, Write, free_client_port, place,
+    Attachment, Beginning, Change, Cluster, ClusterId, ClusterState, Expect, Lineage, Operation, OperationState,
+    PLUGINS_OF_CLUSTER_MAX, Placed, PlacementRequest, Revision, Role, Shard, ShardId, SlotRange, StepState, Write,
+    place,
 };
 use tenure_control_store::Limit;
 use tenure_types::{ClusterSpec, StreamId, User};
 
 pub(crate) use self::progress::CreateCluster;
 use self::restore::{Source, Tails};
+use crate::clients::{no_free_port, port_taken};
 use crate::service::{
     Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, limit_reached, rules,
 };
 use crate::view::{View, new_id};
-use crate::{settings, workflow};
+use crate::{reader, settings, workflow};
 
 pub(crate) const REQUEST: Request = Request {
     name: "create_cluster",
@@ -112,13 +113,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     settings::permit(call, view, tenant, &new.cluster.spec, None)?;
     let source = restore::source(view, tenant, &new.requested)?;
     let source = source.as_ref();
-    // A cluster that is deleted and restored keeps its URL, unless the port was given to another one.
-    let old_port = source.filter(|source| source.name == new.requested.name);
-    let old_port = old_port.and_then(|source| source.port);
-    let cluster = &Cluster {
-        port: client_port(view, new, old_port)?,
-        ..new.cluster.clone()
-    };
+    let (cluster, new_port) = &with_addresses(view, new, source)?;
     let plans = restore::shard_plans(tenant, &new.requested, source, cluster, &new.tails)?;
     let ask = PlacementRequest {
         engine_min: source.map_or(0, |source| source.engine_min),
@@ -146,10 +141,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, cluster.id, None);
     }
-    if let Some(last_port) = cluster.port.filter(|port| Some(*port) != old_port) {
-        let gateway = view.gateway.clone();
-        change = change.with(Write::PutGateway(Gateway { last_port, ..gateway }));
-    }
+    change.writes.extend(new_port.map(|port| port_taken(view, port)));
     let restore = new.requested.restore.as_ref();
     change = change.with(event("cluster-created", request_message(&cluster.spec, restore)));
     Decision::start(view, change, &operation(view, cluster, restore.is_some()))
@@ -233,6 +225,23 @@ fn request_message(spec: &ClusterSpec, restore: Option<&Restore>) -> String {
     }
 }
 
+/// Returns a new cluster with the ports of its URLs, and the last of them that it has not had before.
+fn with_addresses(view: &View, new: &New, source: Option<&Source>) -> Result<(Cluster, Option<u16>), ApiError> {
+    // A cluster that is deleted and restored keeps its URLs, unless a port was given to another one.
+    let old = source.filter(|source| source.name == new.requested.name);
+    let old_ports @ [old_port, old_reader_port] = old.map_or([None; 2], |old| [old.port, old.spec.reader_port]);
+    let mut cluster = Cluster {
+        port: client_port(view, new, old_port)?,
+        ..new.cluster.clone()
+    };
+    reader::check_name(view, &cluster)?;
+    if cluster.spec.reader {
+        reader::open(view, &mut cluster, old_reader_port)?;
+    }
+    let new_ports = cluster.client_ports().filter(|port| !old_ports.contains(&Some(*port)));
+    Ok((cluster, new_ports.last()))
+}
+
 /// Returns the port for clients of a new cluster. `None` on request or if all are in use: it then has its name on the port that all share.
 fn client_port(view: &View, new: &New, preferred: Option<u16>) -> Result<Option<u16>, ApiError> {
     let (clients, own_port) = (&view.options.clients, new.requested.own_port);
@@ -244,23 +253,11 @@ fn client_port(view: &View, new: &New, preferred: Option<u16>) -> Result<Option<
             .then_some(None)
             .ok_or_else(|| ApiError::invalid_field("/own_port", rule));
     }
-    let of_clusters: BTreeSet<_> = view.clusters.iter().filter_map(|cluster| cluster.port).collect();
-    // Nodes may have registered before these ports were configured.
-    let is_of_node = |port| {
-        let mut ports = view.nodes.iter().flat_map(|node| &node.ports);
-        ports.any(|range| (range.first..=range.last).contains(&port))
-    };
-    let is_taken = |port| of_clusters.contains(&port) || is_of_node(port);
-    let after = preferred
-        .filter(|port| !is_taken(*port))
-        .map(|port| port.saturating_sub(1));
-    let port = free_client_port(&clients.ports, after.unwrap_or(view.gateway.last_port), is_taken);
+    let port = clients.free_port(view, preferred, None);
     if port.is_some() || has_name && own_port.is_none() {
         return Ok(port);
     }
-    let detail = "every port for clients belongs to a cluster already: delete a cluster, or add ports to [clients] ports in the \
-                  configuration of the control plane";
-    Err(ApiError::new(Code::NoCapacity, detail))
+    Err(no_free_port())
 }
 
 /// Returns the plugins of a new cluster: the requested eviction policy, and those of the source.

@@ -26,6 +26,8 @@ use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
 use super::reshard;
 use super::waits::{OnNode, not_following, not_started, rollout, still_hosted};
+use crate::clients::port_taken;
+use crate::reconcile::completed_certificate;
 use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Argument, Body, Call, Code, DRY_RUN, Decision, Form, IF_MATCH, Reply, Request, Scope, Shape,
@@ -33,7 +35,7 @@ use crate::service::{
 use crate::snapshots::window_from;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
-use crate::{moves, settings};
+use crate::{moves, reader, settings};
 
 const APPLY: &str = "apply on nodes";
 // The other steps are left out if the change doesn't need them.
@@ -241,6 +243,11 @@ fn plan(
         return Err(ApiError::not_active(before, "it is being deleted"));
     }
     let (mut after, mut change) = (wanted(before)?, policy.change(view, before)?);
+    if after.spec.reader && !before.spec.reader {
+        reader::open(view, &mut after, None)?;
+        // At once, so that the URL works when the operation ends.
+        after.certificate = completed_certificate(view, &after);
+    }
     let (old, new) = (before.spec, after.spec);
     let concerns_nodes = new != old || after.users != before.users || !change.writes.is_empty();
     if new.restore_window_seconds != old.restore_window_seconds {
@@ -251,6 +258,8 @@ fn plan(
         let rule = "a plugin as the old or the new policy applies to all shards at once: change it in a request without shards";
         return Err(ApiError::invalid_field("/eviction_policy", rule));
     }
+    let new_port = new.reader_port.filter(|_| !old.reader);
+    change.writes.extend(new_port.map(|port| port_taken(view, port)));
     if new.memory_bytes < old.memory_bytes && !reshards {
         after.lowered = Some(lowered(view, before));
     }
@@ -375,6 +384,8 @@ fn differences(before: &Cluster, after: &Cluster) -> String {
         settings["memory_bytes_min"] = cluster.spec.memory_bytes_min.unwrap_or(0).into();
         settings["memory_bytes_max"] = cluster.spec.memory_bytes_max.unwrap_or(0).into();
         settings["sleep_after_seconds"] = cluster.spec.sleep_after_seconds.unwrap_or(0).into();
+        settings["reader"] = cluster.spec.reader.into();
+        settings["reader_port"] = cluster.spec.reader_port.unwrap_or(0).into();
         settings["deletion_protection"] = cluster.is_protected.into();
         settings
     };

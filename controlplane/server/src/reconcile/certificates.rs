@@ -33,15 +33,7 @@ pub(super) struct Certificates {
 
 impl Certificates {
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
-        let authority = view
-            .authority(Purpose::Clients, AuthorityState::Active)
-            .map(|row| row.sha256);
-        let Some(source) = view
-            .supplied
-            .as_ref()
-            .map(|supplied| supplied.fingerprint.0)
-            .or(authority)
-        else {
+        let Some(source) = source(view) else {
             return Vec::new();
         };
         let interval = INTERVAL.min(view.options.certificate_lifetime / 10);
@@ -91,6 +83,20 @@ impl Certificates {
     }
 }
 
+/// Returns a certificate for a cluster that gets another name. If none can be issued now, that is the present one until a later pass.
+pub(crate) fn completed_certificate(view: &View, cluster: &Cluster) -> Option<Certificate> {
+    let source = source(view).filter(|_| cluster.spec.tls && view.options.clients.shared().is_some());
+    let issued = source.and_then(|source| certificate(view, cluster, source).ok());
+    issued.or_else(|| cluster.certificate.clone())
+}
+
+/// Returns the fingerprint of the operator's certificate, or else that of the authority.
+fn source(view: &View) -> Option<[u8; 32]> {
+    let authority = view.authority(Purpose::Clients, AuthorityState::Active);
+    let supplied = view.supplied.as_ref().map(|supplied| supplied.fingerprint.0);
+    supplied.or(authority.map(|row| row.sha256))
+}
+
 fn certificate(view: &View, cluster: &Cluster, source: [u8; 32]) -> Result<Certificate, IdentityError> {
     let (certificate_pem, key_pem, not_after) = match &view.supplied {
         Some(supplied) => (
@@ -129,6 +135,7 @@ fn hosts(view: &View, cluster: &Cluster) -> BTreeSet<String> {
     hosts.extend(clients.host(view));
     let tenant = view.tenant_name(cluster.tenant);
     hosts.extend(clients.shared().and_then(|shared| shared.server_name(&tenant, cluster)));
+    hosts.extend(clients.shared().and_then(|shared| shared.reader_name(&tenant, cluster)));
     hosts.extend(
         clients
             .domain

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prost::Message;
-use tenure_control_model::{Change, ClusterState, Gateway, Recovery, Write};
+use tenure_control_model::{Change, ClusterState, Recovery, Write};
 use tenure_control_store::StoreError;
 use tenure_types::{NodeId, StreamId};
 use tenure_wire::control_v1 as wire;
@@ -19,6 +19,7 @@ use tracing::{info, warn};
 
 use self::adopt::Adoption;
 use super::apply;
+use crate::clients::port_taken;
 use crate::shared::Shared;
 use crate::show::{data_node, time};
 use crate::view::View;
@@ -135,13 +136,10 @@ async fn end(
     let abandoned = states
         .routes()
         .filter(|route| view.shard_of(StreamId::from_bits(route.stream)).is_none());
-    let last_port = abandoned.filter_map(|route| route.port.try_into().ok()).max();
-    writes.extend(last_port.map(|last_port| {
-        Write::PutGateway(Gateway {
-            last_port,
-            ..view.gateway.clone()
-        })
-    }));
+    let last_port = abandoned
+        .filter_map(|route| route.port.max(route.reader_port).try_into().ok())
+        .max();
+    writes.extend(last_port.map(|port| port_taken(view, port)));
     writes.extend([event("recovered", message), Write::PutRecovery(None)]);
     if apply(shared, Change { writes }).await? {
         info!(timeline = %view.timeline(), "the recovery is complete");

@@ -165,9 +165,15 @@ async fn log_in(view: &View, cluster: &Cluster, address: &str, asked: &RunComman
     let database = asked.database.filter(|number| *number > 0);
     commands.extend(database.map(|number| vec!["SELECT".into(), number.to_string().into()]));
     let replies = connection.ask(&commands).await.map_err(failed)?;
-    match replies.iter().find_map(|reply| reply["error"].as_str()) {
-        Some(error) => Err(ApiError::new(Code::LoginRefused, error)),
-        None => Ok(connection),
+    if let Some(error) = replies.iter().find_map(|reply| reply["error"].as_str()) {
+        return Err(ApiError::new(Code::LoginRefused, error));
+    }
+    // The primary may just have changed, and a replica would answer reads. Every user may send HELLO.
+    let hello = connection.ask(&[vec!["HELLO".into()]]).await.map_err(failed)?;
+    let mut words = hello.iter().filter_map(|reply| reply.as_array()).flatten();
+    match words.any(|word| word == "replica") {
+        true => Err(unreachable(address, &"it is a replica now, try again")),
+        false => Ok(connection),
     }
 }
 

@@ -16,6 +16,7 @@ use crate::view::View;
 pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
     let tenant = view.tenant_name(cluster.tenant);
     let sni_url = view.options.clients.sni_url(&tenant, cluster);
+    let reader_sni_url = view.options.clients.reader_sni_url(&tenant, cluster);
     api::Cluster {
         id: cluster.id.to_string(),
         tenant,
@@ -40,6 +41,12 @@ pub(crate) fn cluster(view: &View, cluster: &Cluster) -> api::Cluster {
         deletion_protection: cluster.is_protected,
         url: view.options.clients.url(view, cluster).or_else(|| sni_url.clone()),
         sni_url,
+        reader_url: view
+            .options
+            .clients
+            .reader_url(view, cluster)
+            .or_else(|| reader_sni_url.clone()),
+        reader_sni_url,
         endpoints: endpoints(view, cluster),
         users: cluster.users.iter().map(|user| user.name.clone()).collect(),
         password_rotation: cluster

@@ -74,6 +74,8 @@ pub(super) fn cluster(number: u64) -> Cluster {
             connections_max: 5,
             clients_memory_bytes_max: Some(1 << 30),
             sleep_after_seconds: None,
+            reader: false,
+            reader_port: None,
             memory_bytes_min: Some(1 << 20),
             memory_bytes_max: Some(1 << 40),
         },

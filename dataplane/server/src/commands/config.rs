@@ -121,6 +121,8 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         Some(_) if awaits_owner(call) => return Ok(Next::AwaitShard),
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
         Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded() => {}
+        // Subscribers send it at their start.
+        Some(classes) if call.client.is_reader() && call.turn.image().event_classes() == classes => {}
         Some(classes) => call.turn.change_metadata(args.bytes(), |image| {
             image.write(Effect::Notify { classes })?;
             Ok(())

@@ -4,7 +4,6 @@ use subtle::ConstantTimeEq;
 use tenure_engine::command::{Arity, Flags, Spec, specs};
 use tenure_engine::glob::Pattern;
 use tenure_engine::{CommandError, MessageKind};
-use tenure_ownership::Standing;
 
 use super::argument::{integer, to_text};
 use super::container::help;
@@ -140,7 +139,7 @@ fn applied(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let number = |at| integer(call.args.get(at).ok_or(CommandError::Syntax)?).map(i64::cast_unsigned);
     let (losses, records) = (number(4)?, number(5)?);
     let offset = Offset { losses, records };
-    let follows = call.turn.standing() == Standing::Replica;
+    let follows = call.turn.following().is_some();
     if follows && call.turn.offset() < offset {
         return Ok(call.block(&RELAY_SPEC, Awaited::Offset(offset), Some(ACK_INTERVAL)));
     }

@@ -1,6 +1,7 @@
 //! ROLE. Offsets are 0: only the log knows the positions of replicas.
 
 use tenure_engine::command::specs;
+use tenure_ownership::Standing;
 
 use super::cluster::view::View;
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
@@ -36,7 +37,8 @@ fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         call.reply.bulk(b"slave");
         call.reply.bulk(ip.as_bytes());
         call.reply.integer(port);
-        call.reply.bulk(b"connected");
+        let is_stale = call.turn.standing() == Standing::Replica && call.turn.following().is_none();
+        call.reply.bulk(if is_stale { b"connect" } else { b"connected" });
         call.reply.integer(0);
     }
     Ok(Next::Continue)

@@ -3,7 +3,6 @@
 
 use tenure_engine::Effect;
 use tenure_engine::command::{Flags, newer, specs};
-use tenure_ownership::Standing;
 use tenure_scripts::Interpreter;
 
 use super::argument::to_text;
@@ -49,7 +48,7 @@ const FLUSH: SessionCommand = SessionCommand::new(
 
 fn flush(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_flush_mode(call, "SCRIPT")?;
-    if call.turn.standing() != Standing::Replica {
+    if !call.turn.acts_as_replica() {
         call.turn
             .change_metadata(0, |image| image.write(Effect::ClearScripts).map(drop))?;
     }
@@ -94,7 +93,7 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let (interpreter, scripts, code) = (interpreter(call)?, &call.replica.scripts, &call.args[2]);
     let sha = Interpreter::name(code);
     call.turn.look_at_metadata();
-    let is_replica = call.turn.standing() == Standing::Replica;
+    let is_replica = call.turn.acts_as_replica();
     let (name, stored) = (sha.as_bytes(), call.turn.image().scripts());
     let kind = if is_replica { Kind::Local } else { Kind::Stored };
     scripts.compile(&interpreter, stored, (&sha, code), kind)?;

@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 
 use tenure_engine::CommandError;
 use tenure_engine::command::{Flags, specs};
-use tenure_ownership::Standing;
 
 use super::argument::{integer, timeout};
 use crate::frontend::Awaited;
@@ -66,7 +65,7 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn check_primary(call: &SessionCall<'_, '_>, command: &'static str) -> Result<(), SessionError> {
-    match call.turn.standing() == Standing::Replica {
+    match call.turn.acts_as_replica() {
         true => Err(SessionError::WaitOnReplica { command }),
         false => Ok(()),
     }

@@ -13,7 +13,7 @@ use tenure_types::BootTime;
 use tracing::debug;
 
 use super::login;
-use crate::client::Client;
+use crate::client::{Client, Endpoint};
 use crate::output::{Output, Timed};
 use crate::plugin::FoundPlugin;
 use crate::replica::{Replica, Turn};
@@ -94,8 +94,7 @@ impl<'c> Run<'c> {
     /// Ends the wait of a blocked request, if it is over, and then runs the requests in the input.
     pub(super) fn turn(&mut self, parser: &mut RequestParser, input: &[u8]) -> Done {
         let mut turn = self.replica.begin_turn();
-        turn.client = Some(self.client.id);
-        turn.no_touch = self.client.info.borrow().no_touch;
+        turn.run_for(self.client);
         let now = turn.now();
         self.client.last_active.set(now);
         let (mut input_bytes, mut missing_bytes) = (0, 0);
@@ -245,6 +244,9 @@ impl<'c> Run<'c> {
         let hold = turn.take_hold();
         if let Some(ticket) = hold {
             self.client.written.update(|before| before.max(ticket));
+            if writes && self.client.endpoint.get() == Endpoint::Replica {
+                self.client.endpoint.set(Endpoint::Primary);
+            }
             self.replica.tallies.replies_held.update(|count| count + 1);
         }
         let timed = Timed::one(self.waits_since.unwrap_or(turn.now()), writes);

@@ -15,6 +15,7 @@ mod monitor;
 mod pause;
 mod pubsub;
 mod quotas;
+mod replica_reads;
 mod requests;
 mod routing;
 mod sample;

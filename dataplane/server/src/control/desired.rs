@@ -126,8 +126,8 @@ struct Known {
 
 impl Known {
     fn add(&mut self, route: &RouteLayout) -> Result<(), Invalid> {
-        let other_port = route.port.filter(|port| self.ports.contains(port));
-        let other_name = route.server_name.as_ref().filter(|name| self.names.contains(*name));
+        let other_port = route.ports().find(|port| self.ports.contains(port));
+        let other_name = route.names().find(|name| self.names.contains(*name));
         if let Some(port) = other_port {
             return Err(duplicate("stable addresses with port", &port));
         }
@@ -137,26 +137,25 @@ impl Known {
         if !self.streams.insert(route.stream) {
             return Err(duplicate("stable addresses of", &route.stream));
         }
-        self.ports.extend(route.port);
-        self.names.extend(route.server_name.clone());
+        self.ports.extend(route.ports());
+        self.names.extend(route.names().cloned());
         Ok(())
     }
 }
 
 fn route(wire: &wire::Route) -> Result<RouteLayout, Invalid> {
-    let server_name = match &*wire.server_name {
-        "" => None,
-        given if given.chars().any(char::is_uppercase) => {
-            let name = given.to_owned();
-            return Err(Invalid::ServerName { name });
-        }
-        given => Some(name("a server", given)?),
+    let server_name = |given: &str| match given {
+        "" => Ok(None),
+        given if given.chars().any(char::is_uppercase) => Err(Invalid::ServerName { name: given.to_owned() }),
+        given => name("a server", given).map(Some),
     };
     let stream = StreamId::from_bits(wire.stream);
     Ok(RouteLayout {
         tenant: TenantId::new(wire.tenant),
         port: port("its port", wire.port)?,
-        server_name,
+        server_name: server_name(&wire.server_name)?,
+        reader_port: port("the port of its reader URL", wire.reader_port)?,
+        reader_name: server_name(&wire.reader_name)?,
         stream,
         replicas: replicas(&stream.to_string(), &wire.replicas)?,
         any_replica: wire.any_replica,
@@ -551,6 +550,8 @@ mod tests {
             stream: u64::from(number),
             replicas: valid_cluster().shards[0].replicas.clone(),
             any_replica: false,
+            reader_port: 0,
+            reader_name: String::new(),
             sleeps: false,
         };
         for (change, reason) in cases {

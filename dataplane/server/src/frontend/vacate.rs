@@ -159,11 +159,11 @@ impl Frontend {
 
     /// Disconnects the clients that don't understand redirections, because this replica is no longer the primary.
     pub(super) fn end_forwarded(&self) {
-        self.end_clients(|client| client.is_forwarded() && self.topology.layout().is_standalone());
+        self.end_clients(|client| client.is_forwarded_to_primary() && self.topology.layout().is_standalone());
     }
 
     /// Runs no further request of these clients. Those that are leaving have a deadline, and so may first end their transaction.
-    fn end_clients(&self, which: impl Fn(&Client) -> bool) {
+    pub(super) fn end_clients(&self, which: impl Fn(&Client) -> bool) {
         for client in self.clients.list().iter().filter(|client| which(client)) {
             client.end(match client.departure.get() {
                 Departure::Leaving | Departure::Told => End::Aborting,

@@ -1,7 +1,8 @@
 //! Connection of one client: finds its cluster, reaches the primary, and forwards until one of them ends.
 //! Guarantees that a client waits for a primary for a limited time, and that a connection ends soon after the primary has changed.
 //! Only one of the clients that wait for a primary tries to reach it again. A client never notices a replica that isn't the
-//! primary: it is forwarded to another one before it gets an answer.
+//! primary: it is forwarded to another one before it gets an answer. A client of the reader URL goes to the first replica that takes it,
+//! and stays there while that answers.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 const EARLY_RETRY_AFTER: Duration = Duration::from_millis(50);
 const EARLY_FOR: Duration = Duration::from_secs(1);
 
-/// Timeout of one attempt in a cluster that can sleep. The log names no other primary if the node of a sleeping one is frozen.
+/// Timeout of one attempt for a reader, or in a cluster that can sleep. The log doesn't tell if the node of such a replica is frozen.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that a connection gets for outstanding replies when it has to end. The old primary may be dead without having closed it.
@@ -56,6 +57,7 @@ pub(super) struct Arrived {
 pub(super) struct Connected {
     route: Route,
     node: NodeId,
+    is_reader: bool,
     /// Location at the time when the replica was reached.
     known: Location,
     destination: Arc<Destination>,
@@ -73,11 +75,13 @@ impl Arrived {
         };
         let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let Destination { heartbeats, stream, .. } = &*self.destination;
+        let is_reader = self.addresses.is_reader;
         Ok(Connected {
+            is_reader,
             route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
             node: replica.node,
             known,
-            heartbeat: heartbeats.join(origin, *stream, replica, self.destination.location()),
+            heartbeat: heartbeats.join(origin, *stream, replica, self.destination.location(), is_reader),
             destination: self.destination,
             _files: files,
         })
@@ -95,17 +99,36 @@ impl Arrived {
     async fn reach(&self, origin: &Origin) -> Option<(Location, ReplicaLayout, Reached)> {
         let mut location = self.destination.location();
         let (began, mut may_guess, mut turn) = (Instant::now(), false, None);
+        let Destination {
+            writers,
+            readers,
+            rotation,
+            ..
+        } = &*self.destination;
+        let is_reader = self.addresses.is_reader;
+        let waiting = if is_reader { readers } else { writers };
         loop {
             let known = location.borrow_and_update().clone();
-            if !known.exists() {
+            if !known.exists_for(is_reader) {
                 return None;
             }
             let attempt = async {
-                for replica in known.candidates(may_guess) {
-                    let within = if known.sleeps { ATTEMPT_TIMEOUT } else { PRIMARY_TIMEOUT };
+                let candidates = match is_reader {
+                    true => known.candidates_for_reader(may_guess, rotation),
+                    false => known.candidates(may_guess),
+                };
+                // Later rounds give a reader more time, in case all replicas are slow.
+                let within = match (is_reader, known.sleeps) {
+                    (true, _) => ATTEMPT_TIMEOUT + began.elapsed() / 2,
+                    (false, true) => ATTEMPT_TIMEOUT,
+                    (false, false) => PRIMARY_TIMEOUT,
+                };
+                for replica in candidates {
+                    let attempt = rotation.attempt(replica.node);
                     if let Ok(Ok(primary)) = timeout(within, self.open(&replica, origin)).await {
+                        attempt.succeed();
                         if turn.is_some() {
-                            self.destination.reached.notify_waiters();
+                            waiting.reached.notify_waiters();
                         }
                         return Some((known.clone(), replica, primary));
                     }
@@ -115,8 +138,8 @@ impl Arrived {
                 self.destination.doubt();
                 tokio::select! {
                     biased;
-                    () = self.destination.reached.notified() => {}
-                    mine = self.destination.retrying.lock() => {
+                    () = waiting.reached.notified() => {}
+                    mine = waiting.retrying.lock() => {
                         turn = Some(mine);
                         let is_early = known.is_observed() && began.elapsed() < EARLY_FOR;
                         sleep(if is_early { EARLY_RETRY_AFTER } else { RETRY_AFTER }).await;
@@ -135,7 +158,7 @@ impl Arrived {
         }
     }
 
-    /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica isn't the primary.
+    /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica doesn't take it.
     async fn open(&self, replica: &ReplicaLayout, origin: &Origin) -> io::Result<Reached> {
         if origin.hosts(replica, self.destination.stream) {
             let accepted = origin.offer(replica, self.destination.stream, self.addresses).await;
@@ -162,7 +185,7 @@ impl Arrived {
 
 impl Connected {
     /// Forwards until the client or the primary ends the connection, until the log names another primary, or until a
-    /// replica that sleeps is lost.
+    /// replica that sleeps or has a reader is lost.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` holds its arguments twice"
@@ -171,11 +194,15 @@ impl Connected {
         async move {
             let _counted = counters.connect();
             let mut location = self.destination.location();
-            let (node, known) = (self.node, &self.known);
+            let (node, known, is_reader) = (self.node, &self.known, self.is_reader);
+            let must_end = move |now: &Location| match is_reader {
+                true => !now.exists_for(true),
+                false => !now.may_be_on(node) && !now.still_sleeps_as_at(known),
+            };
             tokio::select! {
                 () = self.route.forward(&counters) => {}
-                () = self.heartbeat.lost() => {}
-                _ = location.wait_for(|now| !now.may_be_on(node) && !now.still_sleeps_as_at(known)) => {}
+                () = self.heartbeat.lost(is_reader) => self.destination.rotation.note_silent(node),
+                _ = location.wait_for(must_end) => {}
             }
             // Boxed, so that the task stays small until now.
             Box::pin(self.end(&counters)).await;
@@ -189,7 +216,7 @@ impl Connected {
             let has_ended = tokio::select! {
                 biased;
                 forwarded = timeout_at(until, self.route.forward(counters)) => forwarded.is_ok(),
-                _ = location.wait_for(|location| !location.exists()) => false,
+                _ = location.wait_for(|location| !location.exists_for(self.is_reader)) => false,
             };
             if has_ended {
                 return self.route.linger().await;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::counters::Refusal;
 use super::heartbeat::Heartbeats;
+use super::rotation::Rotation;
 use crate::budget::{Account, Pool, Pools};
 use crate::layout::{GatewayLayout, ReplicaLayout, RouteLayout};
 use crate::leases::{Observed, Watcher, Watchers};
@@ -51,7 +52,7 @@ struct Used {
     last: Instant,
 }
 
-/// Primary to which the clients of one stable address are forwarded.
+/// Shard to which the clients of one cluster are forwarded.
 #[derive(Debug)]
 pub(super) struct Destination {
     pub(super) stream: StreamId,
@@ -59,11 +60,19 @@ pub(super) struct Destination {
     location: watch::Sender<Location>,
     /// Connections of its tenant.
     pub(super) connections: Account,
+    pub(super) writers: Waiting,
+    pub(super) readers: Waiting,
+    pub(super) rotation: Rotation,
+    pub(super) heartbeats: Heartbeats,
+}
+
+/// Clients of one URL that no replica has taken yet.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
     /// Held by the one waiting client that tries again. Thousands would slow down other clusters.
     pub(super) retrying: AsyncMutex<()>,
-    /// Notified when that client has reached the primary.
+    /// Notified when that client has succeeded.
     pub(super) reached: Notify,
-    pub(super) heartbeats: Heartbeats,
 }
 
 /// Newest known location of a primary.
@@ -75,6 +84,8 @@ pub(super) struct Location {
     any_replica: bool,
     /// Whether the cluster can sleep. Nobody replaces its primary then, so each replica is asked whether it takes a client.
     pub(super) sleeps: bool,
+    /// Whether the cluster has a reader URL.
+    pub(super) has_reader: bool,
     primary: Primary,
 }
 
@@ -113,15 +124,17 @@ impl Destinations {
             .flatten()
             .filter_map(|stream| table.routes.remove(stream))
         {
-            old_ports.extend(old.port.filter(|port| table.ports.remove(port).is_some()));
-            old.server_name.map(|name| table.server_names.remove(&name));
+            old_ports.extend(old.ports().filter(|port| table.ports.remove(port).is_some()));
+            for name in old.names() {
+                table.server_names.remove(name);
+            }
         }
-        let new_ports = BTreeSet::from_iter(layout.routes.iter().filter_map(|route| route.port));
+        let new_ports = BTreeSet::from_iter(layout.routes.iter().flat_map(RouteLayout::ports));
         for route in layout.routes {
-            table.ports.extend(route.port.map(|port| (port, route.stream)));
+            table.ports.extend(route.ports().map(|port| (port, route.stream)));
             table
                 .server_names
-                .extend(route.server_name.clone().map(|name| (name, route.stream)));
+                .extend(route.names().map(|name| (name.clone(), route.stream)));
             table.routes.insert(route.stream, route);
         }
         for (stream, used) in &table.used {
@@ -142,9 +155,11 @@ impl Destinations {
         table.ports.keys().copied().chain(table.shared_port).collect()
     }
 
-    /// Returns the stream to which the name of a cluster leads.
+    /// Returns the stream to which the name of a cluster leads. `None` for that of a reader URL.
     pub(super) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
-        self.lock().server_names.get(server_name).copied()
+        let table = self.lock();
+        let route = table.routes.get(table.server_names.get(server_name)?)?;
+        (route.server_name.as_deref() == Some(server_name)).then_some(route.stream)
     }
 
     /// Returns the stream to which the port of a cluster leads.
@@ -152,16 +167,18 @@ impl Destinations {
         self.lock().ports.get(&port).copied()
     }
 
-    /// Returns the destination of a client that connected to this port, with this server name.
-    pub(super) fn find(&self, port: u16, server_name: Option<&str>) -> Result<Arc<Destination>, Refusal> {
+    /// Returns the destination of a client that connected to this port, with this server name, and whether that is a reader URL.
+    pub(super) fn find(&self, port: u16, server_name: Option<&str>) -> Result<(Arc<Destination>, bool), Refusal> {
         let mut table = self.lock();
-        let stream = if table.shared_port == Some(port) {
+        let is_shared = table.shared_port == Some(port);
+        let stream = if is_shared {
             table.server_names.get(server_name.ok_or(Refusal::NoName)?)
         } else {
             table.ports.get(&port)
         };
         let stream = *stream.ok_or(Refusal::UnknownName)?;
         let route = table.routes.get(&stream).ok_or(Refusal::UnknownName)?;
+        let is_reader = route.reader_port == Some(port) || is_shared && route.reader_name.as_deref() == server_name;
         let (tenant, location) = (route.tenant, Location::of(route, Primary::Unknown));
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
@@ -170,8 +187,9 @@ impl Destinations {
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
                 connections: Account::of(&self.connections, tenant),
-                retrying: AsyncMutex::default(),
-                reached: Notify::new(),
+                writers: Waiting::default(),
+                readers: Waiting::default(),
+                rotation: Rotation::default(),
                 heartbeats: Heartbeats::default(),
             };
             Used {
@@ -180,7 +198,7 @@ impl Destinations {
             }
         });
         used.last = Instant::now();
-        Ok(Arc::clone(&used.destination))
+        Ok((Arc::clone(&used.destination), is_reader))
     }
 
     /// Learns from the log where the primaries are. Never returns.
@@ -273,6 +291,7 @@ impl Location {
             replicas: Some(route.replicas.as_slice().into()),
             any_replica: route.any_replica,
             sleeps: route.sleeps,
+            has_reader: route.reader_port.is_some() || route.reader_name.is_some(),
             primary,
         }
     }
@@ -280,6 +299,11 @@ impl Location {
     /// Whether the stable address exists.
     pub(super) fn exists(&self) -> bool {
         self.replicas.is_some()
+    }
+
+    /// Whether the URL of a client exists.
+    pub(super) fn exists_for(&self, is_reader: bool) -> bool {
+        self.exists() && (self.has_reader || !is_reader)
     }
 
     /// Whether the log has answered.
@@ -317,6 +341,17 @@ impl Location {
         candidates.sort_by_key(|replica| self.sleeps && self.primary != Primary::Released(replica.node));
         candidates
     }
+
+    /// Returns the replicas to try for a client of the reader URL, in this order. Without an answer of the log, the preferred replica counts as
+    /// the primary, if `may_guess`.
+    pub(super) fn candidates_for_reader(&self, may_guess: bool, rotation: &Rotation) -> Vec<ReplicaLayout> {
+        let replicas = self.replicas.as_deref().unwrap_or_default();
+        let primary = match self.primary {
+            Primary::On(node) | Primary::Released(node) => Some(node),
+            Primary::Unknown | Primary::None => replicas.first().filter(|_| may_guess).map(|first| first.node),
+        };
+        primary.map_or_else(Vec::new, |primary| rotation.order(replicas, primary))
+    }
 }
 
 #[cfg(test)]
@@ -339,6 +374,8 @@ mod tests {
             stream: StreamId::new(GroupId::new(1), port.into()),
             replicas: Vec::new(),
             any_replica: false,
+            reader_port: None,
+            reader_name: None,
             sleeps: false,
         };
         destinations.replace(
@@ -349,7 +386,7 @@ mod tests {
             None,
         );
         let take_all = |port| {
-            let destination = destinations.find(port, None).unwrap();
+            let (destination, _) = destinations.find(port, None).unwrap();
             std::iter::from_fn(|| destination.connections.take(1)).collect::<Vec<_>>()
         };
         let taken = [1, 2, 3].map(take_all);

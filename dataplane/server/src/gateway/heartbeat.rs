@@ -1,7 +1,7 @@
 //! Heartbeats of this node to a replica at which it has clients.
 //! Guarantees that the replica learns of a stop at once, and that a broken connection is opened again. There is one connection for all
 //! clients at a replica, and none without clients. A replica of a cluster that can sleep has to answer, because nobody would replace it
-//! if it were lost during sleep.
+//! if it were lost during sleep. So has one of a cluster with a reader URL, because the log knows nothing of those who follow.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -28,6 +28,9 @@ use crate::linger::LINGER_TIMEOUT;
 const MISSED_ASLEEP_MAX: u32 = 6;
 const MISSED_MAX: u32 = 30;
 
+/// The same for readers. Longer than a script or transaction may take at a replica.
+const MISSED_BY_READERS_MAX: u32 = 12;
+
 /// Heartbeats to the replicas of one shard.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats(Arc<Mutex<BTreeMap<ReplicaLayout, Arc<Heartbeat>>>>);
@@ -40,6 +43,7 @@ pub(super) struct Heartbeat {
     /// Number of intervals that have begun since the last answer. 0 before the first one, because older versions never answer.
     missed: AtomicU32,
     lost: Notify,
+    lost_for_readers: Notify,
 }
 
 impl Heartbeats {
@@ -50,6 +54,7 @@ impl Heartbeats {
         stream: StreamId,
         replica: ReplicaLayout,
         location: watch::Receiver<Location>,
+        is_reader: bool,
     ) -> Arc<Heartbeat> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let start = |replica: &ReplicaLayout| {
@@ -76,7 +81,7 @@ impl Heartbeats {
             heartbeat
         };
         let heartbeat = all.entry(replica).or_insert_with_key(start);
-        if heartbeat.missed.load(Ordering::Relaxed) > 0 {
+        if is_reader || heartbeat.missed.load(Ordering::Relaxed) > 0 {
             heartbeat.note_answer();
         }
         Arc::clone(heartbeat)
@@ -91,12 +96,12 @@ impl Heartbeat {
     }
 
     /// Resolves at the next interval in which the replica counts as lost.
-    pub(super) fn lost(&self) -> Notified<'_> {
-        self.lost.notified()
+    pub(super) fn lost(&self, is_reader: bool) -> Notified<'_> {
+        if is_reader { &self.lost_for_readers } else { &self.lost }.notified()
     }
 
     fn count_interval(&self, location: &Location) {
-        let is_expected = |missed: &u32| *missed > 0 && location.sleeps;
+        let is_expected = |missed: &u32| *missed > 0 && must_answer(location);
         let next = |missed| {
             Some(
                 Some(missed)
@@ -110,7 +115,10 @@ impl Heartbeat {
         } else {
             MISSED_MAX
         };
-        if missed.is_ok_and(|missed| missed > missed_max) {
+        if missed.is_ok_and(|missed| missed > MISSED_BY_READERS_MAX) {
+            self.lost_for_readers.notify_waiters();
+        }
+        if location.sleeps && missed.is_ok_and(|missed| missed > missed_max) {
             self.lost.notify_waiters();
         }
     }
@@ -147,7 +155,7 @@ impl Heartbeat {
             if is_stopping {
                 self.note_moving();
             }
-            let alive = if location.borrow().sleeps { ASKING } else { ALIVE };
+            let alive = if must_answer(&location.borrow()) { ASKING } else { ALIVE };
             socket.write_u8(if is_stopping { STOPPING } else { alive }).await?;
             let mut pause = pin!(origin.pause(HEARTBEAT_INTERVAL));
             loop {
@@ -166,4 +174,9 @@ impl Heartbeat {
         let until = Instant::now() + MOVE_TIMEOUT + LINGER_TIMEOUT;
         *self.moving_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(until);
     }
+}
+
+/// Whether heartbeats ask for an answer.
+fn must_answer(location: &Location) -> bool {
+    location.sleeps || location.has_reader
 }

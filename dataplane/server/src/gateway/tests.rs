@@ -28,6 +28,10 @@ struct World {
 
 impl World {
     async fn new() -> Self {
+        Self::with_url(false).await
+    }
+
+    async fn with_url(is_reader: bool) -> Self {
         let log = MemoryLog::new(Arc::new(ManualClock::new()), MemoryOptions::default());
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
@@ -39,7 +43,12 @@ impl World {
             &Pools::for_tests(),
         );
         tokio::spawn(gateway.observe());
-        tokio::spawn(observe_all(Arc::new(log.clone()), watchers, Duration::from_millis(100)));
+        tokio::spawn(observe_all(
+            Arc::new(log.clone()),
+            watchers,
+            || tenure_types::BootTime::from_nanos(0),
+            Duration::from_millis(100),
+        ));
         let mut replicas = Vec::new();
         for _ in 0..2 {
             replicas.push(TcpListener::bind((host, 0)).await.unwrap());
@@ -52,11 +61,13 @@ impl World {
         };
         let route = RouteLayout {
             tenant: TenantId::new(1),
-            port: Some(port.port()),
+            port: (!is_reader).then_some(port.port()),
             server_name: None,
             stream: STREAM,
             replicas: replicas.iter().zip(1..).map(replica).collect(),
             any_replica: false,
+            reader_port: is_reader.then_some(port.port()),
+            reader_name: None,
             sleeps: false,
         };
         gateway
@@ -398,4 +409,20 @@ async fn only_a_configured_load_balancer_may_name_the_client() {
         primary.send([ACCEPTED]).await;
         primary.expect(first).await;
     }
+}
+
+#[tokio::test]
+async fn a_reader_leaves_a_frozen_replica_and_reaches_the_primary() {
+    let world = World::with_url(true).await;
+    world.fence_for(1, 0).await;
+    let mut client = world.connect().await;
+    client.send("PING").await;
+    let _replica = world.accept(2, b"PING").await;
+    let mut heartbeats = world.next(2, false).await;
+    heartbeats.expect([crate::forwarded::ASKING]).await;
+    let mut next = world.connect().await;
+    next.send("ECHO").await;
+    world.accept(1, b"ECHO").await;
+    tokio::time::pause();
+    client.expect_end().await;
 }

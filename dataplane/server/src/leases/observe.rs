@@ -1,6 +1,6 @@
 //! Status of streams: queries the log once for all tenants of a node, and notifies each thread only of changes that
 //! concern it. Guarantees that a new owner is reported within one interval after its fence, and that replicas that may
-//! take over from a silent owner get each new status. Log groups are queried independently.
+//! take over from a silent owner get each new status. Other replicas get one every few seconds. Log groups are queried independently.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -9,12 +9,18 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use tenure_log::{DescribeAnswer, Log, StreamStatus};
-use tenure_types::{GroupId, StreamId};
+use tenure_types::{BootTime, GroupId, StreamId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// Minimum pause between two queries.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+/// Maximum interval between two queries, however long leases are.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Time after which a replica gets a status that has not changed, as proof that it is not stale.
+const REPEAT_AFTER: Duration = Duration::from_secs(2);
 
 /// Watchers of all threads. Shared by the threads of tenants and the thread that queries the log.
 #[derive(Debug, Default)]
@@ -45,6 +51,8 @@ struct State {
 pub(crate) struct Observed {
     pub(crate) stream: StreamId,
     pub(crate) status: StreamStatus,
+    /// Time before the query was sent.
+    pub(crate) asked_at: BootTime,
 }
 
 /// Interest of a thread in a stream.
@@ -53,18 +61,22 @@ struct Interest {
     /// Whether the thread has a replica of the stream. Otherwise only a new owner is reported.
     is_hosted: bool,
     /// Last status that was reported to the thread.
-    reported: Option<StreamStatus>,
+    reported: Option<Observed>,
     /// Time at which the thread needs the next status, even if nothing has changed.
     due: Option<Instant>,
 }
 
 impl Interest {
-    fn is_news(&self, status: &StreamStatus) -> bool {
-        let Some(reported) = self.reported.as_ref().filter(|_| self.due.is_none()) else {
+    fn is_news(&self, Observed { status, asked_at, .. }: &Observed) -> bool {
+        let Some(last) = self.reported.as_ref().filter(|_| self.due.is_none()) else {
             return true;
         };
+        let reported = &last.status;
         if self.is_hosted {
-            reported.description != status.description || lease_left(reported).is_zero() || lease_left(status).is_zero()
+            let is_unowned = lease_left(reported).is_zero() || lease_left(status).is_zero();
+            reported.description != status.description
+                || is_unowned
+                || asked_at.elapsed_since(last.asked_at) >= REPEAT_AFTER
         } else {
             reported.description.ownership != status.description.ownership
         }
@@ -130,10 +142,10 @@ impl Watcher {
         let Some(interest) = state.streams.get_mut(&observed.stream) else {
             return;
         };
-        if !interest.is_news(&observed.status) {
+        if !interest.is_news(&observed) {
             return;
         }
-        (interest.reported, interest.due) = (Some(observed.status), None);
+        (interest.reported, interest.due) = (Some(observed), None);
         // A slow thread needs only the newest status of each stream.
         state.news.retain(|older| older.stream != observed.stream);
         state.news.push(observed);
@@ -192,12 +204,17 @@ struct Group {
 
 /// Queries the status of all watched streams, and never returns. Queries are sent at this interval, earlier if an owner's lease may have
 /// expired or a watcher needs a status, and at once if the watched streams change.
-pub(crate) async fn observe_all(log: Arc<dyn Log>, watchers: Arc<Watchers>, every: Duration) {
+pub(crate) async fn observe_all(
+    log: Arc<dyn Log>,
+    watchers: Arc<Watchers>,
+    now: impl Fn() -> BootTime,
+    every: Duration,
+) {
     loop {
         let groups = watchers.groups();
         let observing = join_all(groups.iter().map(|(id, group)| {
             let due_changed = watchers.due_changed.subscribe();
-            observe(&*log, *id, group, due_changed, every)
+            observe(&*log, *id, group, due_changed, &now, every.min(INTERVAL_MAX))
         }));
         tokio::select! {
             // Without groups there is nothing to query.
@@ -210,10 +227,17 @@ pub(crate) async fn observe_all(log: Arc<dyn Log>, watchers: Arc<Watchers>, ever
     }
 }
 
-async fn observe(log: &dyn Log, id: GroupId, group: &Group, mut due_changed: watch::Receiver<()>, every: Duration) {
+async fn observe(
+    log: &dyn Log,
+    id: GroupId,
+    group: &Group,
+    mut due_changed: watch::Receiver<()>,
+    now: impl Fn() -> BootTime,
+    every: Duration,
+) {
     loop {
         let polled_at = Instant::now();
-        let lease_left = poll(log, group).await;
+        let lease_left = poll(log, group, now()).await;
         let earliest = Instant::now() + PAUSE_MIN;
         loop {
             due_changed.mark_unchanged();
@@ -229,7 +253,7 @@ async fn observe(log: &dyn Log, id: GroupId, group: &Group, mut due_changed: wat
 }
 
 /// Queries the log once, and notifies the watchers. Returns the time until the first valid lease expires.
-async fn poll(log: &dyn Log, group: &Group) -> Option<Duration> {
+async fn poll(log: &dyn Log, group: &Group, asked_at: BootTime) -> Option<Duration> {
     let mut answers = log.describe(group.streams.keys().copied().collect());
     let mut shortest: Option<Duration> = None;
     while let Some(DescribeAnswer { stream, outcome }) = answers.next().await {
@@ -245,7 +269,13 @@ async fn poll(log: &dyn Log, group: &Group) -> Option<Duration> {
         };
         let left = Some(lease_left(&status)).filter(|left| !left.is_zero());
         shortest = shortest.into_iter().chain(left).min();
-        watchers().for_each(|watcher| watcher.report(Observed { stream, status }));
+        watchers().for_each(|watcher| {
+            watcher.report(Observed {
+                stream,
+                status,
+                asked_at,
+            })
+        });
     }
     shortest
 }

@@ -178,7 +178,7 @@ async fn a_flood_never_displaces_another_address_that_comes_through_the_same_nod
     served.trust();
     let arrive = async |client: &str| {
         let (client, to) = (client.parse().unwrap(), served.address);
-        let header = header(served.replica.stream(), Some(Forwarded { client, to }));
+        let header = header(served.replica.stream(), Some(Forwarded::new(client, to)));
         let mut peer = served.connect().await;
         peer.send([&header[..], &request("PING")].concat()).await;
         peer.expect([ACCEPTED]).await;
@@ -295,6 +295,7 @@ fn forwarded_to(shard: u32, first: &[u8]) -> (Forwarded, Vec<u8>) {
     let forwarded = Forwarded {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "192.0.2.1:7600".parse().unwrap(),
+        is_reader: false,
     };
     let header = header(StreamId::new(GroupId::new(1), shard), Some(forwarded));
     (forwarded, [&header[..], first].concat())

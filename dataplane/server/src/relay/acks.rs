@@ -11,6 +11,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tenure_engine::Args;
 use tenure_ownership::Ticket;
 use tenure_types::Address;
@@ -29,6 +30,21 @@ pub(crate) const ACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a replica is still asked after the layout has lost it. It answers reads until its clients have left.
 const REMOVED_LINGER: Duration = Duration::from_secs(5);
+
+/// Interval between requests to a replica that loads during a move. Without its answer, the old copy alone would satisfy WAIT.
+pub(crate) const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Whether another replica of the shard shows its data, and is at most about a second behind. Opens links of its own.
+pub(crate) async fn has_follower(replica: &Replica) -> bool {
+    let follows = async |peer: Peer| {
+        let asking = async { peer.connect(replica).await?.has_applied(replica.offset()).await };
+        matches!(timeout(CONNECT_TIMEOUT, asking).await, Ok(Ok(true)))
+    };
+    let others = peers(replica)
+        .into_iter()
+        .filter(|peer| peer.stream == replica.stream());
+    join_all(others.map(follows)).await.contains(&true)
+}
 
 /// Keeps the links from the first WAIT of an epoch to its end. Never returns.
 pub(crate) async fn collect_acks(replica: &Replica) -> Infallible {
@@ -64,7 +80,7 @@ impl Peer {
         warned_at: &Cell<Option<Instant>>,
         mut untried: Untried,
     ) -> Infallible {
-        let (address, mut backoff) = (&self.address, Backoff::default());
+        let (address, mut backoff, added_at) = (&self.address, Backoff::default(), Instant::now());
         let _listed = Listed(&replica.frontend, address);
         replica.frontend.note_ack(address, Ack::Behind);
         let mut note = |ack| {
@@ -79,13 +95,28 @@ impl Peer {
             if !matches!(error, LinkError::NoData) && peers(replica).contains(&self) && is_warning_due(warned_at) {
                 warn!(?replica, %address, error = error_chain(&error), "WAIT can't count another replica, retrying");
             }
-            backoff.pause(began).await;
+            // The new copy of a move is about to open its port.
+            match replica.is_moving() && added_at.elapsed() < CONNECT_TIMEOUT {
+                true => sleep(MOVE_POLL_INTERVAL).await,
+                false => backoff.pause(began).await,
+            }
         }
     }
 
     async fn ask_on_new_link(&self, replica: &Replica, mut note: impl FnMut(Ack)) -> Result<Infallible, LinkError> {
         let mut link = timeout(CONNECT_TIMEOUT, self.connect(replica)).await??;
-        let mut ack = Ack::Behind;
+        let (mut ack, start) = (Ack::Behind, Offset { losses: 0, records: 0 });
+        while replica.is_moving() {
+            match timeout(CONNECT_TIMEOUT, link.has_applied(start)).await? {
+                Err(LinkError::NoData) => note(Ack::Offline),
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    replica.frontend.note_ack(&self.address, ack);
+                    break;
+                }
+            }
+            sleep(MOVE_POLL_INTERVAL).await;
+        }
         loop {
             // Read together, so the offset includes each turn up to the ticket.
             let (ticket, offset) = (replica.released(), replica.offset());

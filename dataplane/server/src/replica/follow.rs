@@ -80,6 +80,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
     }
     replica.check_unsealed()?;
     if replica.is_loading() {
+        let asked_at = replica.clock().boot();
         let now = describe_up_to_date(replica).await;
         catch_up(
             replica,
@@ -90,6 +91,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
         )
         .await?;
         note_losses(replica, &now);
+        replica.note_tail(asked_at, now.tail);
         // If the shard has no owner now, a replica takes it over soon.
         replica.expect_owner_change();
         replica.change_role(Role::Replica);
@@ -258,6 +260,7 @@ impl Replica {
             tail: Some(lsn),
             chain: record.chain,
         };
+        state.freshness.note_applied(Some(lsn));
         if let Some(progress) = &mut state.loading {
             progress.replayed(record);
         }

@@ -10,9 +10,11 @@ use tracing::{error, info};
 
 use super::Replica;
 use super::follow::follow;
+use super::freshness::watch_freshness;
 use super::idle::track_use;
 use super::own::{Ended, own, stopped};
 use super::owner_change::wake_waiting;
+use super::readers::shed_readers;
 use super::renew::receive_renewals;
 use super::report::error_chain;
 use super::role::{Broken, Role};
@@ -31,6 +33,8 @@ pub(crate) async fn run_replica(replica: Rc<Replica>, mut stop: watch::Receiver<
         never = receive_renewals(&replica) => match never {},
         never = track_use(&replica) => match never {},
         never = Box::pin(collect_acks(&replica)) => match never {},
+        never = Box::pin(watch_freshness(&replica)) => match never {},
+        never = Box::pin(shed_readers(&replica)) => match never {},
         never = end_rests(&replica) => match never {},
         never = replica.frontend.blocked.time_out_at_deadlines() => match never {},
         never = replica.frontend.end_pauses() => match never {},

@@ -35,6 +35,8 @@ pub(crate) struct Measured {
     pub(crate) blocked_clients: usize,
     /// Number of clients that had to connect again for a planned change.
     pub(crate) clients_sent_away: u64,
+    /// Upper bound for the age of the oldest write that it lacks. `None` unless it follows.
+    pub(crate) staleness: Option<Duration>,
     /// Remaining time of CLIENT PAUSE.
     pub(crate) pause_left: Duration,
     /// Number of clients with a subscription.

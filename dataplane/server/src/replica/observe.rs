@@ -70,7 +70,14 @@ impl StreamObservers {
     }
 
     /// Applies the status of a stream. Returns the time until its replica may take the shard over, if it must wait for that.
-    pub(super) fn apply(&self, Observed { stream, status }: &Observed) -> Option<Duration> {
+    pub(super) fn apply(
+        &self,
+        Observed {
+            stream,
+            status,
+            asked_at,
+        }: &Observed,
+    ) -> Option<Duration> {
         if let (Some(topology), Some(current)) = (self.topologies.get(stream), status.description.ownership) {
             // Another replica may stand in for the owner of a released epoch.
             let counts = !current.released || current.epoch > topology.epoch_of(*stream);
@@ -84,6 +91,7 @@ impl StreamObservers {
             }
         }
         let replica = self.replicas.get(stream).filter(|replica| replica.is_watched())?;
+        replica.note_tail(*asked_at, status.description.tail);
         replica.signals.observed.send_replace(Some(*status));
         replica.due_in(status)
     }

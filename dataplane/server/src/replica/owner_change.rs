@@ -43,6 +43,11 @@ impl OwnerChange {
         self.until.get().is_some_and(|until| Instant::now() < until)
     }
 
+    /// Whether a fence of this replica is in flight.
+    pub(super) fn is_taking_over(&self) -> bool {
+        self.is_taking_over.get()
+    }
+
     /// Whether a request waits.
     pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.borrow().is_empty()
@@ -160,7 +165,7 @@ impl Replica {
     }
 
     /// Whether the replica owns the shard, and answers forwarded clients now or after a short wait.
-    fn serves_soon(&self) -> bool {
+    pub(super) fn serves_soon(&self) -> bool {
         let state = self.state.borrow();
         let standing = state.standing(self.clock().boot());
         state.role.pipeline().is_some()

@@ -14,7 +14,7 @@ pub(super) enum Role {
     /// The next record or the newest snapshot has a newer engine version. The replica keeps its image but shows no data until the node is
     /// upgraded.
     Outdated,
-    /// The replica applies the records of the owner, and can answer reads of READONLY clients. Followed by `Owner` after a fence, by
+    /// The replica applies the records of the owner, and answers reads unless it is stale. Followed by `Owner` after a fence, by
     /// `Outdated` before a record of a newer engine version, and by `Loading` when the log has trimmed the next records or permanently
     /// lost some.
     Replica,

@@ -89,6 +89,7 @@ impl Replica {
         let node = cluster.shards[0].replicas[1].node;
         let replica = Self::new(ReplicaParts::for_tests(node, cluster, clock, Arc::new(log)));
         replica.state.borrow_mut().role = Role::Replica;
+        replica.note_tail(replica.clock().boot(), None);
         replica
     }
 

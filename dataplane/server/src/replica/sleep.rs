@@ -51,6 +51,8 @@ pub(super) struct Sleep {
     pub(super) began_resting: Cell<bool>,
     /// Whether the replica has had no data since it fell asleep.
     pub(super) was_asleep: Cell<bool>,
+    /// Time at which the replica last began to load.
+    loading_since: Cell<Option<BootTime>>,
     /// Time at which the replica last began to follow.
     pub(super) loaded_at: Cell<Option<BootTime>>,
     probed_at: Cell<Option<Instant>>,
@@ -120,6 +122,7 @@ pub(super) async fn wake(replica: &Replica) {
     if replica.sleep.lacks_room.take() {
         replica.reporting.note_trouble(None);
     }
+    replica.sleep.loading_since.set(Some(replica.clock().boot()));
 }
 
 /// Resolves when a replica has to wake. One that has just started also does for a status that [`sleep_due`] has let pass.
@@ -162,7 +165,12 @@ async fn await_primary(replica: &Replica) {
             Standing::Loading | Standing::Replica | Standing::Lapsed => {}
         }
         if replica.is_served_elsewhere() == Some(true) && replica.state.borrow().role.pipeline().is_none() {
-            break replica.frontend.note_demotion();
+            replica.frontend.note_demotion();
+            // Those who read here go on waiting for the data.
+            let loads = replica.standing() == Standing::Loading && !replica.lacks_room();
+            if !(loads && replica.frontend.has_replica_clients()) {
+                break;
+            }
         }
         let loaded = replica
             .state
@@ -264,11 +272,15 @@ impl Replica {
 
     /// Whether the replica rests, and takes the shard before the others because the clients come here.
     pub(crate) fn goes_first(&self) -> bool {
-        let is_named = || self.cluster().shard(self.stream()).map(|shard| shard.primary) == Some(self.config.node);
         self.sleep
             .rest
             .get()
-            .is_some_and(|rest| rest.has_forwarded || is_named())
+            .is_some_and(|rest| rest.has_forwarded || self.is_named_primary())
+    }
+
+    /// Whether the layout for clients has this replica as the primary.
+    pub(super) fn is_named_primary(&self) -> bool {
+        self.cluster().shard(self.stream()).map(|shard| shard.primary) == Some(self.config.node)
     }
 
     /// Whether the replica goes first, and is on its way to the shard.
@@ -281,7 +293,10 @@ impl Replica {
     pub(super) fn after_rest(&self, mut status: StreamStatus, rank: u32) -> (StreamStatus, u32) {
         let is_released = status.description.ownership.is_some_and(|current| current.released);
         let loaded_at = self.sleep.loaded_at.get().filter(|_| self.is_resting());
-        let ready_for = loaded_at.map(|at| self.clock().boot().elapsed_since(at));
+        // A replica that a reader has woken is ahead of the one with the clients of the URL, which therefore gets twice as long to load.
+        let began = self.sleep.loading_since.get().filter(|_| !self.goes_first());
+        let ready_at = loaded_at.map(|at| at.saturating_add(at.elapsed_since(began.unwrap_or(at))));
+        let ready_for = ready_at.map(|at| self.clock().boot().elapsed_since(at));
         let ready_for = ready_for.or_else(|| self.used_for().filter(|time| *time < self.config.lease.as_duration()));
         let is_ordered = self
             .topology
@@ -308,8 +323,11 @@ impl Replica {
         waits
     }
 
-    /// Notes a client of the URL. Returns whether the replica rests.
+    /// Notes a client of the URL. Returns whether the replica rests, and may become the primary.
     pub(super) fn note_forwarded(&self) -> bool {
+        if self.is_served_elsewhere() == Some(true) {
+            return false;
+        }
         self.sleep
             .rest
             .update(|rest| rest.map(|_| Rest { has_forwarded: true }));
@@ -318,7 +336,12 @@ impl Replica {
 
     /// Begins the rest. From here on, clients stay connected, and their requests on data wait.
     pub(super) fn begin_rest(&self) {
-        let has_forwarded = self.frontend.clients.list().iter().any(|client| client.is_forwarded());
+        let has_forwarded = self
+            .frontend
+            .clients
+            .list()
+            .iter()
+            .any(|client| client.is_forwarded_to_primary());
         let has_forwarded = has_forwarded || self.sleep.rest.get().is_some_and(|rest| rest.has_forwarded);
         self.sleep.rest.set(Some(Rest { has_forwarded }));
         self.sleep.notify();

@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tenure_engine::{Image, ImageOptions, Mode, Random};
 use tenure_log::EngineVersion;
 use tenure_ownership::{LogPosition, Standing, Ticket};
 use tenure_types::{BootTime, Incarnation, Lsn, StreamId, WallTime};
 
+use super::freshness::Freshness;
 use super::loading::Progress;
 use super::role::Role;
 use super::turn::PausedScript;
@@ -40,6 +42,7 @@ pub(super) struct State {
     /// Position up to which the image holds the stream, even if that is within a sliced turn. For an owner: the position at the start
     /// of its epoch.
     pub(super) position: LogPosition,
+    pub(super) freshness: Freshness,
     /// Progress of loading. `None` if the image is visible, or if there is nothing to load yet.
     pub(super) loading: Option<Progress>,
     /// Highest position that any earlier image held. Reset when the log has permanently lost records.
@@ -75,6 +78,7 @@ impl State {
             evictor: None,
             has_initial_data: false,
             position: LogPosition::start_of(stream),
+            freshness: Freshness::default(),
             loading: None,
             highest_position: None,
             losses: 0,
@@ -108,6 +112,11 @@ impl State {
 
     pub(super) fn standing(&self, now: BootTime) -> Standing {
         self.role.standing(now)
+    }
+
+    /// Returns the staleness of a replica that follows. `None` in other roles.
+    pub(super) fn staleness(&self, now: BootTime) -> Option<Duration> {
+        matches!(self.role, Role::Replica).then(|| self.freshness.staleness(now))
     }
 
     /// Returns the highest position that any image here ever held.

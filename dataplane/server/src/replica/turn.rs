@@ -21,7 +21,7 @@ use self::overdue::Spoiled;
 pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
 use super::invalidate::send_invalidations;
 use super::role::Role;
-use super::{Loading, Refusal, Replica, State};
+use super::{Loading, Refusal, Replica, STALENESS_MAX, State};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
 use crate::frontend::{Offset, Watch};
@@ -65,9 +65,11 @@ pub(crate) struct Turn<'r> {
     replica: &'r Replica,
     state: RefMut<'r, State>,
     /// ID of the client whose commands run. `None`: the owner works on its own behalf.
-    pub(crate) client: Option<u64>,
+    client: Option<u64>,
     /// Whether that client has sent CLIENT NO-TOUCH ON.
     pub(crate) no_touch: bool,
+    /// Whether that client came by the reader URL.
+    is_reader: bool,
     standing: Standing,
     now: BootTime,
     /// Time of day at the start. A script that continues in this turn keeps that of its own start.
@@ -133,7 +135,7 @@ impl<'r> Turn<'r> {
         if state.script.is_none() {
             state.image.begin_turn(wall, mode);
         }
-        if let Standing::Primary | Standing::Replica = standing {
+        if standing == Standing::Primary || state.staleness(now).is_some_and(|time| time < STALENESS_MAX) {
             replica.frontend.tracking.note_served();
         }
         Self {
@@ -142,6 +144,7 @@ impl<'r> Turn<'r> {
             state,
             client: None,
             no_touch: false,
+            is_reader: false,
             standing,
             now,
             wall,
@@ -161,6 +164,23 @@ impl<'r> Turn<'r> {
     /// Returns the state of the replica, which stays the same for the whole turn.
     pub(crate) fn standing(&self) -> Standing {
         self.standing
+    }
+
+    /// Sets the client whose commands run.
+    #[inline]
+    pub(crate) fn run_for(&mut self, client: &Client) {
+        (self.client, self.is_reader) = (Some(client.id), client.is_reader());
+        self.no_touch = client.info.borrow().no_touch;
+    }
+
+    /// Whether that client is served as by a replica. A reader is, also at the primary.
+    pub(crate) fn acts_as_replica(&self) -> bool {
+        self.is_reader || self.standing == Standing::Replica
+    }
+
+    /// Returns the staleness of a replica that follows and shows its data. `None` for all others.
+    pub(crate) fn following(&self) -> Option<Duration> {
+        self.state.staleness(self.now).filter(|time| *time < STALENESS_MAX)
     }
 
     /// Charges the effects since the last call to the tenant's quota and usage.
@@ -233,10 +253,10 @@ impl<'r> Turn<'r> {
     pub(crate) fn can_run(&self, flags: Flags) -> Result<(), Refusal> {
         let writes = flags.has(Flags::WRITE);
         match self.standing {
+            _ if writes && self.acts_as_replica() => Err(Refusal::ReadOnly),
             Standing::Primary if writes && !self.may_write => Err(Refusal::NoCredit),
             Standing::Primary => Ok(()),
-            Standing::Replica if !writes => Ok(()),
-            Standing::Replica => Err(Refusal::ReadOnly),
+            Standing::Replica => self.following().map(drop).ok_or(Refusal::Stale),
             Standing::Loading | Standing::Asleep => Err(self.replica.not_loaded()),
             Standing::Lapsed => Err(Refusal::Lapsed),
             Standing::Outdated => Err(Refusal::Outdated),
@@ -256,6 +276,7 @@ impl<'r> Turn<'r> {
                 Ok(())
             }
             Standing::Loading | Standing::Asleep if !flags.has(Flags::LOADING) => Err(self.replica.not_loaded()),
+            Standing::Replica if !flags.has(Flags::STALE) && self.following().is_none() => Err(Refusal::Stale),
             Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
             Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
             Standing::Broken if !flags.has(Flags::STALE) => Err(Refusal::Broken),

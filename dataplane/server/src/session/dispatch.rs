@@ -108,7 +108,11 @@ impl Dispatch<'_, '_> {
                 Ok(self.end_wait(&request, so_far))
             }
             // Libraries connect again after a closed connection, but some treat this error as fatal: see `client/quirks.rs`.
-            Outcome::Failed(_) if request.has_keys() && self.client.must_end().is_some() => Ok(Next::Close),
+            Outcome::Failed(_)
+                if request.has_keys() && (self.client.must_end().is_some() || self.client.is_reader()) =>
+            {
+                Ok(Next::Close)
+            }
             Outcome::Failed(error) => {
                 self.write_error(error.as_bytes());
                 Ok(Next::Continue)
@@ -196,10 +200,9 @@ impl Dispatch<'_, '_> {
         let hold = self.turn.take_hold();
         let mut reply = Chunks::default();
         let mut writer = Writer::new(&mut reply, request.protocol, free_bytes.max(SHORT_REPLY_BYTES));
-        let running = self.turn.client.replace(request.client.id);
-        let no_touch = std::mem::replace(&mut self.turn.no_touch, request.client.info.borrow().no_touch);
+        self.turn.run_for(&request.client);
         let outcome = self.turn.run_blocked(command, args, &mut writer);
-        (self.turn.client, self.turn.no_touch) = (running, no_touch);
+        self.turn.run_for(self.client);
         self.replica
             .frontend
             .tracking

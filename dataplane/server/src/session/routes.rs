@@ -1,9 +1,9 @@
 //! Routing of requests to shards, and the differences between the modes of a cluster.
 //!
-//! Guarantees that a command runs only on the shard that has the slot of its keys, and that a replica executes it only if
-//! the client has allowed that. In cluster mode, all keys of a request must be in one slot, however many shards there are.
-//! In a standalone cluster any keys may meet, and clients of the URL get no redirection. Each turn uses the layout as it
-//! is when the turn begins.
+//! Guarantees that a command runs only on the shard that has the slot of its keys, and that a replica shows keys only to a client
+//! that has asked for a replica: by READONLY, or in a standalone cluster by its address. In cluster mode, all keys of a request must
+//! be in one slot, however many shards there are. In a standalone cluster any keys may meet, and clients of a URL get no redirection.
+//! Each turn uses the layout as it is when the turn begins.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use tenure_ownership::Standing;
 use tenure_types::{ClusterMode, NodeId};
 
 use super::{Dispatch, Rejection, SessionError};
+use crate::client::Endpoint;
 use crate::layout::{ClusterLayout, ShardLayout};
 use crate::replica::Replica;
 
@@ -125,6 +126,10 @@ impl Routes {
         }
     }
 
+    fn first_slot(&self) -> Option<Slot> {
+        Slot::new(self.own()?.slots.first()?.first)
+    }
+
     fn own(&self) -> Option<&ShardLayout> {
         self.cluster.shards.get(self.own?)
     }
@@ -139,7 +144,21 @@ impl Dispatch<'_, '_> {
         spec: &BorrowedSpec<'_>,
         reads_replicas: bool,
     ) -> Result<(), Rejection> {
-        let checked = self.routes.check(slots, spec, self.turn.standing(), reads_replicas);
+        let standing = self.turn.standing();
+        let slots = match (standing, slots) {
+            (Standing::Primary | Standing::Sealed, _) => slots,
+            // The turn refuses its writes.
+            _ if self.has_chosen_replica() => return Ok(()),
+            // Commands such as SCAN read keys without naming one. Cluster clients send them to replicas on purpose.
+            (Standing::Replica, KeySlots::None)
+                if spec.flags.has(Flags::READONLY)
+                    && (self.client.endpoint.get() == Endpoint::Primary || self.routes.cluster.is_standalone()) =>
+            {
+                self.routes.first_slot().map_or(slots, KeySlots::One)
+            }
+            _ => slots,
+        };
+        let checked = self.routes.check(slots, spec, standing, reads_replicas);
         if checked.is_ok() || !self.routes.cluster.is_standalone() {
             return checked;
         }
@@ -156,6 +175,16 @@ impl Dispatch<'_, '_> {
             });
         }
         checked
+    }
+
+    /// Whether the client has connected to a replica of a standalone cluster, and wants no redirections.
+    pub(super) fn has_chosen_replica(&self) -> bool {
+        let has_chosen = match self.client.endpoint.get() {
+            Endpoint::Primary => false,
+            Endpoint::Replica => !self.client.info.borrow().follows_redirects,
+            Endpoint::Reader => true,
+        };
+        has_chosen && self.routes.cluster.is_standalone()
     }
 }
 

@@ -80,6 +80,9 @@ spec:
                   description: Time without a data command after which the cluster sleeps, such as 10m. At most 35d. Default never.
                   type: string
                   pattern: ^([0-9]+[smhd])+$
+                reader:
+                  description: Whether a standalone cluster has a second URL, for reading from replicas. The Secret has it as reader-url. Default false.
+                  type: boolean
                 tags:
                   description: Tags of the cluster, which have no effect.
                   type: object

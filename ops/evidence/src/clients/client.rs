@@ -92,7 +92,16 @@ impl Client {
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(RESPONSE_TIMEOUT));
         let client = &self.endpoints.0[self.at].client;
-        match client.get_multiplexed_async_connection_with_config(&config).await {
+        let connecting = async {
+            let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
+            // Otherwise the replica of a standalone cluster would answer reads.
+            let asked = redis::cmd("CLIENT")
+                .arg(&["CAPA", "redirect"])
+                .exec_async(&mut connection)
+                .await;
+            asked.map(|()| connection)
+        };
+        match connecting.await {
             Ok(connection) => self.connection = Some(connection),
             Err(_) => {
                 self.pause = true;
@@ -173,9 +182,8 @@ impl Client {
     /// Follows a redirection, or pauses before the next request. Returns `None` for an error that no node may return.
     fn follow(&mut self, refusal: &RedisError) -> Option<()> {
         match refusal.code() {
-            Some("MOVED") => {
-                let (address, _) = refusal.redirect_node()?;
-                let address: SocketAddr = address.parse().ok()?;
+            Some("MOVED" | "REDIRECT") => {
+                let address: SocketAddr = refusal.detail()?.rsplit(' ').next()?.parse().ok()?;
                 let at = self.endpoints.position(|endpoint| endpoint.address == address)?;
                 if at == self.at || self.choice == NodeChoice::Pinned {
                     self.pause = true;

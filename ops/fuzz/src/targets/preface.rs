@@ -59,6 +59,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let forwarded = Forwarded {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "[2001:db8::1]:6379".parse().unwrap(),
+        is_reader: false,
     };
     let header = |forwarded| Header {
         node: NodeId::new(1),

@@ -30,7 +30,7 @@ use crate::support::wait::{TIMEOUT, until, until_true};
 const TRIES: usize = 10;
 
 #[tokio::test]
-async fn without_the_log_replicas_answer_readonly_clients_and_everything_else_is_refused() {
+async fn without_the_log_a_primary_refuses_everything_and_a_replica_does_once_it_is_stale() {
     let [primary, replica] = [1, 2].map(NodeId::new);
     let shards = Shards::start_adjusted(1, 2, 1, |options| options.log_routes = true).await;
     let routes = shards.data.log_routes().unwrap();
@@ -48,11 +48,15 @@ async fn without_the_log_replicas_answer_readonly_clients_and_everything_else_is
         routes.isolate(node).unwrap();
     }
     shards.wait_until_lapsed().await;
-    assert_eq!(shards.read_at(replica, "k").await.as_deref(), Some("v"));
     for request in [get(), set("w")] {
         assert_eq!(refusal(&mut at_primary, &request).await, "CLUSTERDOWN");
-        assert_eq!(refusal(&mut at_replica, &request).await, "MOVED");
     }
+    cmd("READONLY").query_async::<()>(&mut at_replica).await.unwrap();
+    until_true("the replica is stale", async || {
+        !shards.reads(&mut at_replica, "v").await
+    })
+    .await;
+    assert_eq!(refusal(&mut at_replica, &get()).await, "MASTERDOWN");
 
     // The log must hear from the owner before the replica asks for the time since its last contact.
     routes.heal(primary).unwrap();

@@ -1,9 +1,11 @@
 //! Reads from replicas after writes at the URL, with TLS and three data nodes.
 
+use std::net::SocketAddr;
+
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncCommands, cmd};
 
-use crate::support::control_plane::cluster::{Cluster, read_only};
+use crate::support::control_plane::cluster::{Cluster, is_closed, read_only};
 use crate::support::control_plane::{Plane, Shape};
 use crate::support::wait::{TIMEOUT, until, until_true};
 
@@ -58,6 +60,106 @@ async fn a_replica_that_is_moved_away_has_each_awaited_write_until_it_closes() {
         }
     };
     tokio::time::timeout(TIMEOUT, reading).await.unwrap();
+}
+
+/// Shows a planned failover, and `kill -9` of the only replica.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_reader_url_leads_to_the_primary_only_while_there_is_no_replica() {
+    let mut plane = Plane::start("reader", Shape::default()).await;
+    let shop = plane.create_standalone("shop", 1);
+    plane
+        .shell
+        .succeeds(&["cluster", "update", "shop", "--reader", "on", "--wait"]);
+    let url = reader_address(&plane);
+    let mut writer = shop.connection_to(shop.url_address()).await.unwrap();
+    let mut reader = reader_at(&shop, url, "slave").await;
+    // At a replica, WATCH is about its keys, too.
+    for (write, is_aborted) in [
+        (&["SET", "other", "v"][..], false),
+        (&["SET", "k", "v"], true),
+        (&["FLUSHALL"], true),
+    ] {
+        cmd("WATCH").arg("k").exec_async(&mut reader).await.unwrap();
+        redis::Cmd::new().arg(write).exec_async(&mut writer).await.unwrap();
+        assert_eq!(wait(&mut writer, 1, 0).await, 1);
+        let read: Option<(bool,)> = redis::pipe()
+            .atomic()
+            .exists("k")
+            .query_async(&mut reader)
+            .await
+            .unwrap();
+        assert_eq!(read.is_none(), is_aborted, "{write:?}");
+    }
+
+    let (old_primary, _) = plane.primary("shop").await;
+    plane.shell.succeeds(&["cluster", "failover", "shop", "--wait"]);
+    until_closed(reader).await;
+    let reader = reader_at(&shop, url, "slave").await;
+    plane.data.kill(old_primary).await.unwrap();
+    until_closed(reader).await;
+    let reader = reader_at(&shop, url, "master").await;
+    plane.data.restart(old_primary).await.unwrap();
+    until_closed(reader).await;
+
+    let reader = reader_at(&shop, url, "slave").await;
+    assert_eq!(reader_address(&plane), url);
+    plane
+        .shell
+        .succeeds(&["cluster", "update", "shop", "--reader", "off", "--wait"]);
+    until_closed(reader).await;
+    until_true("the port is closed", async || is_closed(url).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_reader_wakes_its_cluster_and_keeps_its_connection() {
+    let shape = Shape {
+        snapshot_after_bytes: Some(1 << 20),
+        ..Shape::default()
+    };
+    let plane = Plane::start("reader-sleep", shape).await;
+    let shop = plane.shell.create("shop", &["--mode", "standalone", "--reader", "on"]);
+    let mut writer = shop.connection_to(shop.url_address()).await.unwrap();
+    let () = writer.set("k", "v").await.unwrap();
+    let mut reader = reader_at(&shop, reader_address(&plane), "slave").await;
+    plane
+        .shell
+        .succeeds(&["cluster", "update", "shop", "--sleep-after", "2s", "--wait"]);
+    until_true("the cluster sleeps", async || {
+        plane
+            .shard("shop")
+            .replicas
+            .iter()
+            .all(|replica| replica.role == tenure_admin::ReplicaRole::Asleep)
+    })
+    .await;
+    assert_eq!(reader.get::<_, String>("k").await.unwrap(), "v");
+}
+
+fn reader_address(plane: &Plane) -> SocketAddr {
+    let url = plane.shell.succeeds(&["cluster", "url", "shop", "--reader"]);
+    let (_, port) = url.trim_end().trim_end_matches("/0").rsplit_once(':').unwrap();
+    SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
+}
+
+/// Returns a connection at the reader URL to a node with this role. Checks that it can't write.
+async fn reader_at(cluster: &Cluster, url: SocketAddr, role: &str) -> MultiplexedConnection {
+    let mut reader = until(&format!("the reader URL leads to a {role}"), async || {
+        let mut reader = cluster.connection_to(url).await.ok()?;
+        let info: String = cmd("INFO").arg("replication").query_async(&mut reader).await.ok()?;
+        info.contains(&format!("role:{role}")).then_some(reader)
+    })
+    .await;
+    assert_eq!(reader.del::<_, ()>("k").await.unwrap_err().code(), Some("READONLY"));
+    reader
+}
+
+/// Reads until the connection ends, which is the only error that a reader may see.
+async fn until_closed(mut reader: MultiplexedConnection) {
+    let error = until("the reader is closed", async || {
+        reader.exists::<_, bool>("k").await.err()
+    })
+    .await;
+    assert!(error.is_io_error(), "{error}");
 }
 
 async fn read_after_wait(cluster: &Cluster) {

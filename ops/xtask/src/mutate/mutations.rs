@@ -1043,4 +1043,28 @@ pub(crate) const ALL: &[Mutation] = &[
         target: "--package tenure-server --lib",
         test: "node::tests::relay::a_replica_acknowledges_only_what_it_has_applied",
     },
+    Mutation {
+        name: "reader-never-writes",
+        file: "dataplane/server/src/replica/turn.rs",
+        text: "self.is_reader || self.standing",
+        without: "self.standing",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::replica_reads::a_reader_writes_in_no_role",
+    },
+    Mutation {
+        name: "former-primary",
+        file: "dataplane/server/src/session/routes.rs",
+        text: "Endpoint::Primary => false,",
+        without: "Endpoint::Primary => true,",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::replica_reads::a_client_of_a_former_primary_reads_no_keys_until_it_asks_for_a_replica",
+    },
+    Mutation {
+        name: "stale-replica",
+        file: "dataplane/server/src/replica/turn.rs",
+        text: "self.following().map(drop).ok_or(Refusal::Stale)",
+        without: "Ok(())",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::replica_reads::a_replica_that_is_cut_off_stops_answering_and_tells_those_who_wait_or_cache",
+    },
 ];

@@ -110,6 +110,7 @@ pub(crate) fn described(
         restore_window_seconds,
         archive_bytes_max,
         sleep_after_seconds,
+        reader,
         tags,
         deletion_protection,
         restore: _,
@@ -133,6 +134,8 @@ pub(crate) fn described(
             tls: tls.unwrap_or(default.tls),
             // Not inherited, or a tenant could multiply a limit that an operator has raised for one cluster.
             archive_bytes_max: None,
+            reader: default.reader && shards == 1 && mode != Some(ClusterMode::Cluster),
+            reader_port: cluster.spec.reader_port,
             ..default
         },
         tags: tags.unwrap_or_default(),
@@ -150,6 +153,7 @@ pub(crate) fn described(
         restore_window_seconds,
         archive_bytes_max,
         sleep_after_seconds,
+        reader,
         tags: None,
         deletion_protection,
     };

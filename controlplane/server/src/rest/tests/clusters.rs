@@ -269,6 +269,37 @@ async fn a_cluster_has_a_port_of_its_own_until_it_is_deleted() {
 }
 
 #[tokio::test]
+async fn a_reader_url_keeps_a_port_and_a_name_that_no_other_cluster_gets() {
+    let platform = with_two_ports(Some(6379)).await;
+    let create = async |mut body: serde_json::Value| {
+        body["password"] = PASSWORD.into();
+        platform.post(CLUSTERS, &body).await
+    };
+    let shop = &create(json!({"name": "shop", "reader": true})).await.body["cluster"];
+    assert_eq!(shop["reader_url"], "rediss://redis.example.com:20001/0");
+    assert_eq!(shop["reader_sni_url"], "rediss://shop-ro.demo.redis.example.com:6379/0");
+    let named = &create(json!({"name": "old-ro", "reader": true})).await.body["cluster"];
+    assert_eq!(named["reader_url"], "rediss://old-ro-ro.demo.redis.example.com:6379/0");
+    for (body, why) in [
+        (json!({"name": "shop-ro"}), "belongs to the reader URL of shop"),
+        (json!({"name": "old", "reader": true}), "the reader URL needs that name"),
+        (json!({"name": "a".repeat(61), "reader": true}), "too long"),
+        (
+            json!({"name": "wide", "shards": 2, "reader": true}),
+            "off in cluster mode",
+        ),
+        (json!({"name": "late", "own_port": true}), "[clients] ports"),
+    ] {
+        let refused = create(body).await.body.to_string();
+        assert!(refused.contains(why), "{refused}");
+    }
+    let again = platform
+        .patch(&format!("{CLUSTERS}/shop"), &json!({"reader": true}))
+        .await;
+    assert_eq!(again.body["cluster"]["reader_url"], shop["reader_url"]);
+}
+
+#[tokio::test]
 async fn the_port_of_a_deleted_cluster_is_not_used_while_others_are_free() {
     let platform = with_two_ports(None).await;
     for port in [20_000, 20_001, 20_000] {

@@ -222,6 +222,26 @@ async fn commands_are_sent_only_after_a_login_and_never_if_one_can_wait() {
 }
 
 #[tokio::test]
+async fn commands_are_not_sent_to_a_primary_that_has_become_a_replica() {
+    let (platform, primary) = with_primary().await;
+    let following = async {
+        let (mut socket, mut received) = (primary.accept().await.unwrap().0, String::new());
+        socket
+            .write_all(b"+OK\r\n*2\r\n$4\r\nrole\r\n$7\r\nreplica\r\n")
+            .await
+            .unwrap();
+        socket.read_to_string(&mut received).await.unwrap();
+        received
+    };
+    let body = commands(&json!([["GET", "k"]]));
+    let (reply, received) = tokio::join!(platform.post(COMMANDS, &body), following);
+    assert_eq!(
+        (reply.is(), received.contains("GET")),
+        ((503, "cluster-unreachable"), false)
+    );
+}
+
+#[tokio::test]
 async fn a_silent_cluster_holds_four_requests_and_nothing_that_others_need() {
     let (platform, primary) = with_primary().await;
     let body = commands(&json!([["PING"]]));
@@ -248,7 +268,7 @@ async fn a_caller_that_reads_no_responses_gets_no_more() {
     let token = platform.key(Some(demo), Role::Admin).await;
     let _primary = tokio::spawn(async move {
         while let Ok((mut socket, _)) = primary.accept().await {
-            let replies = format!("+OK\r\n$1000000\r\n{}\r\n", "\0".repeat(1_000_000));
+            let replies = format!("+OK\r\n*0\r\n$1000000\r\n{}\r\n", "\0".repeat(1_000_000));
             socket.write_all(replies.as_bytes()).await.unwrap();
             let _ = socket.read_to_end(&mut Vec::new()).await;
         }

@@ -51,6 +51,7 @@ const FIXED: &[(&str, &str)] = &[
     ("protected-mode", "no"),
     ("replica-priority", "100"),
     ("replica-read-only", "yes"),
+    ("replica-serve-stale-data", "no"),
     ("save", ""),
     ("set-max-intset-entries", "512"),
     ("set-max-listpack-entries", "128"),

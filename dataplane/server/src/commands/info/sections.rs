@@ -339,9 +339,13 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
     if let Some(primary) = view.own_primary().filter(|_| !is_primary) {
         line(text, "master_host", &primary.host);
         line(text, "master_port", primary.port);
-        let follows = standing == Standing::Replica;
-        line(text, "master_link_status", if follows { "up" } else { "down" });
-        line(text, "master_last_io_seconds_ago", if follows { 0 } else { -1 });
+        let staleness = call.turn.following().map(|time| time.as_secs().cast_signed());
+        line(
+            text,
+            "master_link_status",
+            if staleness.is_some() { "up" } else { "down" },
+        );
+        line(text, "master_last_io_seconds_ago", staleness.unwrap_or(-1));
         line(text, "master_sync_in_progress", u8::from(standing == Standing::Loading));
         line(text, "slave_read_repl_offset", 0);
         line(text, "slave_repl_offset", 0);

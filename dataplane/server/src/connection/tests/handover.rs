@@ -196,9 +196,10 @@ async fn forwarded_clients_are_disconnected_when_the_shard_gets_another_owner() 
 #[tokio::test(flavor = "local")]
 async fn requests_of_forwarded_clients_to_a_replica_close_the_connection_without_a_reply() {
     let served = serve(on_two_nodes()).await;
+    let mut direct = served.connect().await;
+    direct.ask("PING", "+PONG\r\n").await;
     served.fence_for(OTHER, Epoch::new(1)).await;
     served.renew().await;
-    let mut direct = served.connect().await;
     direct.ask("GET a", MOVED).await;
     for request in ["SET a b", "GET a", "DBSIZE", "EVAL return 0", "MULTI"] {
         let mut peer = connect_forwarded(&served).await;

@@ -129,10 +129,11 @@ async fn a_replica_answers_only_connections_in_readonly_mode() {
 
 #[tokio::test(flavor = "local")]
 async fn in_both_modes_a_replica_runs_a_script_that_reads_and_redirects_one_that_writes() {
-    for cluster in [cluster(), two_shards()] {
+    for (cluster, redirection) in [(cluster(), "REDIRECT"), (two_shards(), "MOVED 3300")] {
         let (_served, mut peer) = serve_peer(as_a_replica(cluster)).await;
+        peer.ask("CLIENT CAPA redirect", "+OK\r\n").await;
         let (moved, reads) = (
-            format!("-MOVED 3300 {ELSEWHERE}\r\n"),
+            format!("-{redirection} {ELSEWHERE}\r\n"),
             "EVAL return(redis.call('get','b')) 1 b",
         );
         peer.ask(reads, &moved).await;

@@ -7,6 +7,7 @@ use tenure_types::{Epoch, NodeId, StreamId};
 use tokio::net::TcpStream;
 
 use super::handover::{on_two_nodes, until_read};
+use super::replica_reads::{demote, reader};
 use crate::layout::ClusterLayout;
 use crate::room::Reservation;
 use crate::testing::{Peer, Served, cluster, eval, serve_peer, until};
@@ -170,4 +171,41 @@ async fn a_replica_that_hears_of_use_before_it_sees_the_release_leaves_the_shard
         Standing::Primary,
         "that one is lost"
     );
+}
+
+/// Returns a replica that can't finish loading, and the reader that has woken it with `GET a`. The other node was the last primary.
+async fn woken_by_reader() -> (Served, Peer<TcpStream>) {
+    let (served, _) = sleepy(on_two_nodes()).await;
+    demote(&served, 1).await;
+    assert_eq!(after(&served, AFTER).await, Standing::Replica);
+    served.release_epoch().await;
+    until(|| served.replica.is_asleep()).await;
+    served.log.refuse_readers(true);
+    let mut peer = reader(&served).await;
+    peer.request("GET a").await;
+    until(|| served.replica.standing() == Standing::Loading).await;
+    (served, peer)
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_replica_that_a_reader_has_woken_gives_the_last_primary_time_to_load() {
+    let (served, mut peer) = woken_by_reader().await;
+    served.clock.advance(Duration::from_secs(3));
+    served.log.refuse_readers(false);
+    peer.expect("$1\r\nb\r\n").await;
+    // Keeps the cluster awake.
+    peer.ask("WATCH a", "+OK\r\n").await;
+    for standing in [Standing::Replica, Standing::Primary] {
+        served.clock.advance(Duration::from_secs(3));
+        assert_eq!(after(&served, Duration::from_millis(300)).await, standing);
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_reader_waits_for_its_replica_if_the_primary_wakes_faster() {
+    let (served, mut peer) = woken_by_reader().await;
+    served.fence_for(NodeId::new(9), Epoch::new(2)).await;
+    assert_eq!(after(&served, Duration::from_millis(300)).await, Standing::Loading);
+    served.log.refuse_readers(false);
+    peer.expect("$1\r\nb\r\n").await;
 }

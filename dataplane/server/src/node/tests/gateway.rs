@@ -17,6 +17,8 @@ pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout)
         stream: cluster.shards[0].stream,
         replicas: cluster.shards[0].replicas.clone(),
         any_replica: false,
+        reader_port: None,
+        reader_name: Some(format!("{}-ro.test", cluster.name)),
         sleeps: cluster.spec.sleep_after().is_some(),
     };
     let gateway = GatewayLayout {
@@ -123,7 +125,7 @@ async fn a_client_at_the_node_of_its_primary_is_served_without_a_copy() {
 #[tokio::test]
 async fn clients_are_told_apart_by_server_name_or_by_port() {
     let world = World::new();
-    let (certificate, trusted) = certificate_of(&["red.test", "blue.test", "green.test", "127.0.0.1"]);
+    let (certificate, trusted) = certificate_of(&["red.test", "red-ro.test", "blue.test", "green.test", "127.0.0.1"]);
     let clusters = [named("red", 1), named("blue", 2)].map(|cluster| ClusterLayout {
         tls: Some(certificate.clone()),
         ..cluster
@@ -139,6 +141,9 @@ async fn clients_are_told_apart_by_server_name_or_by_port() {
     // A client that connects to an IP address sends no server name.
     let mut peer = connect_tls_to("127.0.0.1", of_red, &trusted).await.unwrap();
     peer.ask("GET name", "$8\r\nred.test\r\n").await;
+    let mut reader = connect_tls_to("red-ro.test", shared, &trusted).await.unwrap();
+    reader.ask("GET name", "$8\r\nred.test\r\n").await;
+    reader.ask("DEL name", "-READONLY").await;
     for name in ["green.test", "127.0.0.1"] {
         let error = connect_tls_to(name, shared, &trusted).await.err().unwrap();
         assert!(error.to_string().contains("UnrecognisedName"), "{error}");

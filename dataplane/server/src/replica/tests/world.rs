@@ -61,6 +61,7 @@ pub(super) async fn poll_log(log: &impl Log, replica: &Rc<Replica>) {
         if let Ok(Some(status)) = answer.outcome {
             observers.apply(&Observed {
                 stream: answer.stream,
+                asked_at: replica.clock().boot(),
                 status,
             });
         }

@@ -101,8 +101,8 @@ impl Dispatch<'_, '_> {
             Registered::Session(_) if self.is_asleep() => uses_data(command),
             Registered::Session(_) => !spec.keys.is_empty() || spec.flags.has(Flags::NEEDS_OWNER),
         };
-        let reads_here =
-            self.turn.standing() == Standing::Replica && self.session.readonly && spec.flags.has(Flags::READONLY);
+        let is_allowed = self.has_chosen_replica() || self.session.readonly && spec.flags.has(Flags::READONLY);
+        let reads_here = self.turn.standing() == Standing::Replica && is_allowed;
         let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
         self.client.has_user() && is_about_data && !reads_here && !is_elsewhere
     }

@@ -1,8 +1,10 @@
 //! What an application needs to connect to a cluster: the URL, the password, and the authority to trust.
 
+use anyhow::anyhow;
 use tenure_admin::{Cluster, percent_encoded};
 
 use crate::cli::output::Table;
+use crate::failure::Failure;
 
 /// Formats the address of a cluster. The password is shown if it is known; the URL has the word PASSWORD otherwise.
 pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
@@ -24,6 +26,16 @@ pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
             "(on the port that all clusters share, for clients that send the host name in TLS)",
         ]);
     }
+    if let Some(url) = &cluster.reader_url {
+        table.push(&["reader url", &complete(url)]);
+    }
+    if let Some(url) = cluster
+        .reader_sni_url
+        .as_ref()
+        .filter(|_| cluster.reader_sni_url != cluster.reader_url)
+    {
+        table.push(&["reader sni url", &complete(url)]);
+    }
     if let Some(password) = password {
         table.push(&["password", &format!("{password} (shown only once)")]);
     }
@@ -35,6 +47,19 @@ pub(super) fn text(cluster: &Cluster, password: Option<&str>) -> String {
         table.push(&["ca", &command]);
     }
     format!("{table}\n")
+}
+
+/// Replaces the URLs of a cluster by those for reading.
+pub(super) fn use_reader(cluster: &mut Cluster) -> Result<(), Failure> {
+    if !cluster.spec.reader {
+        let error = anyhow!("{}/{} has no reader URL", cluster.tenant, cluster.name);
+        return Err(Failure::new(
+            error,
+            "a standalone cluster gets one with tenure cluster update NAME --reader on",
+        ));
+    }
+    (cluster.url, cluster.sni_url) = (cluster.reader_url.take(), cluster.reader_sni_url.take());
+    Ok(())
 }
 
 /// Adds the user `default` and a password to the URL of a cluster.

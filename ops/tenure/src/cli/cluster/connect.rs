@@ -38,6 +38,9 @@ pub(crate) struct Arguments {
     /// Use the built-in client even if redis-cli is installed. It has these options of redis-cli: -n, -e, -x, --raw, --no-raw.
     #[arg(long)]
     built_in: bool,
+    /// Connect to the URL for reading from replicas.
+    #[arg(long)]
+    reader: bool,
     /// Arguments for the client, such as a command to run: -- GET key
     #[arg(last = true, value_name = "ARGUMENTS")]
     arguments: Vec<OsString>,
@@ -50,7 +53,10 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
-    let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    let mut cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    if arguments.reader {
+        super::address::use_reader(&mut cluster)?;
+    }
     let password = arguments.login.password()?;
     let Some(program) = find(&env::var_os("PATH").unwrap_or_default()).filter(|_| !arguments.built_in) else {
         let login = Login::new(&cluster, &arguments.login, password)?;

@@ -69,6 +69,10 @@ pub(super) struct ClusterSettings {
     /// that all clusters share. Default: only once all ports are in use.
     #[arg(long, conflicts_with = "no_tls")]
     shared_port: bool,
+    /// Whether a standalone cluster gets a second URL, for reading from replicas. Default off, or the value of the source
+    /// cluster.
+    #[arg(long, value_name = "on|off")]
+    reader: Option<Switch>,
     /// Restore window: how far back the cluster can be restored to any moment, such as 7d. 0s to 35d. Default 24h, or
     /// the value of the source cluster.
     #[arg(long, value_name = "TIME", value_parser = times::seconds)]
@@ -156,6 +160,7 @@ pub(super) fn create_cluster(
         restore_window_seconds: settings.restore_window,
         archive_bytes_max: settings.archive_max,
         sleep_after_seconds: settings.sleep_after,
+        reader: settings.reader.map(bool::from),
         tags: (!settings.tags.is_empty()).then(|| settings.tags.into_iter().collect()),
         deletion_protection: settings.deletion_protection.map(bool::from),
         restore,

@@ -380,6 +380,8 @@ pub(super) mod samples {
             client_certificates: None,
             url: Some("rediss://redis.example.com:20000/0".to_owned()),
             sni_url: None,
+            reader_url: None,
+            reader_sni_url: None,
             endpoints: vec!["127.0.0.1:7501".to_owned(), "127.0.0.1:7502".to_owned()],
             users: vec!["default".to_owned()],
             plugins: Vec::new(),

@@ -52,6 +52,10 @@ pub(crate) struct Arguments {
     /// Time without a data command after which the cluster sleeps, such as 10m. With never, it wakes and stays awake.
     #[arg(long, group = "settings", value_name = "TIME|never", value_parser = create::sleep_after)]
     sleep_after: Option<u64>,
+    /// Whether a standalone cluster has a second URL, for reading from replicas. With off, its clients are closed and its
+    /// port is given up.
+    #[arg(long, group = "settings", value_name = "on|off")]
+    reader: Option<Switch>,
     /// Label to set, such as team=checkout. Can be repeated.
     #[arg(long = "tag", group = "settings", value_name = "KEY=VALUE", value_parser = create::tag)]
     tags: Vec<(String, String)>,
@@ -94,6 +98,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<(), Failure> {
         restore_window_seconds: arguments.restore_window,
         archive_bytes_max: arguments.archive_max,
         sleep_after_seconds: arguments.sleep_after,
+        reader: arguments.reader.map(bool::from),
         tags: Some(tags.collect()),
         deletion_protection: arguments.deletion_protection.map(bool::from),
     };
@@ -124,6 +129,13 @@ fn differences(before: &Cluster, ClusterChange { cluster, shards, .. }: &Cluster
         if old != new {
             settings.push(&[name, &old, "->", &new]);
         }
+    }
+    if before.spec.reader != cluster.spec.reader {
+        let [old, new] = [before, cluster].map(|cluster| match cluster.spec.reader {
+            true => cluster.reader_url.as_deref().unwrap_or("on"),
+            false => "off",
+        });
+        settings.push(&["reader url", old, "->", new]);
     }
     let limit = cluster.spec.memory_bytes;
     for shard in shards.iter().filter(|_| cluster.resharding.is_none()) {

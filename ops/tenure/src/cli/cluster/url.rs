@@ -24,6 +24,9 @@ pub(crate) struct Arguments {
     /// Print the URL on the port that all clusters share.
     #[arg(long)]
     sni: bool,
+    /// Print the URL for reading from replicas.
+    #[arg(long)]
+    reader: bool,
     #[command(flatten)]
     tenant: TenantArgument,
     #[command(flatten)]
@@ -34,7 +37,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let password = password::given(arguments.password_file.as_deref())?;
     let client = arguments.api.connect()?;
     let tenant = arguments.tenant.resolve(&client)?;
-    let cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    let mut cluster = client.send(calls::get_cluster(&tenant, &arguments.name))?;
+    if arguments.reader {
+        address::use_reader(&mut cluster)?;
+    }
     let mut url = if arguments.sni { cluster.sni_url } else { cluster.url }.ok_or_else(|| {
         let error = anyhow!("{tenant}/{} has no such URL", cluster.name);
         Failure::new(

@@ -131,7 +131,8 @@ impl Dev {
         until("the primary executes a request", async || {
             let answer = self.try_ask(line, lines).unwrap();
             // dev.json names a new primary up to a second late.
-            (!answer.contains("-CLUSTERDOWN") && !answer.contains("-MOVED")).then_some(answer)
+            let codes = ["-CLUSTERDOWN", "-MOVED", "-READONLY"];
+            (!codes.iter().any(|code| answer.contains(code))).then_some(answer)
         })
         .await
     }

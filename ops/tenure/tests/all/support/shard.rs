@@ -222,7 +222,7 @@ impl Shards {
         .await
     }
 
-    /// Waits until a node is a replica: it serves READONLY clients, and no others.
+    /// Waits until a node is a replica, and serves reads.
     pub(crate) async fn wait_until_replica(&self, node: NodeId) {
         let (_, address) = self.addresses().into_iter().find(|(other, _)| *other == node).unwrap();
         until_true("the node is a replica", async || {

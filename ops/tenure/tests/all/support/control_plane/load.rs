@@ -287,7 +287,15 @@ impl Client {
         let connection = match self.connection.take() {
             Some(connection) => Ok(Ok(connection)),
             None => {
-                let connecting = self.shared.cluster.connection_to(self.addresses[self.at]);
+                let connecting = async {
+                    let mut connection = self.shared.cluster.connection_to(self.addresses[self.at]).await?;
+                    // Otherwise the replica of a standalone cluster would answer reads.
+                    let asked = redis::cmd("CLIENT")
+                        .arg(&["CAPA", "redirect"])
+                        .exec_async(&mut connection)
+                        .await;
+                    asked.map(|()| connection)
+                };
                 tokio::time::timeout(CONNECT_TIMEOUT, connecting).await
             }
         };
@@ -319,9 +327,11 @@ impl Client {
 
     async fn handle_error(&mut self, refusal: &RedisError) {
         match refusal.code() {
-            Some("MOVED") => {
-                let (address, _) = refusal.redirect_node().expect("MOVED names a node");
-                self.choose(address.parse().expect("MOVED names an address"));
+            Some("MOVED" | "REDIRECT") => {
+                let address = refusal
+                    .detail()
+                    .and_then(|detail| detail.rsplit(' ').next()?.parse().ok());
+                self.choose(address.expect("a redirection names an address"));
             }
             Some(code @ ("CLUSTERDOWN" | "LOADING" | "READONLY" | "TRYAGAIN")) => self.shared.refused(code),
             _ => unreachable!("refused with {refusal}"),

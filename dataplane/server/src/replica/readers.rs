@@ -1,0 +1,71 @@
+//! Clients that read from replicas: which ones they are, and where those of the reader URL are served.
+//! Guarantees that a client which may take this node for the primary is not one of them, and that readers stay at the primary only while
+//! no replica can serve them. Leaves to the turn the refusal of their writes, and to `freshness` the age of what they read.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tenure_ownership::Standing;
+use tokio::time::sleep;
+
+use super::{Replica, STALENESS_MAX};
+use crate::client::Endpoint;
+use crate::relay::{MOVE_POLL_INTERVAL, has_follower};
+
+/// Minimum interval between two searches for a replica.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Pause after readers were sent away, which doubles until the primary has none. They come back if their node can't reach the replica.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// Sends readers away from the primary when a replica can serve them. Otherwise each failover would leave them there. Never returns.
+pub(super) async fn shed_readers(replica: &Replica) -> Infallible {
+    let (mut observed, mut pause) = (replica.signals.observations(), PAUSE_MIN);
+    loop {
+        // A shard that is awake gets its status every few seconds.
+        let _ = observed.changed().await;
+        if !replica.cluster().spec.reader {
+            continue;
+        }
+        sleep(SEARCH_INTERVAL).await;
+        let readers = replica.frontend.readers();
+        if readers.is_empty() || replica.standing() != Standing::Primary {
+            pause = PAUSE_MIN;
+        } else if Box::pin(has_follower(replica)).await {
+            readers
+                .into_iter()
+                .for_each(|reader| replica.frontend.send_away(&reader));
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+}
+
+impl Replica {
+    /// Returns what a new client at the replica's own address has connected to. In doubt that is the primary.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        let owns = self.state.borrow().role.pipeline().is_some() || self.owner_change.is_taking_over();
+        if owns || self.goes_first() || self.is_named_primary() {
+            Endpoint::Primary
+        } else {
+            Endpoint::Replica
+        }
+    }
+
+    /// Whether a new client of the reader URL may stay. If not, the node that forwards it tries the next replica.
+    pub(crate) fn accept_reader(&self) -> bool {
+        let is_fresh = self.staleness().is_some_and(|time| time < STALENESS_MAX);
+        // WAIT has to know the new copy of a move before anybody reads there.
+        let is_new = |at| self.clock().boot().elapsed_since(at) < MOVE_POLL_INTERVAL * 4;
+        let is_unknown = self.is_moving() && self.sleep.loaded_at.get().is_some_and(is_new);
+        (is_fresh && !is_unknown || self.is_resting() || self.serves_soon()) && self.frontend.accept_forwarded()
+    }
+
+    /// Whether the shard has more replicas than the tenant has asked for.
+    pub(crate) fn is_moving(&self) -> bool {
+        let cluster = self.cluster();
+        let members = cluster.shard(self.stream()).map_or(0, |shard| shard.replicas.len());
+        members > usize::from(cluster.spec.replicas) + 1
+    }
+}
