@@ -283,7 +283,7 @@ impl Listener {
         let now = self.replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
         client.endpoint.set(match arrival.endpoint {
-            // It may have been promoted during the handshake.
+            // The replica may have been promoted during the handshake.
             Endpoint::Replica => self.replica.endpoint(),
             known @ (Endpoint::Primary | Endpoint::Reader) => known,
         });

@@ -166,7 +166,7 @@ async fn await_primary(replica: &Replica) {
         }
         if replica.is_served_elsewhere() == Some(true) && replica.state.borrow().role.pipeline().is_none() {
             replica.frontend.note_demotion();
-            // Those who read here go on waiting for the data.
+            // Reads at this replica wait until it has loaded.
             let loads = replica.standing() == Standing::Loading && !replica.lacks_room();
             if !(loads && replica.frontend.has_replica_clients()) {
                 break;
