@@ -23,6 +23,7 @@ mod node;
 mod operation;
 mod page;
 mod plugin;
+mod port;
 mod problem;
 mod process;
 mod record;
@@ -53,6 +54,7 @@ pub use page::List;
 pub use plugin::{
     AttachPlugin, ClusterPlugin, Plugin, PluginLogLine, PluginModule, PluginProblem, PluginProblemKind, PluginState,
 };
+pub use port::{FreePorts, FreedPorts, RestingPort};
 pub use problem::{FieldError, Problem};
 pub use process::{Process, ProcessState, Restarts, Upgrade};
 pub use record::{AuditEntry, Event};

@@ -86,6 +86,10 @@ pub struct UpdateTenant {
     #[schema(minimum = 1, maximum = 1_000_000_000)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugins_max: Option<u64>,
+    /// Maximum number of ports of URLs and replicas, including those that clusters have left. Four times `replicas_max` until it is set.
+    #[schema(minimum = 1, maximum = 1_000_000_000)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports_max: Option<u64>,
 }
 
 impl UpdateTenant {
@@ -100,6 +104,7 @@ impl UpdateTenant {
             Quota::LogBytes => &mut self.log_bytes_per_second_max,
             Quota::StoredBytes => &mut self.stored_bytes_max,
             Quota::Plugins => &mut self.plugins_max,
+            Quota::Ports => &mut self.ports_max,
         }
     }
 }

@@ -25,11 +25,13 @@ pub enum Quota {
     StoredBytes,
     /// Number of plugin versions.
     Plugins,
+    /// Number of ports, in use or resting.
+    Ports,
 }
 
 impl Quota {
     /// All quotas.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Clusters,
         Self::Replicas,
         Self::Memory,
@@ -38,6 +40,7 @@ impl Quota {
         Self::LogBytes,
         Self::StoredBytes,
         Self::Plugins,
+        Self::Ports,
     ];
 
     /// Values of a quota that counts things. The highest one means no limit.
@@ -91,6 +94,7 @@ impl Quota {
             Self::LogBytes => ("log_bytes_per_second_max", "of writes per second"),
             Self::StoredBytes => ("stored_bytes_max", "in the object store"),
             Self::Plugins => ("plugins_max", "plugin versions"),
+            Self::Ports => ("ports_max", "ports"),
         }
     }
 }

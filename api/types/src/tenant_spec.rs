@@ -40,6 +40,9 @@ pub struct TenantSpec {
     /// Maximum number of plugin versions.
     #[schema(required = true)]
     pub plugins_max: u64,
+    /// Maximum number of ports of URLs and replicas, including those that clusters have left. Absent: four times `replicas_max`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ports_max: Option<u64>,
 }
 
 /// Kind of a tenant's code that runs in the process of a data node.
@@ -87,12 +90,12 @@ impl TenantSpec {
     }
 
     /// Returns the value of a quota.
-    pub const fn quota(mut self, quota: Quota) -> u64 {
+    pub fn quota(mut self, quota: Quota) -> u64 {
         *self.quota_mut(quota)
     }
 
     /// Returns the setting of a quota.
-    pub const fn quota_mut(&mut self, quota: Quota) -> &mut u64 {
+    pub fn quota_mut(&mut self, quota: Quota) -> &mut u64 {
         match quota {
             Quota::Clusters => &mut self.clusters_max,
             Quota::Replicas => &mut self.replicas_max,
@@ -102,6 +105,10 @@ impl TenantSpec {
             Quota::LogBytes => &mut self.log_bytes_per_second_max,
             Quota::StoredBytes => &mut self.stored_bytes_max,
             Quota::Plugins => &mut self.plugins_max,
+            // Reshardings need up to three for each replica: serving, new and replaced. The fourth is for URLs.
+            Quota::Ports => self
+                .ports_max
+                .get_or_insert(self.replicas_max.saturating_mul(4).min(quota.unlimited())),
         }
     }
 }
@@ -119,6 +126,7 @@ impl Default for TenantSpec {
             log_bytes_per_second_max: Quota::LogBytes.unlimited(),
             stored_bytes_max: 8 << 40,
             plugins_max: 100,
+            ports_max: None,
         }
     }
 }

@@ -4,15 +4,24 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Change, Cluster, ClusterId, Expect, Node, Plugin, Pushed, Revision, SavedStream, World, Write};
+use crate::{
+    Change, Cluster, ClusterId, Expect, ForeignPort, Node, Plugin, Pushed, Revision, SavedStream, World, Write,
+};
 
 impl World {
     /// Applies a change that the store has accepted, or would accept.
     pub fn apply(&mut self, change: &Change) {
+        self.write_all(change);
+    }
+
+    /// Applies a change. Returns a port that it has taken from another tenant.
+    pub(crate) fn write_all(&mut self, change: &Change) -> Option<ForeignPort> {
+        let before = change.concerns_ports().then(|| self.clone());
         for write in &change.writes {
             self.write(write);
         }
         self.generation += u64::from(change.changes_what_nodes_host());
+        self.settle_ports(&before?)
     }
 
     fn write(&mut self, write: &Write) {
@@ -48,6 +57,9 @@ impl World {
             Write::DeleteReplica(shard, node, _) => {
                 self.replicas.delete(|row| (row.shard, row.node) == (*shard, *node))
             }
+            Write::RestPort(row) => self.rest_port(row.clone()),
+            Write::FreePorts(rows) => self.free_ports(rows),
+            Write::AgePorts(now) => self.age_ports(*now),
             &Write::AddPlugin(Plugin { id, tenant, bytes, .. }, _) => {
                 self.plugins.put(Pushed { id, tenant, bytes }, |row| row.id)
             }
@@ -133,8 +145,11 @@ impl World {
 
     /// Never moves the lease back.
     fn put_node(&mut self, mut row: Node) {
-        if let Some(known) = self.nodes.find(row.id, |row| row.id) {
+        if let Some(known) = self.nodes.find(row.id, |row| row.id).cloned() {
             row.seen_at = row.seen_at.max(known.seen_at);
+            if known.host != row.host {
+                self.copy_resting_ports(&known, &row.host);
+            }
         }
         self.nodes.put(row, |row| row.id);
     }

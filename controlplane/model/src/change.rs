@@ -8,11 +8,11 @@ use tenure_types::{Timeline, WallTime};
 use crate::{
     ApiKey, ApiKeyId, Attachment, AuditRow, Authority, Cluster, ClusterId, ControlPlane, Event, FailoverAttempt,
     Gateway, Identity, JoinToken, Node, NodePolicy, NodeReport, Operation, Plugin, PluginId, PluginLogLine, Process,
-    Recalled, Recovery, Remembered, Removal, Replica, Revision, SavedStream, Shard, ShardId, Snapshot, SnapshotFailure,
-    Snapshotter, StreamUsage, Sweep, Tenant, TenantKey,
+    Recalled, Recovery, Remembered, Removal, Replica, RestingPort, Revision, SavedStream, Shard, ShardId, Snapshot,
+    SnapshotFailure, Snapshotter, StreamUsage, Sweep, Tenant, TenantKey,
 };
 
-/// Rows to write in one transaction.
+/// Rows to write in one transaction. Ports that they give up begin to [rest](RestingPort). Refused if they take one of another tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Change {
     /// Writes, applied in this order.
@@ -68,6 +68,12 @@ pub enum Write {
     PutReplica(Replica, Expect),
     /// Begins a new generation.
     DeleteReplica(ShardId, tenure_types::NodeId, Revision),
+    /// Lets a port rest that no row has had. Ignores one that rests or is in use.
+    RestPort(RestingPort),
+    /// Ends the rest of these ports. Ignores those that no longer rest for the same tenant.
+    FreePorts(Vec<RestingPort>),
+    /// Sets the times that resting ports lack, and frees those whose rest has ended by this time.
+    AgePorts(WallTime),
     /// Adds a plugin version with its module, which never changes. Refused if the tenant has reached its limit of versions or bytes.
     AddPlugin(Plugin, Vec<u8>),
     /// Deletes a plugin version. Refused while it is attached to a cluster.
@@ -226,6 +232,9 @@ impl Write {
             | Self::PutTenant(_, Expect::Absent)
             | Self::PutSlotsCrossed(..)
             | Self::DeleteTenant(..)
+            | Self::RestPort(_)
+            | Self::FreePorts(_)
+            | Self::AgePorts(_)
             | Self::AddPlugin(..)
             | Self::DeletePlugin(_)
             | Self::PutNode(..)

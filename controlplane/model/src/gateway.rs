@@ -83,8 +83,8 @@ impl SharedPort {
     }
 }
 
-/// Returns the next port of these ranges after `last` that is not taken, or else the lowest one. So the port of a deleted cluster stays unused
-/// for as long as possible, because clients may still connect to it.
+/// Returns the next port of these ranges after `last` that is not taken, or else the lowest one. So a port stays unused for as long as
+/// possible after its rest.
 pub fn free_client_port(ranges: &[PortRange], last: u16, is_taken: impl Fn(u16) -> bool) -> Option<u16> {
     let free = ranges.iter().flat_map(|range| range.first..=range.last);
     free.filter(|port| !is_taken(*port))

@@ -24,6 +24,7 @@ mod node;
 mod operation;
 mod placement;
 mod plugin;
+mod ports;
 mod process;
 mod quota;
 mod record;
@@ -62,8 +63,9 @@ pub use plugin::{
     Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginLogLine, PluginVersion,
     PluginVersionError, Pushed,
 };
+pub use ports::{ForeignPort, PortOwner, RestingPort};
 pub use process::Process;
-pub use quota::{QuotaExceeded, check_quotas, quota_use, removals_over_quota, stored_share};
+pub use quota::{QuotaExceeded, check_ports, check_quotas, quota_use, removals_over_quota, stored_share};
 pub use record::{AuditRow, Event, Remembered};
 pub use resharding::{Lineage, Phase, Resharding, Stage, common_slots};
 pub use snapshot::{ListedSnapshot, Moments, Removal, SavedPoint, SavedStream, Snapshot, SnapshotFailure, Snapshotter};

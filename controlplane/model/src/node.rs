@@ -62,6 +62,11 @@ pub struct PortRange {
 }
 
 impl PortRange {
+    /// Whether it has this port.
+    pub const fn contains(&self, port: u16) -> bool {
+        self.first <= port && port <= self.last
+    }
+
     /// Returns the lowest port that is in both ranges.
     pub fn first_common(&self, other: &Self) -> Option<u16> {
         let first = self.first.max(other.first);

@@ -3,15 +3,16 @@
 //! Guarantees:
 //! - The same inventory and the same request always give the same plan, whatever the order of the rows.
 //! - No node is allocated more memory than it has, no port but the shared one is assigned twice, and no node gets data that its engine cannot read.
+//! - A resting port goes only to its tenant, and before any free port of that node.
 //! - Members of a shard are on different nodes and, if there are enough, in different zones.
 //! - If a plan with these properties exists, one is found, provided that there are at least as many zones as members.
 //!
 //! The caller decides which nodes are alive, and stores the plan before anybody acts on it.
 //!
 //! The requirements above exclude nodes; preferences order the remaining ones. The first member of a shard is its primary. It goes to the
-//! node with the fewest primaries of the cluster, then the fewest members of the cluster, then of the tenant, then the lowest share of
-//! allocated memory, then the lowest number. The other members prefer zones with the fewest members of the shard. They ignore the number of
-//! primaries, since otherwise a node without any would get all replicas.
+//! node with the fewest primaries of the cluster, then the fewest members of the cluster, then of the tenant, then a resting port of the
+//! tenant, then the lowest share of allocated memory, then the lowest number. The other members prefer zones with the fewest members of the
+//! shard. They ignore the number of primaries, since otherwise a node without any would get all replicas.
 //!
 //! An even distribution may leave the last shards without enough zones. In that case, everything is placed again with a preference for
 //! nodes and zones with the most capacity, which finds a plan if there is one.

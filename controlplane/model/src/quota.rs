@@ -6,17 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, Quota, QuotaUse, StreamId, TenantLoad, fair_share};
 
-use crate::{Cluster, FinalSnapshot, NodeReport, Stage, Tenant, World};
+use crate::{Cluster, ClusterId, FinalSnapshot, NodeReport, Stage, Tenant, World};
 
 /// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{reached}, but the request needs {needed}: free some, or ask the operator for `tenure tenant update --{}`",
+    "{reached}, but the request needs {needed}: {remedy} `tenure tenant update --{}`",
     reached.quota.name().replace("_bytes", "").replace('_', "-")
 )]
 pub struct QuotaExceeded {
     reached: QuotaUse,
     needed: String,
+    /// Words before the command that raises the quota.
+    remedy: String,
 }
 
 /// Returns how much of a quota a tenant uses. `reports`: those of the live data nodes.
@@ -41,6 +43,7 @@ pub fn quota_use(world: &World, reports: &[&NodeReport], tenant: &Tenant, quota:
         Quota::LogBytes => of_nodes(|load| load.log_bytes_per_second),
         Quota::StoredBytes => sum(stored_bytes(world, tenant).chain([deleted_bytes(world, tenant)])),
         Quota::Plugins => world.pushed_by(tenant.id).count() as u64,
+        Quota::Ports => of_clusters(&|cluster| ports_in_use(world, cluster)) + resting_ports(world, tenant),
     };
     let max = tenant.spec.quota(quota);
     QuotaUse { quota, max, used }
@@ -71,10 +74,57 @@ pub fn check_quotas(
                 true => "space for snapshots".to_owned(),
                 false => format!("{} more", quota.text(needed)),
             };
-            return Err(QuotaExceeded { reached, needed });
+            let remedy = "free some, or ask the operator for".to_owned();
+            return Err(QuotaExceeded {
+                reached,
+                needed,
+                remedy,
+            });
         }
     }
     Ok(())
+}
+
+/// Checks that a tenant may have the ports that a change of one cluster takes. Their number is known only after the placement.
+pub fn check_ports(before: &World, after: &World, tenant: &Tenant, cluster: ClusterId) -> Result<(), QuotaExceeded> {
+    let ports = |world: &World| {
+        resting_ports(world, tenant) + world.cluster(cluster).map_or(0, |cluster| ports_in_use(world, cluster))
+    };
+    let needed = ports(after).saturating_sub(ports(before));
+    if needed == 0 || tenant.spec.quota(Quota::Ports) == Quota::Ports.unlimited() {
+        return Ok(());
+    }
+    let reached = quota_use(before, &[], tenant, Quota::Ports);
+    if reached.used + needed <= reached.max {
+        return Ok(());
+    }
+    let remedy = match resting_ports(before, tenant) {
+        0 => "ask the operator for".to_owned(),
+        resting => format!(
+            "{resting} of its ports rest, but each fits only a URL or only one node. Ask the operator for `tenure port free` or"
+        ),
+    };
+    let needed = format!("{needed} more");
+    Err(QuotaExceeded {
+        reached,
+        needed,
+        remedy,
+    })
+}
+
+fn ports_in_use(world: &World, cluster: &Cluster) -> u64 {
+    let replicas = world
+        .all_shards_of(cluster.id)
+        .flat_map(|shard| world.replicas_of(shard.id));
+    (BTreeSet::from_iter(cluster.client_ports()).len() + replicas.filter(|replica| !replica.shares_port).count()) as u64
+}
+
+/// Returns the number of a tenant's resting ports, without those of hosts that have left the platform.
+fn resting_ports(world: &World, tenant: &Tenant) -> u64 {
+    let hosts = world.resting_ports_of(tenant.id).map(|row| row.host.as_ref());
+    hosts
+        .filter(|host| host.is_none_or(|host| world.nodes_at(host).next().is_some()))
+        .count() as u64
 }
 
 /// Returns the size that the files of each of a tenant's shards may have, in bytes. `None` while the tenant uses less than half of its quota.

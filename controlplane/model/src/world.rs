@@ -8,8 +8,8 @@ use tenure_types::{Address, ClusterSpec, Epoch, LeaseLength, Lsn, NodeId, Owner,
 use crate::table::Index::{First, Second, Third};
 use crate::{
     Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
-    Operation, OperationId, PluginId, Process, Pushed, Recalled, Recovery, Removal, Replica, ReplicaState, SavedStream,
-    Shard, ShardId, Snapshotter, Stage, Table, Tenant, TenantKey,
+    Operation, OperationId, PluginId, Process, Pushed, Recalled, Recovery, Removal, Replica, ReplicaState, RestingPort,
+    SavedStream, Shard, ShardId, Snapshotter, Stage, Table, Tenant, TenantKey,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -29,6 +29,8 @@ pub struct World {
     pub shards: Table<Shard>,
     /// All replicas, ordered by shard and node.
     pub replicas: Table<Replica>,
+    /// Ports that clusters have left, ordered by host and port.
+    pub resting_ports: Table<RestingPort>,
     /// All plugin versions, ordered by id.
     pub plugins: Table<Pushed>,
     /// All attached plugins, ordered by cluster and name.

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use tenure_control_model::{Allocation, Cluster, ClusterId, Inventory};
 
 use crate::focus::Focus;
+use crate::show::data_node;
 use crate::view::View;
 
 /// Allocations of each cluster in the view of the last call.
@@ -14,6 +15,12 @@ use crate::view::View;
 pub struct Allocations(Mutex<(Focus, BTreeMap<ClusterId, Vec<Allocation>>)>);
 
 impl View {
+    /// Returns the name of each data node, and `clients` for the ports of URLs, with the numbers of ports that are in use, resting and free.
+    pub(crate) fn port_pools(&self, inventory: &Inventory) -> impl Iterator<Item = (String, [usize; 3])> {
+        let nodes = inventory.ports().map(|(node, counts)| (data_node(node), counts));
+        nodes.chain([("clients".to_owned(), self.options.clients.count_ports(self))])
+    }
+
     /// Returns the resources of all nodes.
     pub(crate) fn inventory(&self) -> Inventory {
         let (focus, known) = &mut *self.allocations.0.lock().unwrap_or_else(PoisonError::into_inner);

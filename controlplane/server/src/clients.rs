@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
-use tenure_control_model::{Cluster, Gateway, PortRange, SharedPort, World, Write, free_client_port};
+use tenure_control_model::{Cluster, Gateway, PortRange, RestingPort, SharedPort, World, Write, free_client_port};
 
 use crate::service::{ApiError, Code};
 
@@ -75,19 +75,68 @@ impl Clients {
         Some(url(cluster, &shared.reader_name(tenant, cluster)?, shared.port))
     }
 
-    /// Returns a port for a new URL: `preferred` if that is free. `taken`: one that the same request has chosen.
-    pub(crate) fn free_port(&self, world: &World, preferred: Option<u16>, taken: Option<u16>) -> Option<u16> {
-        let of_clusters = BTreeSet::from_iter(world.clusters.iter().flat_map(Cluster::client_ports).chain(taken));
+    /// Returns a port for a new URL of a cluster. `name`: that of the cluster or of its reader URL. In this order: `preferred`, a resting
+    /// port that the name had, the tenant's port that has rested longest, a free one.
+    pub(crate) fn free_port(
+        &self,
+        world: &World,
+        cluster: &Cluster,
+        name: &str,
+        preferred: Option<u16>,
+    ) -> Option<u16> {
+        let is_own = |row: &&RestingPort| row.host.is_none() && row.tenant() == Some(cluster.tenant);
+        let (mut own, others): (Vec<_>, Vec<_>) = world.resting_ports.iter().partition(is_own);
+        let used = world
+            .clusters
+            .iter()
+            .flat_map(Cluster::client_ports)
+            .chain(cluster.port)
+            .chain(self.shared_port);
+        let taken = BTreeSet::from_iter(used.chain(others.iter().map(|row| row.port)));
         // Nodes may have registered before these ports were configured.
         let is_of_node = |port| {
-            let mut ports = world.nodes.iter().flat_map(|node| &node.ports);
-            ports.any(|range| (range.first..=range.last).contains(&port))
+            world
+                .nodes
+                .iter()
+                .flat_map(|node| &node.ports)
+                .any(|range| range.contains(port))
         };
-        let is_taken = |port| of_clusters.contains(&port) || is_of_node(port);
-        let after = preferred
-            .filter(|port| !is_taken(*port))
-            .map(|port| port.saturating_sub(1));
-        free_client_port(&self.ports, after.unwrap_or(world.gateway.last_port), is_taken)
+        let is_taken = |port| taken.contains(&port) || is_of_node(port);
+        own.sort_by_key(|row| (row.owner.as_ref().is_none_or(|owner| owner.cluster != name), row.rank()));
+        let mut old = preferred.into_iter().chain(own.iter().map(|row| row.port));
+        old.find(|port| self.has(*port) && !is_taken(*port))
+            .or_else(|| free_client_port(&self.ports, world.gateway.last_port, is_taken))
+    }
+
+    /// Returns the numbers of the ports for URLs that are in use, resting and free.
+    pub(crate) fn count_ports(&self, world: &World) -> [usize; 3] {
+        let mut free = BTreeSet::from_iter(self.ports.iter().flat_map(|range| range.first..=range.last));
+        let used = world
+            .clusters
+            .iter()
+            .flat_map(Cluster::client_ports)
+            .filter(|port| free.remove(port))
+            .count();
+        let resting = world.resting_ports.iter().filter(|row| free.remove(&row.port)).count();
+        [used, resting, free.len()]
+    }
+
+    /// Returns the error for a URL that can't get a port.
+    pub(crate) fn no_free_port(&self, world: &World) -> ApiError {
+        let [_, resting, _] = self.count_ports(world);
+        let free = match resting {
+            0 => String::new(),
+            _ => format!(", or to free some of the {resting} that other tenants have left, with `tenure port free`"),
+        };
+        let detail = format!(
+            "every port for clients is taken: delete a cluster, or ask the operator to add ports to [clients] ports in the \
+             configuration of the control plane{free}"
+        );
+        ApiError::new(Code::NoCapacity, detail)
+    }
+
+    fn has(&self, port: u16) -> bool {
+        self.ports.iter().any(|range| range.contains(port))
     }
 
     /// Returns the first of these ports that is for clients, if any. Clusters keep their ports when the configuration changes.
@@ -114,17 +163,13 @@ impl Clients {
     }
 }
 
-/// Returns the write after which the search for a free port goes on behind this one.
-pub(crate) fn port_taken(world: &World, last_port: u16) -> Write {
+/// Returns the write after which the search for a free port goes on behind this one. `None` for a resting port, which no search has found.
+pub(crate) fn port_taken(world: &World, last_port: u16) -> Option<Write> {
     let gateway = world.gateway.clone();
-    Write::PutGateway(Gateway { last_port, ..gateway })
-}
-
-/// Returns the error for a URL that can't get a port.
-pub(crate) fn no_free_port() -> ApiError {
-    let detail = "every port for clients belongs to a cluster already: delete a cluster, or add ports to [clients] ports in the \
-                  configuration of the control plane";
-    ApiError::new(Code::NoCapacity, detail)
+    world
+        .resting_port(None, last_port)
+        .is_none()
+        .then_some(Write::PutGateway(Gateway { last_port, ..gateway }))
 }
 
 fn url(cluster: &Cluster, host: &str, port: u16) -> String {

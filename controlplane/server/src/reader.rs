@@ -3,7 +3,6 @@
 
 use tenure_control_model::{Cluster, Name, READER_SUFFIX};
 
-use crate::clients::no_free_port;
 use crate::service::ApiError;
 use crate::view::View;
 
@@ -19,8 +18,9 @@ pub(crate) fn open(view: &View, cluster: &mut Cluster, preferred: Option<u16>) -
         return Err(ApiError::invalid_field("/reader", rule));
     }
     if cluster.port.is_some() {
-        let port = view.options.clients.free_port(view, preferred, cluster.port);
-        cluster.spec.reader_port = Some(port.ok_or_else(no_free_port)?);
+        let clients = &view.options.clients;
+        let port = clients.free_port(view, cluster, &name, preferred);
+        cluster.spec.reader_port = Some(port.ok_or_else(|| clients.no_free_port(view))?);
     }
     Ok(())
 }

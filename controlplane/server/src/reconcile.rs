@@ -5,7 +5,8 @@
 //! the database or the log does not answer, only reconciliation stops.
 //!
 //! ```text
-//!   cleanup   epochs   gateway   moves   sleep   slots_crossed   snapshots   usage  pure: View → changes
+//!   cleanup   epochs   gateway   moves   ports   sleep   slots_crossed
+//!   snapshots   usage                                                               pure: View → changes
 //!   certificates   expiry   generation   log_nodes   memory   presence   quarantine
 //!   replace   snapshots   spread   upgrades   the driver of operations              with state between passes
 //!   failover   forget   recovery   retired                                          with requests to the log or the database
@@ -22,6 +23,7 @@ mod generation;
 mod lease;
 mod log_nodes;
 mod memory;
+mod ports;
 mod presence;
 mod quarantine;
 mod recovery;
@@ -246,13 +248,14 @@ impl Leading {
         planned: Vec<Change>,
         lease: &mut lease::Lease,
     ) -> Result<(), StoreError> {
-        let plans: [fn(&View) -> Vec<Change>; 8] = [
+        let plans: [fn(&View) -> Vec<Change>; 9] = [
             epochs::plan,
             crate::moves::plan,
             crate::sleep::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,
+            ports::plan,
             slots_crossed::plan,
             usage::plan,
         ];

@@ -9,6 +9,7 @@ pub(crate) mod identities;
 pub(crate) mod nodes;
 pub(crate) mod operations;
 pub(crate) mod plugins;
+pub(crate) mod ports;
 pub(crate) mod processes;
 pub(crate) mod records;
 pub(crate) mod status;

@@ -105,6 +105,7 @@ pub(crate) fn owner(node: u64, shard: u32) -> Owner {
 
 pub(crate) fn world() -> World {
     World {
+        resting_ports: tenure_control_model::Table::default(),
         plugins: Vec::new().into(),
         generation: 7,
         authorities: AUTHORITIES.authorities.clone(),

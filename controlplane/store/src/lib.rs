@@ -30,6 +30,7 @@ mod remembered;
 mod removals;
 mod replicas;
 mod reports;
+mod resting_ports;
 mod saved;
 mod shards;
 mod sign_ins;

@@ -67,12 +67,18 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/postgres/0028_many_clusters.sql"),
     ),
     (29, "readers", include_str!("../migrations/postgres/0029_readers.sql")),
+    (
+        30,
+        "resting ports",
+        include_str!("../migrations/postgres/0030_resting_ports.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.
 const TABLES: &str = "platform gateway tenants clusters nodes node_reports report_pages shards replicas plugins plugin_modules attachments \
     snapshotters object_store saved_streams snapshots removals operations locks api_keys failovers events audit_log remembered control_planes \
-    recovery recalled authorities identities join_tokens processes usage_streams usage usage_sweep plugin_logs sign_ins counters";
+    recovery recalled authorities identities join_tokens processes usage_streams usage usage_sweep plugin_logs sign_ins \
+    resting_ports counters";
 
 /// Parameters that a URL may have.
 const PARAMETERS: &str = "sslmode, sslrootcert, sslcert, sslkey, host, hostaddr, port, dbname, user, password, options";

@@ -98,6 +98,11 @@ const MIGRATIONS: Migrations = &[
         include_str!("../migrations/sqlite/0028_many_clusters.sql"),
     ),
     (29, "readers", include_str!("../migrations/sqlite/0029_readers.sql")),
+    (
+        30,
+        "resting ports",
+        include_str!("../migrations/sqlite/0030_resting_ports.sql"),
+    ),
 ];
 
 impl SqliteStore {

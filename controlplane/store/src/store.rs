@@ -18,7 +18,7 @@ use crate::sql::{Engine, Transaction};
 use crate::{
     Counter, Page, Store, StoreError, UsageQuery, api_keys, attachments, audit_log, clusters, control_planes, counters,
     events, failovers, gateway, identities, nodes, object_store, operations, plugin_logs, plugins, processes, recovery,
-    remembered, removals, replicas, reports, saved, shards, sign_ins, snapshotters, tenants, usage,
+    remembered, removals, replicas, reports, resting_ports, saved, shards, sign_ins, snapshotters, tenants, usage,
 };
 
 /// Store of the control plane in an SQL database.
@@ -49,18 +49,18 @@ impl<E> SqlStore<E> {
     async fn commit(&self, mut transaction: Box<dyn Transaction>, change: Change) -> Result<u64, StoreError> {
         let sql = transaction.as_mut();
         let before = counters::versions(sql).await?;
-        let mut reported = Reported::new();
-        if change.writes.iter().any(|write| matches!(write, Write::PutReport(_))) {
-            let world = self.world_in(sql, self.cache.update().await).await?;
-            reported.extend(
-                world
-                    .reports
-                    .iter()
-                    .map(|report| (report.node, report.replicas.clone())),
-            );
-        }
+        let has_report = change.writes.iter().any(|write| matches!(write, Write::PutReport(_)));
+        let world = match has_report || change.concerns_ports() {
+            true => Some(self.world_in(sql, self.cache.update().await).await?),
+            false => None,
+        };
+        let reports = world.iter().flat_map(|world| &world.reports);
+        let mut reported = Reported::from_iter(reports.map(|report| (report.node, report.replicas.clone())));
         for write in &change.writes {
             apply(sql, write, &mut reported).await?;
+        }
+        if let Some(world) = world.filter(|_| change.concerns_ports()) {
+            resting_ports::follow(sql, &world, &change).await?;
         }
         let generation = if change.changes_what_nodes_host() {
             counters::next_generation(sql).await?
@@ -278,6 +278,8 @@ async fn apply(sql: &mut dyn Transaction, write: &Write, reported: &mut Reported
         Write::DeleteShard(id, revision) => shards::delete(sql, *id, *revision).await,
         Write::PutReplica(replica, expect) => replicas::put(sql, replica, *expect).await,
         Write::DeleteReplica(shard, node, revision) => replicas::delete(sql, *shard, *node, *revision).await,
+        // Stored with the other effects of the change on ports.
+        Write::RestPort(_) | Write::FreePorts(_) | Write::AgePorts(_) => Ok(()),
         Write::AddPlugin(plugin, module) => plugins::add(sql, plugin, module).await,
         Write::DeletePlugin(id) => plugins::delete(sql, *id).await,
         Write::PutAttachment(attachment, expect) => attachments::put(sql, attachment, *expect).await,
@@ -345,6 +347,7 @@ world_tables! {
     "clusters": clusters = clusters::all,
     "shards": shards = shards::all,
     "replicas": replicas = replicas::all,
+    "resting_ports": resting_ports = resting_ports::all,
     "plugins": plugins = plugins::all,
     "attachments": attachments = attachments::all,
     "nodes": nodes = nodes::all,

@@ -5,6 +5,7 @@ mod command;
 mod deferred;
 mod dispatch;
 mod error;
+mod login;
 mod rejection;
 mod routes;
 mod script;
@@ -21,6 +22,7 @@ pub(crate) use deferred::Deferred;
 pub(crate) use dispatch::Dispatch;
 use dispatch::Throttle;
 pub(crate) use error::{Reason, SessionError, TrackingError};
+pub(crate) use login::Login;
 pub(crate) use rejection::Rejection;
 pub(crate) use routes::{KeySlots, Routes, moved};
 pub(crate) use script::RunningScript;
@@ -57,6 +59,7 @@ pub(crate) struct Session {
     blocked: Option<Rc<BlockedRequest>>,
     /// Outcome for which the first request in the input waits.
     pub(crate) deferred: Option<Deferred>,
+    pub(crate) login: Login,
     throttle: Throttle,
     /// Whether EXEC is running the queued commands.
     runs_queue: bool,
@@ -102,6 +105,7 @@ impl Session {
             sync: SyncState::Ready(Content::All),
             blocked: None,
             deferred: None,
+            login: Login::Settled,
             throttle: Throttle::New,
             runs_queue: false,
         }

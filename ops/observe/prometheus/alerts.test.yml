@@ -861,6 +861,29 @@ tests:
               description: "New clusters are refused, and replicas of a lost data node may find no other node. Add data nodes."
               runbook: ops/docs/operate/alerts.md#tenurenoroom
 
+  - name: TenureFewPorts
+    interval: 1m
+    input_series:
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-1", state="used"}', values: '50x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-1", state="resting"}', values: '41x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-1", state="free"}', values: '9x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-2", state="used"}', values: '50x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-2", state="resting"}', values: '40x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="data-2", state="free"}', values: '10x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="clients", state="used"}', values: '100x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="clients", state="resting"}', values: '0x20'}
+      - {series: 'tenure_control_ports{instance="control-1", pool="clients", state="free"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: TenureFewPorts}
+      - eval_time: 16m
+        alertname: TenureFewPorts
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: data-1}
+            exp_annotations:
+              summary: "Only 9 ports of data-1 are free."
+              description: "Soon new clusters and replicas may find no port. Add ports, or free resting ones: `tenure port list` shows them."
+              runbook: ops/docs/operate/alerts.md#tenurefewports
+
   - name: TenureVersionsDiffer
     interval: 5m
     input_series:

@@ -460,6 +460,20 @@ groups:
           description: "New clusters are refused, and replicas of a lost data node may find no other node. Add data nodes."
           runbook: ops/docs/operate/alerts.md#tenurenoroom
 
+      # A platform with many clusters may use all ports on purpose, and share one for the rest. Then none rests.
+      - alert: TenureFewPorts
+        expr: |
+          max by (pool) (tenure_control_ports{state="free"})
+          < max by (pool) (tenure_control_ports{state="resting"})
+          < max by (pool) (sum without (state) (tenure_control_ports)) / 10
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Only {{ $value }} ports of {{ $labels.pool }} are free."
+          description: "Soon new clusters and replicas may find no port. Add ports, or free resting ones: `tenure port list` shows them."
+          runbook: ops/docs/operate/alerts.md#tenurefewports
+
       # A missed scrape does not restart the six hours.
       - alert: TenureVersionsDiffer
         expr: count(count by (version) (last_over_time(tenure_build_info[10m]))) > 1

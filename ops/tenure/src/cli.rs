@@ -20,6 +20,7 @@ pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod output;
 pub(crate) mod plugin;
+pub(crate) mod port;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod tenant;

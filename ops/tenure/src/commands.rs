@@ -4,7 +4,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cli::{
     api_key, audit_log, ca, certificate, cluster, completion, console, event, join_token, lease, log, machine, node,
-    operation, plugin, snapshot, status, tenant, top, upgrade, usage, user, whoami,
+    operation, plugin, port, snapshot, status, tenant, top, upgrade, usage, user, whoami,
 };
 use crate::dev;
 use crate::failure::Failure;
@@ -96,6 +96,9 @@ pub(crate) enum Command {
     /// Manage a log quorum.
     #[command(subcommand)]
     Log(log::Log),
+    /// List and free the ports that clusters have left.
+    #[command(subcommand)]
+    Port(port::Port),
     /// Manage the tokens with which nodes join.
     #[command(subcommand)]
     JoinToken(join_token::JoinToken),
@@ -147,6 +150,7 @@ impl Command {
             Self::Whoami(arguments) => whoami::run(&arguments),
             Self::Node(command) => command.run(),
             Self::Log(command) => command.run(),
+            Self::Port(command) => command.run(),
             Self::JoinToken(command) => command.run(),
             Self::Certificate(command) => command.run(),
             Self::Ca(command) => command.run(),

@@ -7,9 +7,10 @@ use super::{Call, Method, Nothing};
 use crate::{
     ApiKey, AttachPlugin, AuditEntry, Authorities, ChangePassword, ClientCertificates, Cluster, ClusterChange,
     CreateApiKey, CreateCluster, CreateJoinToken, CreateTenant, CreateUser, DeletedCluster, DrainNode, Event, Failover,
-    JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate, Operation, Plugin,
-    PluginLogLine, PluginModule, Process, Rebalance, Restarts, RotateAuthority, ScrapeTarget, Shard, Snapshot, Status,
-    Tenant, UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage, UsageOptions, User, WhoAmI,
+    FreePorts, FreedPorts, JoinToken, Lease, List, LogGroups, Moves, NewApiKey, NewJoinToken, Node, NodeCertificate,
+    Operation, Plugin, PluginLogLine, PluginModule, Process, Rebalance, Restarts, RestingPort, RotateAuthority,
+    ScrapeTarget, Shard, Snapshot, Status, Tenant, UpdateCluster, UpdateTenant, UpdateUser, Upgrade, Usage,
+    UsageOptions, User, WhoAmI,
 };
 
 /// Position and size of a page of a list.
@@ -431,6 +432,21 @@ pub fn verify_log() -> Call<Operation> {
 #[must_use]
 pub fn list_leases(page: &Page) -> Call<List<Lease>> {
     list(Target::path(&["admin", "leases"]), page)
+}
+
+/// `GET /v1/admin/resting-ports`. Optionally only those of one tenant.
+#[must_use]
+pub fn list_resting_ports(tenant: Option<&str>, page: &Page) -> Call<List<RestingPort>> {
+    list(
+        Target::path(&["admin", "resting-ports"]).with_some("tenant", tenant),
+        page,
+    )
+}
+
+/// `POST /v1/admin/resting-ports/free`
+#[must_use]
+pub fn free_resting_ports(body: &FreePorts, dry_run: bool) -> Call<FreedPorts> {
+    post(Target::path(&["admin", "resting-ports", "free"]).with_flag("dry_run", dry_run)).with_body(body)
 }
 
 /// `POST /v1/admin/join-tokens`

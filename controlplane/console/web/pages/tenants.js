@@ -16,6 +16,7 @@ const QUOTAS = {
   log_bytes_per_second_max: ["Data written per second", "--log-per-second-max"],
   stored_bytes_max: ["Snapshots and archive", "--stored-max"],
   plugins_max: ["Versions of plugins", "--plugins-max"],
+  ports_max: ["Ports, in use or resting", "--ports-max"],
 };
 
 const isBytes = ({ name }) => name.includes("bytes");

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tenure_types::NodeId;
 
-use super::inventory::{Availability, NodeResources};
+use super::inventory::{Availability, Heir, NodeResources};
 use super::no_capacity::count;
 use super::{Inventory, NoCapacity, Placed, PlacementRequest};
 
@@ -59,9 +59,11 @@ struct Shard<'a> {
 struct Candidate<'a> {
     id: NodeId,
     zone: &'a str,
-    /// Free ports, at most one for each shard of the request.
+    /// Ports that the request can get, at most one for each of its shards.
     ports_free: VecDeque<u16>,
-    /// Whether that is the shared port.
+    /// Ports of the node that rest.
+    ports_resting: &'a BTreeMap<u16, Option<Heir>>,
+    /// Whether `ports_free` has the shared port.
     shares_port: bool,
     memory_bytes: u128,
     promised_bytes: u128,
@@ -83,6 +85,7 @@ enum Criterion {
     Primaries,
     ClusterMembers,
     TenantMembers,
+    OldPort,
     AllocatedMemory,
     ZoneCapacity,
     Capacity,
@@ -194,6 +197,8 @@ impl<'a> Plan<'a> {
             .partition(|candidate| shard.assigned.contains(&candidate.id) || self.capacity(candidate) > 0);
         let zones: BTreeSet<_> = with_room.iter().map(|candidate| candidate.zone).collect();
         let without_memory = full.iter().filter(|candidate| !self.has_memory(candidate)).count();
+        let without_port = full.iter().filter(|candidate| self.has_memory(candidate));
+        let heirs = without_port.flat_map(|candidate| candidate.ports_resting.values().flatten());
         NoCapacity {
             shard: number.map(|number| (number, self.request.shards)),
             nodes_needed: shard.members.saturating_sub(shard.existing),
@@ -208,6 +213,7 @@ impl<'a> Plan<'a> {
             excluded: excluded.len(),
             without_memory,
             without_port: full.len() - without_memory,
+            ports_of_others: heirs.filter(|heir| heir.tenant != self.request.tenant).count(),
             fits_if_zones_are_shared: false,
         }
     }
@@ -258,15 +264,28 @@ impl<'a> Plan<'a> {
 
     fn criteria(&self, rank: Rank, order: Order) -> &'static [Criterion] {
         use Criterion::{
-            AllocatedMemory, Capacity, ClusterMembers, Number, Primaries, ShardInZone, TenantMembers, ZoneCapacity,
+            AllocatedMemory, Capacity, ClusterMembers, Number, OldPort, Primaries, ShardInZone, TenantMembers,
+            ZoneCapacity,
         };
         let has_zones = self.zones_alive > 1;
         match (order, rank) {
-            (Order::Even, Rank::Primary) => &[Primaries, ClusterMembers, TenantMembers, AllocatedMemory, Number],
-            (Order::Even, Rank::Replica) if has_zones => {
-                &[ShardInZone, ClusterMembers, TenantMembers, AllocatedMemory, Number]
-            }
-            (Order::Even, Rank::Replica) => &[ClusterMembers, TenantMembers, AllocatedMemory, Number],
+            (Order::Even, Rank::Primary) => &[
+                Primaries,
+                ClusterMembers,
+                TenantMembers,
+                OldPort,
+                AllocatedMemory,
+                Number,
+            ],
+            (Order::Even, Rank::Replica) if has_zones => &[
+                ShardInZone,
+                ClusterMembers,
+                TenantMembers,
+                OldPort,
+                AllocatedMemory,
+                Number,
+            ],
+            (Order::Even, Rank::Replica) => &[ClusterMembers, TenantMembers, OldPort, AllocatedMemory, Number],
             (Order::MostCapacity, _) if self.needs_new_zone() && has_zones => {
                 &[ShardInZone, ZoneCapacity, Capacity, Number]
             }
@@ -280,6 +299,7 @@ impl<'a> Plan<'a> {
             Criterion::Primaries => candidate.primaries,
             Criterion::ClusterMembers => candidate.cluster_members,
             Criterion::TenantMembers => candidate.tenant_members,
+            Criterion::OldPort => (!candidate.has_old_port()).into(),
             Criterion::AllocatedMemory => (candidate.promised_bytes << SHARE_BITS)
                 .checked_div(candidate.memory_bytes)
                 .unwrap_or_default(),
@@ -303,6 +323,7 @@ impl Criterion {
             Self::Primaries => format!("{has} the fewest primaries of the cluster ({least})"),
             Self::ClusterMembers => format!("{has} the fewest replicas of the cluster ({least})"),
             Self::TenantMembers => format!("{has} the fewest replicas of the tenant ({least})"),
+            Self::OldPort => format!("{has} a port that the tenant had before"),
             Self::AllocatedMemory => format!("{has} the lowest share of allocated memory ({} %)", percent(least)),
             Self::ZoneCapacity => format!("{is} in a zone with the most capacity (replicas: {})", capacity()),
             Self::Capacity => format!("{has} the most capacity (replicas: {})", capacity()),
@@ -320,14 +341,15 @@ impl<'a> Candidate<'a> {
     fn of(node: &'a NodeResources, request: &PlacementRequest) -> Self {
         let cluster_members = || node.members.iter().filter(|member| member.cluster == request.cluster);
         let tenant_members = node.members.iter().filter(|member| member.tenant == request.tenant);
-        let shared = node.port_to_share(request.port);
+        let shared = node.port_to_share(request);
         Self {
             id: node.id,
             shares_port: shared.is_some(),
+            ports_resting: &node.ports_resting,
             zone: &node.zone,
             // A node has at most one member of each shard.
             ports_free: shared.map_or_else(
-                || node.ports_free().take(request.shards.into()).collect(),
+                || node.ports_for(request).take(request.shards.into()).collect(),
                 |port| [port].into(),
             ),
             memory_bytes: node.memory_bytes.into(),
@@ -336,6 +358,15 @@ impl<'a> Candidate<'a> {
             cluster_members: cluster_members().count() as u128,
             tenant_members: tenant_members.count() as u128,
         }
+    }
+
+    /// Whether the next member would get a resting port of its tenant.
+    fn has_old_port(&self) -> bool {
+        !self.shares_port
+            && self
+                .ports_free
+                .front()
+                .is_some_and(|port| self.ports_resting.contains_key(port))
     }
 }
 

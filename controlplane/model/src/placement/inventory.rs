@@ -1,13 +1,13 @@
 //! Resources of nodes, and their allocation.
 //! Guarantees that the resources of a replica count as allocated until its row is deleted, even while it is being removed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_types::NodeId;
+use tenure_types::{NodeId, WallTime};
 
 use crate::{
-    Cluster, ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortNeed, PortRange, ReplicaState, Shard,
-    TenantKey, World,
+    Cluster, ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortNeed, PortRange, ReplicaState, RestingPort,
+    Shard, TenantKey, World,
 };
 
 /// Resources of all nodes, as input for placement.
@@ -41,10 +41,22 @@ pub(super) struct NodeResources {
     /// Allocated memory. Can exceed the node's memory if that was reduced.
     pub(super) promised_bytes: u128,
     pub(super) ports_taken: BTreeSet<u16>,
-    /// Port that replicas share. `None` while none does.
+    /// Ports that rest, each with the tenant that may take it, if any. None of them is taken.
+    pub(super) ports_resting: BTreeMap<u16, Option<Heir>>,
+    /// Port that replicas share, or have shared.
     shared_port: Option<u16>,
     /// Members that the node has to host. Replicas that are being removed only count for memory and ports.
     pub(super) members: Vec<Member>,
+}
+
+/// Tenant that may take a resting port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Heir {
+    pub(super) tenant: TenantKey,
+    /// Cluster that had the port, if it exists.
+    cluster: Option<ClusterId>,
+    /// See [`RestingPort::rank`].
+    rank: (bool, Option<WallTime>),
 }
 
 /// Whether a node accepts new shards.
@@ -126,6 +138,11 @@ impl Inventory {
         nodes.sort_by_key(|node| node.id);
         let mut inventory = Self { nodes };
         allocations.for_each(|allocation| inventory.allocate(allocation));
+        let dead = Vec::from_iter(world.nodes.iter().filter(|node| !alive(node)));
+        inventory
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.add_resting_ports(world, &dead));
         inventory
     }
 
@@ -144,9 +161,25 @@ impl Inventory {
         });
     }
 
-    /// Returns a free port of a node.
-    pub fn free_port(&self, node: NodeId) -> Option<u16> {
-        self.nodes.iter().find(|known| known.id == node)?.ports_free().next()
+    /// Returns the port of its own that a member of this request would get on a node.
+    pub fn free_port(&self, node: NodeId, request: &PlacementRequest) -> Option<u16> {
+        self.nodes
+            .iter()
+            .find(|known| known.id == node)?
+            .ports_for(request)
+            .next()
+    }
+
+    /// Returns every node with the numbers of its ports that are in use, resting and free.
+    pub fn ports(&self) -> impl Iterator<Item = (NodeId, [usize; 3])> {
+        let counts = |node: &NodeResources| {
+            [
+                node.ports_taken.len(),
+                node.ports_resting.len(),
+                node.ports_free().count(),
+            ]
+        };
+        self.nodes.iter().map(move |node| (node.id, counts(node)))
     }
 
     fn allocate(&mut self, allocation: Allocation) {
@@ -156,6 +189,7 @@ impl Inventory {
             node.members.extend(allocation.member);
             if node.shared_port != Some(allocation.port) {
                 node.ports_taken.insert(allocation.port);
+                node.ports_resting.remove(&allocation.port);
                 node.shared_port = node.shared_port.or(allocation.shares_port.then_some(allocation.port));
             }
         }
@@ -199,27 +233,81 @@ impl NodeResources {
             availability,
             promised_bytes: 0,
             ports_taken: BTreeSet::new(),
+            ports_resting: BTreeMap::new(),
             shared_port: None,
             members: Vec::new(),
         }
     }
 
-    /// Returns the free ports in the node's order.
-    pub(super) fn ports_free(&self) -> impl Iterator<Item = u16> {
+    /// Adds the ports that clients may remember at the node's host. Among them are those of a dead node whose place it has taken.
+    fn add_resting_ports(&mut self, world: &World, dead: &[&Node]) {
+        let Some(node) = world.node(self.id) else { return };
+        let replaced = dead
+            .iter()
+            .filter(|other| other.host == node.host && other.id != node.id);
+        let lost = replaced.flat_map(|other| world.replicas_on(other.id));
+        let lost = lost.filter(|replica| node.ports.iter().any(|range| range.contains(replica.port)));
+        let lost = Vec::from_iter(lost.filter_map(|replica| world.port_of(replica)));
+        let resting = [Some(&node.host), None].map(|host| world.resting_ports_in(host, &node.ports));
+        for row in lost
+            .iter()
+            .chain(resting.into_iter().flatten())
+            .filter(|row| !self.ports_taken.contains(&row.port))
+        {
+            self.ports_resting.insert(row.port, Heir::of(world, row));
+            self.shared_port = self.shared_port.or(row.owner.is_none().then_some(row.port));
+        }
+    }
+
+    /// Returns the resting ports that a request may take: those of the same cluster, and then those that have rested longest.
+    fn old_ports(&self, request: &PlacementRequest) -> Vec<u16> {
+        let resting = self
+            .ports_resting
+            .iter()
+            .filter_map(|(port, heir)| Some((*port, (*heir)?)));
+        let mut own = Vec::from_iter(resting.filter(|(_, heir)| heir.tenant == request.tenant));
+        own.sort_by_key(|(_, heir)| (heir.cluster != Some(request.cluster), heir.rank));
+        own.into_iter().map(|(port, _)| port).collect()
+    }
+
+    /// Returns the ports that members of a request can have for themselves, in the order in which they get them.
+    pub(super) fn ports_for(&self, request: &PlacementRequest) -> impl Iterator<Item = u16> {
+        self.old_ports(request).into_iter().chain(self.ports_free())
+    }
+
+    /// Returns the ports that any tenant can get, in the node's order.
+    fn ports_free(&self) -> impl Iterator<Item = u16> {
         let mut seen = BTreeSet::new();
         let all = self.ports.iter().flat_map(|range| range.first..=range.last);
         // Port ranges may overlap.
-        all.filter(move |port| !self.ports_taken.contains(port) && seen.insert(*port))
+        all.filter(move |port| {
+            !self.ports_taken.contains(port) && !self.ports_resting.contains_key(port) && seen.insert(*port)
+        })
     }
 
-    /// Returns the shared port if a member with this need gets it. The first such member makes a free port the shared one.
-    pub(super) fn port_to_share(&self, need: PortNeed) -> Option<u16> {
+    /// Returns the shared port if a member of this request gets it. The first such member makes a free port the shared one.
+    pub(super) fn port_to_share(&self, request: &PlacementRequest) -> Option<u16> {
         let all: usize = self.ports.iter().map(|range| (range.first..=range.last).len()).sum();
-        let shares = match need {
+        let free = all.saturating_sub(self.ports_taken.len() + self.ports_resting.len());
+        let shares = match request.port {
             PortNeed::Own => false,
-            PortNeed::OwnWhileFree => all.saturating_sub(self.ports_taken.len()) <= (all / 4).max(1),
+            PortNeed::OwnWhileFree => free <= (all / 4).max(1) && self.old_ports(request).is_empty(),
             PortNeed::Shared => true,
         };
         shares.then(|| self.shared_port.or_else(|| self.ports_free().next()))?
+    }
+}
+
+impl Heir {
+    /// Returns `None` for a port that no replica can have for itself: a shared one, or that of a URL from an earlier configuration.
+    fn of(world: &World, row: &RestingPort) -> Option<Self> {
+        let owner = row.owner.as_ref().filter(|_| row.host.is_some())?;
+        Some(Self {
+            tenant: owner.tenant,
+            cluster: world
+                .cluster_named(owner.tenant, &owner.cluster)
+                .map(|cluster| cluster.id),
+            rank: row.rank(),
+        })
     }
 }

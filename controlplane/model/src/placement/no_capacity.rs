@@ -34,6 +34,8 @@ pub struct NoCapacity {
     pub without_memory: usize,
     /// Number of available nodes with enough memory but no free port.
     pub without_port: usize,
+    /// Number of ports of these nodes that rest for other tenants.
+    pub ports_of_others: usize,
     /// Whether the members would fit if members of a shard could share a zone.
     pub fits_if_zones_are_shared: bool,
 }
@@ -64,6 +66,13 @@ impl fmt::Display for NoCapacity {
         let others = self.others();
         if !others.is_empty() {
             write!(f, "; of {}, {}", count(self.nodes, "node"), others.join(", "))?;
+        }
+        if self.ports_of_others > 0 {
+            let ports = count(self.ports_of_others, "port");
+            write!(
+                f,
+                "; other tenants have left {ports} there, which the operator can free with `tenure port free`"
+            )?;
         }
         if self.fits_if_zones_are_shared {
             f.write_str("; it would fit if replicas of a shard could share a zone")?;
@@ -127,6 +136,7 @@ mod tests {
         excluded: 0,
         without_memory: 0,
         without_port: 0,
+        ports_of_others: 0,
         fits_if_zones_are_shared: false,
     };
 

@@ -25,7 +25,7 @@ pub(super) struct Family {
 }
 
 /// `ops/docs/reference/metrics.md` describes the same metrics for operators.
-pub(super) const FAMILIES: [Family; 12] = [
+pub(super) const FAMILIES: [Family; 13] = [
     Family {
         name: "tenure_tenant_info",
         help: "Name and number of a tenant. The value is always 1.",
@@ -144,6 +144,18 @@ pub(super) const FAMILIES: [Family; 12] = [
         fill: |seen, gauges| {
             for memory in seen.inventory().memory() {
                 add(gauges, &[&data_node(memory.node)], memory.promised_bytes);
+            }
+        },
+    },
+    Family {
+        name: "tenure_control_ports",
+        help: "Number of the ports for URLs, or of those of a data node, that are used, resting or free.",
+        labels: &["pool", "state"],
+        fill: |seen, gauges| {
+            for (pool, counts) in seen.port_pools(&seen.inventory()) {
+                for (state, count) in ["used", "resting", "free"].into_iter().zip(counts) {
+                    add(gauges, &[&pool, state], count as u64);
+                }
             }
         },
     },
@@ -288,6 +300,18 @@ tenure_control_node_memory_bytes{node="data-3"} 1073741824
 tenure_control_node_promised_bytes{node="data-1"} 8388608
 tenure_control_node_promised_bytes{node="data-2"} 8388608
 tenure_control_node_promised_bytes{node="data-3"} 0
+tenure_control_ports{pool="clients",state="free"} 9999
+tenure_control_ports{pool="clients",state="resting"} 0
+tenure_control_ports{pool="clients",state="used"} 1
+tenure_control_ports{pool="data-1",state="free"} 14
+tenure_control_ports{pool="data-1",state="resting"} 0
+tenure_control_ports{pool="data-1",state="used"} 2
+tenure_control_ports{pool="data-2",state="free"} 14
+tenure_control_ports{pool="data-2",state="resting"} 0
+tenure_control_ports{pool="data-2",state="used"} 2
+tenure_control_ports{pool="data-3",state="free"} 16
+tenure_control_ports{pool="data-3",state="resting"} 0
+tenure_control_ports{pool="data-3",state="used"} 0
 tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
 tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0
 tenure_tenant_info{tenant="demo",tenant_id="1"} 1
@@ -296,6 +320,7 @@ tenure_tenant_quota{quota="connections_max",tenant="demo"} 100000
 tenure_tenant_quota{quota="log_bytes_per_second_max",tenant="demo"} 1125899906842624
 tenure_tenant_quota{quota="memory_bytes_max",tenant="demo"} 68719476736
 tenure_tenant_quota{quota="plugins_max",tenant="demo"} 100
+tenure_tenant_quota{quota="ports_max",tenant="demo"} 800
 tenure_tenant_quota{quota="replicas_max",tenant="demo"} 200
 tenure_tenant_quota{quota="requests_per_second_max",tenant="demo"} 1000000000
 tenure_tenant_quota{quota="stored_bytes_max",tenant="demo"} 8796093022208
@@ -304,6 +329,7 @@ tenure_tenant_quota_used{quota="connections_max",tenant="demo"} 0
 tenure_tenant_quota_used{quota="log_bytes_per_second_max",tenant="demo"} 0
 tenure_tenant_quota_used{quota="memory_bytes_max",tenant="demo"} 16777216
 tenure_tenant_quota_used{quota="plugins_max",tenant="demo"} 0
+tenure_tenant_quota_used{quota="ports_max",tenant="demo"} 5
 tenure_tenant_quota_used{quota="replicas_max",tenant="demo"} 4
 tenure_tenant_quota_used{quota="requests_per_second_max",tenant="demo"} 0
 tenure_tenant_quota_used{quota="stored_bytes_max",tenant="demo"} 1140

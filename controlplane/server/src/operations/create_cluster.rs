@@ -20,7 +20,7 @@ use tenure_types::{ClusterSpec, StreamId, User};
 
 pub(crate) use self::progress::CreateCluster;
 use self::restore::{Source, Tails};
-use crate::clients::{no_free_port, port_taken};
+use crate::clients::port_taken;
 use crate::service::{
     Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape, limit_reached, rules,
 };
@@ -141,7 +141,7 @@ fn plan(call: &Call, view: &View, new: &New) -> Result<Decision, ApiError> {
     if call.is_dry_run() {
         return Decision::of_cluster(view, change, cluster.id, None);
     }
-    change.writes.extend(new_port.map(|port| port_taken(view, port)));
+    change.writes.extend(new_port.and_then(|port| port_taken(view, port)));
     let restore = new.requested.restore.as_ref();
     change = change.with(event("cluster-created", request_message(&cluster.spec, restore)));
     Decision::start(view, change, &operation(view, cluster, restore.is_some()))
@@ -253,11 +253,11 @@ fn client_port(view: &View, new: &New, preferred: Option<u16>) -> Result<Option<
             .then_some(None)
             .ok_or_else(|| ApiError::invalid_field("/own_port", rule));
     }
-    let port = clients.free_port(view, preferred, None);
+    let port = clients.free_port(view, &new.cluster, &new.requested.name, preferred);
     if port.is_some() || has_name && own_port.is_none() {
         return Ok(port);
     }
-    Err(no_free_port())
+    Err(clients.no_free_port(view))
 }
 
 /// Returns the plugins of a new cluster: the requested eviction policy, and those of the source.

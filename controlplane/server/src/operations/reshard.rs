@@ -79,10 +79,11 @@ pub(super) fn plan(
         if no_capacity.without_port > 0 {
             let retired = view.shards.iter().filter(|shard| shard.is_retired());
             let count = retired.flat_map(|shard| view.members_of(shard.id)).count();
-            let detail = format!(
-                "the new shards need ports while the old ones still run: {no_capacity}. Replicas from earlier reshardings hold {count} ports, \
-                 for ten minutes and then until their clients have left"
-            );
+            let held = match count {
+                0 => String::new(),
+                _ => format!(". Replicas from earlier reshardings hold {count} ports, for ten minutes and then until their clients have left"),
+            };
+            let detail = format!("the new shards need ports while the old ones still run: {no_capacity}{held}");
             return ApiError::new(Code::NoCapacity, detail);
         }
         let members = u64::from(spec.shards) * (u64::from(spec.replicas) + 1);

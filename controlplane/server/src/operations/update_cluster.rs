@@ -259,7 +259,7 @@ fn plan(
         return Err(ApiError::invalid_field("/eviction_policy", rule));
     }
     let new_port = new.reader_port.filter(|_| !old.reader);
-    change.writes.extend(new_port.map(|port| port_taken(view, port)));
+    change.writes.extend(new_port.and_then(|port| port_taken(view, port)));
     if new.memory_bytes < old.memory_bytes && !reshards {
         after.lowered = Some(lowered(view, before));
     }

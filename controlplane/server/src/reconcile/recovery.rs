@@ -11,18 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prost::Message;
-use tenure_control_model::{Change, ClusterState, Recovery, Write};
+use tenure_control_model::{Change, ClusterState, PortOwner, Recovery, RestingPort, TenantKey, Write};
 use tenure_control_store::StoreError;
-use tenure_types::{NodeId, StreamId};
+use tenure_types::{Address, NodeId, StreamId};
 use tenure_wire::control_v1 as wire;
 use tracing::{info, warn};
 
 use self::adopt::Adoption;
 use super::apply;
-use crate::clients::port_taken;
 use crate::shared::Shared;
 use crate::show::{data_node, time};
-use crate::view::View;
+use crate::view::{View, new_id};
 
 /// Maximum number of clusters that a message names.
 const NAMED_MAX: usize = 10;
@@ -132,20 +131,34 @@ async fn end(
          revocations, tags, deletion protection, and tenants without clusters",
         time(recovery.at)
     );
-    // Applications of abandoned clusters still call their ports, which new clusters therefore get as late as possible.
+    // Applications of abandoned clusters still call their ports.
     let abandoned = states
         .routes()
         .filter(|route| view.shard_of(StreamId::from_bits(route.stream)).is_none());
-    let last_port = abandoned
-        .filter_map(|route| route.port.max(route.reader_port).try_into().ok())
-        .max();
-    writes.extend(last_port.map(|port| port_taken(view, port)));
+    writes.extend(abandoned.flat_map(|route| ports_of(view, route)).map(Write::RestPort));
     writes.extend([event("recovered", message), Write::PutRecovery(None)]);
     if apply(shared, Change { writes }).await? {
         info!(timeline = %view.timeline(), "the recovery is complete");
         shared.wake.notify_one();
     }
     Ok(())
+}
+
+/// Returns the known ports of a cluster that the database lacks. If it lacks the tenant too, they rest like those of a deleted one.
+fn ports_of(view: &View, route: &wire::Route) -> Vec<RestingPort> {
+    let tenant = view.tenants.iter().find(|tenant| tenant.number.get() == route.tenant);
+    let owner = PortOwner {
+        tenant: tenant.map_or_else(|| TenantKey::new(new_id()), |tenant| tenant.id),
+        tenant_name: tenant.map_or_else(|| "?".to_owned(), |tenant| tenant.name.to_string()),
+        cluster: "?".to_owned(),
+    };
+    let of_urls = [route.port, route.reader_port].into_iter().filter(|port| *port != 0);
+    let of_urls = of_urls.filter_map(|port| Some((None, port.try_into().ok()?)));
+    let replicas = route.replicas.iter().filter(|replica| !replica.shares_port);
+    let addresses = replicas.filter_map(|replica| replica.address.parse().ok());
+    let all = of_urls.chain(addresses.map(|Address { host, port }| (Some(host), port)));
+    all.map(|(host, port)| RestingPort::new(host, port, Some(owner.clone())))
+        .collect()
 }
 
 impl States {

@@ -259,6 +259,19 @@ fn data_nodes(view: &View) -> Component {
         .filter(|node| node.policy != NodePolicy::Active)
         .count();
     let inventory = view.inventory();
+    for (pool, [used, resting, free]) in view.port_pools(&inventory) {
+        // As the alert TenureFewPorts. Only a note, so that it holds up no upgrade.
+        if free < resting && free * 10 < used + resting + free {
+            let message = format!("few ports are left: {free} free, {resting} resting, {used} in use");
+            found.add(
+                Healthy,
+                "FewPorts",
+                &pool,
+                message,
+                "add ports, or see tenure port list and tenure port free",
+            );
+        }
+    }
     let memory = Vec::from_iter(inventory.memory().filter(|memory| view.is_alive(memory.node)));
     let reserved = memory
         .iter()

@@ -106,6 +106,7 @@ const FIELDS: &[Field] = &[
     quota(Quota::LogBytes),
     quota(Quota::StoredBytes),
     quota(Quota::Plugins),
+    quota(Quota::Ports),
 ];
 
 const fn quota(quota: Quota) -> Field {
@@ -162,14 +163,18 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
     }
     for quota in Quota::ALL {
         let current = quota_use(view, &[], before, quota);
-        let Some(max) = requested.quota_mut(quota).filter(|max| *max != current.max) else {
+        let Some(max) = *requested.quota_mut(quota) else {
             continue;
         };
         if quota == Quota::StoredBytes && max < current.used.min(current.max) {
             let detail = format!("{current}: a quota of {} would remove backups", quota.text(max));
             return Err(ApiError::new(Code::InUse, detail));
         }
+        // Also if it has this value: `ports_max` then no longer follows `replicas_max`.
         *after.spec.quota_mut(quota) = max;
+        if max == current.max {
+            continue;
+        }
         let text = if max == quota.unlimited() {
             "unlimited".to_owned()
         } else {

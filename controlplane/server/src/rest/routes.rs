@@ -7,7 +7,7 @@ use crate::operations::{
     rotate_authority, update_cluster, upgrade, verify_log,
 };
 use crate::requests::{
-    api_keys, clusters, commands, discovery, identities, nodes, operations, plugins, processes, records, status,
+    api_keys, clusters, commands, discovery, identities, nodes, operations, plugins, ports, processes, records, status,
     tenants, usage, users,
 };
 use crate::service::Request;
@@ -104,6 +104,8 @@ pub(super) const ROUTES: &[Route] = routes! {
         GET    "/v1/admin/log-groups"                                            => nodes::GET_LOG_GROUPS,
         POST   "/v1/admin/log-groups/verify"                                     => verify_log::REQUEST,
         GET    "/v1/admin/leases"                                                => nodes::LIST_LEASES,
+        GET    "/v1/admin/resting-ports"                                         => ports::LIST,
+        POST   "/v1/admin/resting-ports/free"                                    => ports::FREE,
         POST   "/v1/admin/join-tokens"                                           => identities::CREATE_TOKEN,
         GET    "/v1/admin/join-tokens"                                           => identities::LIST_TOKENS,
         DELETE "/v1/admin/join-tokens/{id}"                                      => identities::REVOKE_TOKEN,

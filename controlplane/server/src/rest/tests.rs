@@ -22,6 +22,7 @@ mod operations;
 mod passwords;
 mod platform;
 mod plugins;
+mod ports;
 mod random_requests;
 mod recovery;
 mod resharding;

@@ -3,7 +3,7 @@
 //! changed concurrently is repeated, at most 8 times. The rows and the stored response are written in one transaction.
 
 use tenure_admin::{ClusterChange, Move, Moves};
-use tenure_control_model::{Change, ClusterId, Expect, Operation, World, Write};
+use tenure_control_model::{Change, ClusterId, Expect, Operation, World, Write, check_ports};
 use tenure_control_store::StoreError;
 
 use super::answer::to_json;
@@ -41,14 +41,18 @@ impl Decision {
     }
 
     /// Returns a decision whose response shows a cluster after the change. Its status is 202 if there is an operation to wait for.
+    /// Refuses a change that takes more ports than the tenant may have.
     pub(crate) fn of_cluster(
         view: &View,
         change: Change,
         id: ClusterId,
         operation: Option<&Operation>,
     ) -> Result<Self, ApiError> {
-        let view = &view.after(&change);
+        let (before, view) = (view, &view.after(&change));
         let cluster = view.cluster(id).ok_or_else(ApiError::internal)?;
+        let tenant = view.tenant(cluster.tenant).ok_or_else(ApiError::internal)?;
+        check_ports(before, view, tenant, id)
+            .map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
         let mut body = ClusterChange {
             cluster: show::cluster(view, cluster),
             operation: operation.map(|operation| show::operation(view, operation)),

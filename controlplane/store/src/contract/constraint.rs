@@ -27,6 +27,56 @@ pub async fn deleting_a_cluster_deletes_its_shards_and_replicas(under_test: &mut
     assert_eq!(store.events(None, Some(deleted.id), &all()).await.unwrap(), [event(1)]);
 }
 
+/// Whatever has planned the change, and also after a restart.
+pub async fn a_port_that_was_given_up_is_refused_to_other_tenants(under_test: &mut impl UnderTest) {
+    let old = apply_cluster(&under_test.store()).await;
+    let port = replica(&shard(&old, 1), 1).port;
+    apply(
+        &under_test.store(),
+        single(Write::DeleteCluster(old.id, Revision::FIRST)),
+    )
+    .await;
+    under_test.restart().await;
+    let store = under_test.store();
+    let new = |number| Cluster {
+        tenant: tenant(2).id,
+        ..cluster(number)
+    };
+    let shard = shard(&new(2), 3);
+    let other = single(Write::PutTenant(tenant(2), Expect::Absent))
+        .with(Write::PutCluster(new(2), Expect::Absent))
+        .with(Write::PutShard(shard.clone(), Expect::Absent))
+        .with(Write::DeleteTenant(old.tenant, Revision::FIRST))
+        .with(Write::AgePorts(at(10)));
+    apply(&store, other).await;
+    let takers = [
+        Write::PutCluster(
+            Cluster {
+                port: old.port,
+                ..new(3)
+            },
+            Expect::Absent,
+        ),
+        Write::PutReplica(
+            Replica {
+                port,
+                ..replica(&shard, 1)
+            },
+            Expect::Absent,
+        ),
+    ];
+    let resting = store.world().await.unwrap().resting_ports;
+    for (at, taker) in takers.into_iter().enumerate() {
+        assert_conflict(store.apply(single(taker.clone())).await, "the tenant of port");
+        apply(
+            &store,
+            single(Write::FreePorts(Vec::from_iter(resting.iter().nth(at).cloned()))),
+        )
+        .await;
+        apply(&store, single(taker)).await;
+    }
+}
+
 /// Different callers can use the same key.
 pub async fn an_idempotency_key_is_stored_once_per_caller(under_test: &mut impl UnderTest) {
     let store = under_test.store();

@@ -21,6 +21,12 @@ use crate::session::{Found, Registered};
 use crate::testing::{Peer, Served, cluster, eval, request, serve, until};
 
 const NO_KEY: &str = "-NOPERM No permissions to access a key\r\n";
+const LOGIN_FAILED: &str =
+    "-NOAUTH Authentication required. The last login of this connection has failed: log in again\r\n";
+
+fn pipeline(requests: &[&str]) -> Vec<u8> {
+    requests.iter().flat_map(|text| request(text)).collect()
+}
 
 fn ann(rules: &str) -> User {
     let rules = "on >secret".split(' ').chain(rules.split(' ')).map(str::as_bytes);
@@ -262,16 +268,55 @@ async fn without_a_required_certificate_no_password_is_checked_and_no_user_is_op
 }
 
 #[tokio::test(flavor = "local")]
-async fn an_open_cluster_runs_no_request_of_a_client_with_the_password_of_another_one() {
-    let (served, mut admin, _) = start("+@all ~* nopass").await;
-    for login in ["AUTH", "AUTH default", "AUTH ann", "AUTH bob", "HELLO 2 AUTH default"] {
-        let mut stray = served.connect().await;
-        let requests = [request(&format!("{login} 0123456789abcdef")), request("SET card 4111")];
-        let reply = line(&mut stray, requests.concat()).await;
-        assert!(reply.starts_with("-WRONGPASS"), "{login}: {reply}");
-        stray.expect_end().await;
+async fn a_user_without_a_password_accepts_any() {
+    let (served, ..) = start("+ping nopass").await;
+    for (login, expected) in [("AUTH ann", "+OK"), ("AUTH", "-ERR AUTH <password> called")] {
+        let mut peer = served.connect().await;
+        let sent = pipeline(&[&format!("{login} 0123456789abcdef"), "PING"]);
+        assert!(line(&mut peer, sent).await.starts_with(expected), "{login}");
+        peer.expect("+PONG\r\n").await;
     }
-    admin.ask("EXISTS card", ":0\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn nothing_that_is_pipelined_behind_a_failed_login_runs() {
+    let (served, mut admin, _) = start("+@all ~*").await;
+    let failures: [&[&str]; 9] = [
+        &["AUTH ann wrong"],
+        &["AUTH bob secret", "RESET"],
+        &["AUTH ann wrong", "AUTH wrong"],
+        &["AUTH ann secret surplus"],
+        &["AUTH"],
+        &["HELLO 2 AUTH ann wrong"],
+        &["HELLO 4 AUTH ann secret"],
+        &["MULTI", "AUTH ann wrong", "SET card 4111", "EXEC"],
+        &["CLIENT REPLY SKIP", "AUTH ann wrong"],
+    ];
+    for failure in failures {
+        let mut peer = log_in(&served).await;
+        peer.send(pipeline(&[failure, &["SET card 4111", "LAST"]].concat()))
+            .await;
+        assert!(peer.skip_until("'LAST'").await.contains(LOGIN_FAILED), "{failure:?}");
+        peer.skip_until("\r\n").await;
+        // The rest of a long pipeline arrives later.
+        peer.ask("SET card 4111", LOGIN_FAILED).await;
+        admin.ask("EXISTS card", ":0\r\n").await;
+        peer.ask("AUTH ann secret", "+OK\r\n").await;
+        peer.ask("PING", "+PONG\r\n").await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_client_that_has_read_the_error_keeps_its_user_unless_the_login_was_its_first_request() {
+    let (served, _, ann) = start("+@all").await;
+    for (mut peer, expected) in [(ann, "$3\r\nann\r\n"), (served.connect().await, LOGIN_FAILED)] {
+        assert!(
+            line(&mut peer, request("AUTH bob wrong"))
+                .await
+                .starts_with("-WRONGPASS")
+        );
+        peer.ask("ACL WHOAMI", expected).await;
+    }
 }
 
 #[tokio::test(flavor = "local")]
@@ -279,7 +324,12 @@ async fn a_failed_login_holds_its_connection_up_and_no_other() {
     let (served, mut guesser, _) = start("+ping").await;
     let failures = || served.replica.tallies.denials[Reason::Login as usize].get();
     guesser
-        .send([request("AUTH ann one"), request("AUTH ann two"), request("ECHO end")].concat())
+        .send(pipeline(&[
+            "AUTH ann one",
+            "AUTH ann two",
+            "AUTH default any",
+            "ECHO end",
+        ]))
         .await;
     until(|| failures() > 0).await;
     tokio::time::pause();

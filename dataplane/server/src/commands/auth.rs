@@ -1,7 +1,7 @@
 //! AUTH, and the check of passwords.
 //! Guarantees that response times reveal neither user names nor passwords: every attempt hashes the given password and compares hashes in
 //! constant time. A failure is answered late. A correct password never waits, so nobody can lock a user out by guessing.
-//! A client with a long password is served only by a cluster that has it: its address may belong to another tenant by now.
+//! Leaves the requests that follow a failure to `session/login.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,11 @@ use tenure_engine::command::specs;
 use tenure_types::{Allowed, User};
 
 use crate::access::{Context, Reason};
-use crate::session::{Next, SessionCall, SessionCommand, SessionError};
+use crate::session::{Login, Next, SessionCall, SessionCommand, SessionError};
 
 /// Delay of the reply to a connection's first failed login. Doubles with each further one.
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(1);
-
-/// Minimum length of a password that `nopass` refuses, in bytes. The password of every cluster is at least this long.
-const SECRET_BYTES_MIN: usize = 16;
 
 pub(super) const AUTH: SessionCommand =
     SessionCommand::new(specs::AUTH.doc("Authenticates the connection.", "O(1)"), auth);
@@ -32,23 +29,19 @@ fn auth(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         3 => (&args[1], &args[2]),
         _ => return Err(CommandError::Syntax.into()),
     };
-    let is_open = |user: &Arc<User>| user.passwords == Allowed::All && !is_secret(password);
+    let is_open = |user: &Arc<User>| user.passwords == Allowed::All;
     if args.len() == 2 && call.replica.cluster().users.get(name).is_some_and(is_open) {
         return Err(SessionError::NoPasswordConfigured);
     }
     if let Err(error) = log_in(call, name, password) {
-        return refuse(call, name, password, error);
+        return refuse(call, name, error);
     }
     call.reply.ok();
     Ok(Next::Continue)
 }
 
-const fn is_secret(password: &[u8]) -> bool {
-    password.len() >= SECRET_BYTES_MIN
-}
-
 /// Logs the client in, if the password is one of the user's.
-pub(super) fn log_in(call: &SessionCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), SessionError> {
+pub(super) fn log_in(call: &mut SessionCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), SessionError> {
     let cluster = call.replica.cluster();
     if !cluster.users.admits(call.client) {
         return Err(SessionError::NoCertificate);
@@ -62,20 +55,16 @@ pub(super) fn log_in(call: &SessionCall<'_, '_>, name: &[u8], password: &[u8]) -
         .fold(Choice::from(0), |found, hash| found | sent.ct_eq(hash));
     // A transaction can't wait, so it could try any number of passwords.
     let may_try = !call.session.runs_queue() || call.client.failed_logins.get() == 0;
-    let is_open = |user: &User| user.passwords == Allowed::All && !is_secret(password);
+    let is_open = |user: &User| user.passwords == Allowed::All;
     let user = user.filter(|user| may_try && (is_right.into() || is_open(user)));
     call.client
         .set_user(Some(Arc::clone(user.ok_or(SessionError::WrongPassword)?)));
+    call.session.login = Login::Settled;
     Ok(())
 }
 
 /// Records a failed login, and delays its error.
-pub(super) fn refuse(
-    call: &mut SessionCall<'_, '_>,
-    name: &[u8],
-    password: &[u8],
-    error: SessionError,
-) -> Result<Next, SessionError> {
+pub(super) fn refuse(call: &mut SessionCall<'_, '_>, name: &[u8], error: SessionError) -> Result<Next, SessionError> {
     let failures = call.client.failed_logins.get();
     call.client.failed_logins.set(failures.saturating_add(1));
     let context = if call.session.runs_queue() {
@@ -87,11 +76,6 @@ pub(super) fn refuse(
         .note_denied(call.client, Reason::Login, context, name, &call.args[0]);
     if call.session.runs_queue() {
         return Err(error);
-    }
-    // Otherwise the requests that follow the login would run as this user.
-    if is_secret(password) && call.client.user().is_some_and(|user| user.passwords == Allowed::All) {
-        call.reply.error(error.to_string().as_bytes());
-        return Ok(Next::Close);
     }
     let delay = DELAY_MIN
         .saturating_mul(2_u32.saturating_pow(failures.into()))

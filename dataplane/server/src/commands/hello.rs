@@ -32,7 +32,7 @@ fn hello(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if let Some((name, password)) = options.auth
         && let Err(error) = auth::log_in(call, name, password)
     {
-        return auth::refuse(call, name, password, error);
+        return auth::refuse(call, name, error);
     }
     if !call.client.has_user() {
         return Err(SessionError::HelloBeforeAuth);

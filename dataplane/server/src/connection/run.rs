@@ -179,6 +179,7 @@ impl<'c> Run<'c> {
                         }
                     }
                     input_bytes += consumed;
+                    self.session.end_request(consumed < rest.len());
                     stop = self.finish(next, writes, &mut turn);
                 }
                 // A web page may have sent this through a browser. It gets no reply, so that it learns nothing.

@@ -63,6 +63,9 @@ impl Dispatch<'_, '_> {
         let outcome = self
             .answer(args)
             .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
+        if let Err(error) = &outcome {
+            self.session.note_error(self.client, args, error);
+        }
         let next = self.finish(start, outcome);
         if next == Next::AwaitShard {
             // Whatever waits for the shard wakes it.
@@ -561,6 +564,7 @@ impl Dispatch<'_, '_> {
                     break;
                 }
                 Err(error) => {
+                    self.session.note_error(self.client, args, &error);
                     self.output.truncate(start);
                     self.write_error(&error.text());
                 }

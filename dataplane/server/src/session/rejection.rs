@@ -37,6 +37,8 @@ pub(crate) enum Rejection {
     WrongArity { command: CommandName },
     #[error("NOAUTH Authentication required.")]
     NotAuthenticated,
+    #[error("NOAUTH Authentication required. The last login of this connection has failed: log in again")]
+    LoginFailed,
     #[error("{} {}", .0.code(), .0.text())]
     Denied(Box<Denial>),
     #[error(
@@ -150,6 +152,7 @@ impl Rejection {
             Self::Session(SessionError::Script(ScriptError::Raised { text })) => text.into(),
             Self::WrongArity { .. }
             | Self::NotAuthenticated
+            | Self::LoginFailed
             | Self::Denied(_)
             | Self::DeniedSinceQueued { .. }
             | Self::Subscribed { .. }

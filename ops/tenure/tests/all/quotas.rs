@@ -5,10 +5,10 @@ use futures::future::join_all;
 use rand::RngExt;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncTypedCommands, RedisResult};
-use tenure_admin::{ConditionType, Tenant};
+use tenure_admin::{ConditionType, FreedPorts, Tenant};
 use tenure_types::Quota;
 
-use crate::support::control_plane::cluster::{Cluster, read_only};
+use crate::support::control_plane::cluster::{Cluster, is_closed, read_only};
 use crate::support::control_plane::{Plane, Shape, TENANT};
 use crate::support::wait::{until, until_true};
 
@@ -209,4 +209,35 @@ async fn the_quota_of_stored_bytes_shortens_restore_windows_and_then_refuses_clu
     );
     shells[1].succeeds(&["cluster", "create", "more", "--dry-run"]);
     save(1).await;
+}
+
+/// The control plane is ended by `kill -9` in between.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn old_ports_stay_closed_and_count_for_their_tenant_until_it_takes_them_or_an_operator_frees_them() {
+    let (mut plane, shop, _) = start("quota_ports", Shape::default(), ["--ports-max", "4"]).await;
+    let (other, flags) = (
+        plane.shell.for_tenant("other"),
+        ["--mode", "cluster", "--replicas", "2"],
+    );
+    let delete = |plane: &Plane, name| plane.shell.succeeds(&["cluster", "delete", name, "--yes", "--wait"]);
+    delete(&plane, "shop");
+    plane.kill_control().await;
+    plane.restart_control().await;
+    until_true("all nodes are back", async || {
+        plane.data.nodes().into_iter().all(|node| plane.is_connected(node))
+    })
+    .await;
+    other.create("next", &flags);
+    assert!(shop.is_closed().await && is_closed(shop.url_address()).await);
+    assert_eq!(used(&plane, Quota::Ports), 4);
+    assert_eq!(plane.shell.succeeds(&["port", "list"]).matches("shop").count(), 4);
+
+    let heir = plane.shell.create("heir", &flags);
+    assert_eq!(heir.url_address(), shop.url_address());
+    assert!(connect(&heir).await.is_ok() && connect(&shop).await.is_err());
+    delete(&plane, "heir");
+    let freed: FreedPorts = plane.shell.json(&["port", "free", "--tenant", TENANT, "--yes"]);
+    assert_eq!((freed.ports.len(), used(&plane, Quota::Ports)), (4, 0));
+    let last = other.create("last", &flags);
+    assert!(last.addresses.iter().all(|address| shop.addresses.contains(address)));
 }

@@ -1067,4 +1067,20 @@ pub(crate) const ALL: &[Mutation] = &[
         target: "--package tenure-server --lib",
         test: "connection::tests::replica_reads::a_replica_that_is_cut_off_stops_answering_and_tells_those_who_wait_or_cache",
     },
+    Mutation {
+        name: "resting-port",
+        file: "controlplane/model/src/ports.rs",
+        text: "given_up.into_values().for_each(|row| self.rest_port(row));",
+        without: "",
+        target: "--package tenure-control-server --lib",
+        test: "rest::tests::ports::no_way_of_giving_up_a_port_passes_it_to_another_tenant",
+    },
+    Mutation {
+        name: "failed-login",
+        file: "dataplane/server/src/connection/run.rs",
+        text: "end_request(consumed < rest.len())",
+        without: "end_request(false)",
+        target: "--package tenure-server --lib",
+        test: "access::tests::nothing_that_is_pipelined_behind_a_failed_login_runs",
+    },
 ];

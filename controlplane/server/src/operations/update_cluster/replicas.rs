@@ -46,10 +46,12 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
 /// Returns the writes that give each replica a port of its own, which cluster mode needs. Only a single shard can lack them.
 pub(super) fn own_ports(view: &View, cluster: &Cluster) -> Result<Vec<Write>, ApiError> {
     let own_port = |replica: &Replica| {
-        let port = view.inventory().free_port(replica.node).ok_or_else(|| {
+        let port = view.inventory().free_port(replica.node, &PlacementRequest::of(cluster));
+        let port = port.ok_or_else(|| {
             let node = data_node(replica.node);
             let detail = format!(
-                "in cluster mode each replica needs a port of its own, but {node} has none free: give it more ports"
+                "in cluster mode each replica needs a port of its own, but {node} has none free: ask the operator to give it more, or for \
+                 `tenure port free`"
             );
             ApiError::new(Code::NoCapacity, detail)
         })?;

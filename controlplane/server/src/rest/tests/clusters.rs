@@ -300,7 +300,7 @@ async fn a_reader_url_keeps_a_port_and_a_name_that_no_other_cluster_gets() {
 }
 
 #[tokio::test]
-async fn the_port_of_a_deleted_cluster_is_not_used_while_others_are_free() {
+async fn a_port_that_was_freed_is_not_used_while_others_are_free() {
     let platform = with_two_ports(None).await;
     for port in [20_000, 20_001, 20_000] {
         let created = platform
@@ -310,6 +310,9 @@ async fn the_port_of_a_deleted_cluster_is_not_used_while_others_are_free() {
         assert_eq!(created.body["cluster"]["url"], url);
         let cluster = &platform.world().await.clusters[0];
         platform.put(Write::DeleteCluster(cluster.id, cluster.revision)).await;
+        platform
+            .post("/v1/admin/resting-ports/free", &json!({"port": port}))
+            .await;
     }
 }
 

@@ -227,7 +227,7 @@ async fn requests_that_wait_keep_no_old_copy_of_the_world() {
             tokio::task::yield_now().await;
         }
         let before = platform.world().await.clusters.as_ptr();
-        platform.put(Write::cluster(shop)).await;
+        platform.put(Write::PutSlotsCrossed(shop.id, shop.created_at)).await;
         (before, platform.world().await.clusters.as_ptr())
     };
     tokio::select! {

@@ -299,13 +299,14 @@ impl TestPlatform {
     }
 
     pub(super) async fn add_node(&self, number: u64, zone: &str) {
+        let first = 7401 + u16::try_from(number * 100).unwrap();
         let node = Node {
             id: NodeId::new(number),
             zone: zone.to_owned(),
             host: "127.0.0.1".parse().unwrap(),
             ports: vec![PortRange {
-                first: 7501,
-                last: 7600,
+                first,
+                last: first + 99,
             }],
             memory_bytes: 4 << 30,
             policy: NodePolicy::Active,

@@ -235,10 +235,10 @@ async fn a_recovery_waits_for_every_node_until_that_is_abandoned() {
                 .await
                 .unwrap();
             let world = recovered.run().await.unwrap();
-            assert_eq!(
-                (world.clusters.len(), Some(world.gateway.last_port)),
-                (1, lost.clusters[1].port)
-            );
+            let resting = Vec::from_iter(world.resting_ports_of(world.tenants[0].id).map(|row| row.port));
+            let of_replica = lost.members_of_cluster(lost.clusters[1].id).next().unwrap().port;
+            assert_eq!(world.clusters.len(), 1);
+            assert_eq!(resting, [lost.clusters[1].port.unwrap(), of_replica]);
             assert_eq!(recovered.events("recovery-abandoned").await.len(), 1);
         } else {
             recovered.answer(only, &lost).await;

@@ -55,6 +55,7 @@ impl Dispatch<'_, '_> {
         if !self.client.has_user() && !spec.flags.has(Flags::NO_AUTH) {
             return Err(Rejection::NotAuthenticated);
         }
+        self.session.check_login(args)?;
         // 3. The open transaction allows the command.
         let transaction = self.session.transaction.as_deref();
         if transaction.is_some() && spec.flags.has(Flags::NO_MULTI) {
@@ -124,6 +125,7 @@ impl Dispatch<'_, '_> {
 
     /// Checks a command of a transaction before it runs. The user may have changed since it was queued.
     pub(super) fn authorize_queued(&self, command: &Registered, args: Args<'_>) -> Result<(), Rejection> {
+        self.session.check_login(args)?;
         let reason = match self.authorize(
             self.client,
             &command.spec(),

@@ -48,6 +48,9 @@ pub(crate) struct Arguments {
     /// Maximum number of plugin versions.
     #[arg(long, group = "settings", value_name = "NUMBER", value_parser = number)]
     plugins_max: Option<u64>,
+    /// Maximum number of ports, including those that clusters have left. Four times --replicas-max until it is set.
+    #[arg(long, group = "settings", value_name = "NUMBER", value_parser = number)]
+    ports_max: Option<u64>,
     #[command(flatten)]
     api: ApiArguments,
 }
@@ -65,6 +68,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         log_bytes_per_second_max: arguments.log_per_second_max,
         stored_bytes_max: arguments.stored_max,
         plugins_max: arguments.plugins_max,
+        ports_max: arguments.ports_max,
     };
     let tenant = client.send(calls::update_tenant(&arguments.name, &body))?;
     client.output.show(&tenant, || super::details(&tenant))

@@ -89,6 +89,7 @@ pub(super) const EXAMPLE: &str = r#"Example configuration (relative paths start 
   # log_bytes_per_second_max = 10485760 # Default: no limit
   stored_bytes_max = 8796093022208      # 8 TiB
   plugins_max = 100
+  # ports_max = 800                     # Default: four times replicas_max
 "#;
 
 /// Configuration of a control plane.
