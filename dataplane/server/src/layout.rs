@@ -324,6 +324,11 @@ impl Layout {
 }
 
 impl ClusterLayout {
+    /// Whether a shard has more replicas than the tenant has asked for.
+    pub(crate) fn is_moving(&self, shard: &ShardLayout) -> bool {
+        shard.replicas.len() > usize::from(self.spec.replicas) + 1
+    }
+
     /// Returns the kind of Redis server that clients see.
     pub(crate) fn mode(&self) -> ClusterMode {
         self.spec.mode.unwrap_or(ClusterMode::default_for(self.shards.len()))

@@ -41,7 +41,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 use tracing::warn;
 
-pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, MOVE_POLL_INTERVAL, collect_acks, has_follower};
+pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
 use crate::budget::{Budget, Connected, Share};
 use crate::forwarded::Header;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
@@ -242,8 +242,6 @@ enum LinkError {
     NoMemory,
     #[error("the replica did not answer within {CONNECT_TIMEOUT:?}")]
     TimedOut(#[from] Elapsed),
-    #[error("the replica shows no data")]
-    NoData,
     #[error("the replica closed the connection")]
     Closed,
     #[error("the replica answered: {0}")]

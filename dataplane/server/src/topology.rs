@@ -2,7 +2,7 @@
 //! Guarantees that the primary of a shard never goes back to an older epoch, in whatever order reports and layouts
 //! arrive. A returned layout never changes. It is replaced by another one, so its address shows whether it is current.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -32,6 +32,7 @@ pub(crate) struct Topology {
     stand_ins: RefCell<BTreeSet<StreamId>>,
     /// Epochs to be handed over, and the times at which the orders arrived.
     handovers: RefCell<BTreeMap<StreamId, (Epoch, Instant)>>,
+    was_settled: Cell<bool>,
     /// Notified when the layout is replaced.
     layout_changed: watch::Sender<()>,
 }
@@ -47,6 +48,7 @@ impl Topology {
             owners: RefCell::default(),
             stand_ins: RefCell::default(),
             handovers: RefCell::default(),
+            was_settled: Cell::new(false),
             layout_changed: watch::Sender::new(()),
         };
         topology.set_layout(layout);
@@ -79,6 +81,11 @@ impl Topology {
         self.layout_changed.subscribe()
     }
 
+    /// Whether this node has had the cluster while none of its replicas moved. If not, it may have the new copy of a move.
+    pub(crate) fn was_settled(&self) -> bool {
+        self.was_settled.get()
+    }
+
     /// Returns the newest known epoch of a shard.
     pub(crate) fn epoch_of(&self, stream: StreamId) -> Epoch {
         self.owners
@@ -94,6 +101,8 @@ impl Topology {
 
     /// Replaces the layout. Keeps the known primaries that still host their shard.
     pub(crate) fn set_layout(&self, layout: Arc<ClusterLayout>) {
+        self.was_settled
+            .update(|was| was || !layout.shards.iter().any(|shard| layout.is_moving(shard)));
         self.owners
             .borrow_mut()
             .retain(|stream, _| layout.shard(*stream).is_some());

@@ -78,7 +78,10 @@ pub(crate) fn place(
                     .as_ref()
                     .map(|password| Sha256::digest(password).into()),
             ),
-            spec: options.spec,
+            spec: ClusterSpec {
+                replicas: options.replicas.try_into()?,
+                ..options.spec
+            },
             tls: server,
             shards: placement.plan(first_stream, &mut next_port)?,
             plugins: Vec::new(),

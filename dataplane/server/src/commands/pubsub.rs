@@ -143,6 +143,9 @@ fn applied(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     if follows && call.turn.offset() < offset {
         return Ok(call.block(&RELAY_SPEC, Awaited::Offset(offset), Some(ACK_INTERVAL)));
     }
+    if !follows {
+        call.replica.frontend.acks.promised.update(|before| before.max(offset));
+    }
     call.reply.integer(if follows { 1 } else { -1 });
     Ok(Next::Continue)
 }

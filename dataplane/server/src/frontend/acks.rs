@@ -20,13 +20,17 @@ pub(crate) struct Acks {
     is_complete: Cell<bool>,
     /// Newest ticket that a WAIT has asked about. `None`: there was no WAIT in this role, so there are no links.
     wanted: watch::Sender<Option<Ticket>>,
+    /// Newest offset about which this replica was asked while it showed no data. A WAIT for it may have ended since.
+    pub(crate) promised: Cell<Offset>,
 }
 
-/// State of another replica, in ascending order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// State of another replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ack {
-    /// The replica doesn't answer, or shows no data.
+    /// The replica doesn't answer.
     Offline,
+    /// The replica shows no data, and takes no readers before it has applied the turns up to this ticket.
+    Promised(Ticket),
     /// The replica may show data, and has confirmed nothing on this link yet.
     Behind,
     /// The replica has applied the turns up to this ticket, and all earlier epochs.
@@ -34,7 +38,7 @@ pub(crate) enum Ack {
 }
 
 /// Position in a stream that replicas can compare. A later one includes all that the log still has of an earlier one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Offset {
     /// Number of times that the log has permanently lost records. It uses their positions again.
     pub(crate) losses: u64,
@@ -44,7 +48,10 @@ pub(crate) struct Offset {
 impl Acks {
     /// Whether WAIT is known not to count this replica.
     pub(crate) fn is_offline(&self, replica: &Address) -> bool {
-        self.replicas.borrow().get(replica) == Some(&Ack::Offline)
+        matches!(
+            self.replicas.borrow().get(replica),
+            Some(Ack::Offline | Ack::Promised(_))
+        )
     }
 
     /// Has the replicas asked about a ticket as soon as it is released.
@@ -70,15 +77,27 @@ impl Acks {
 impl Frontend {
     /// Returns the number of replicas that have applied the turns up to a ticket.
     ///
-    /// A move adds a replica that the tenant hasn't asked for. That doesn't make up for one that is behind: programs take the number
+    /// A move adds a replica that the tenant hasn't asked for. That doesn't make up for one that may be behind: programs take the number
     /// that they have configured to mean all.
     pub(crate) fn count_acks(&self, ticket: Ticket) -> i64 {
-        let replicas = self.acks.replicas.borrow();
-        let count = |min: Ack| replicas.values().map(|ack| i64::from(*ack >= min)).sum::<i64>();
-        let (online, applied) = (count(Ack::Behind), count(Ack::Applied(ticket)));
-        match online - applied {
+        let (layout, mut applied, mut behind) = (self.topology.layout(), 0, 0);
+        let is_member = |address: &Address| {
+            layout
+                .all_shards()
+                .flat_map(|shard| &shard.replicas)
+                .any(|member| member.address == *address)
+        };
+        for (address, ack) in &*self.acks.replicas.borrow() {
+            match *ack {
+                Ack::Applied(newest) if newest >= ticket => applied += 1,
+                Ack::Promised(newest) if newest >= ticket => {}
+                Ack::Offline if !is_member(address) => {}
+                Ack::Applied(_) | Ack::Promised(_) | Ack::Behind | Ack::Offline => behind += 1,
+            }
+        }
+        match behind {
             0 => applied,
-            behind => (i64::from(self.topology.layout().spec.replicas) - behind).clamp(0, applied),
+            _ => (i64::from(layout.spec.replicas) - behind).clamp(0, applied),
         }
     }
 

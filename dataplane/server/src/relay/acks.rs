@@ -6,6 +6,8 @@
 //!   PUBSUB RELAY secret applied losses records  ──▶
 //!                                               ◀──  1 as soon as it has applied them, 0 after a second, -1 if it shows no data
 //! ```
+//!
+//! -1 is also a promise to take no readers before it has them. So WAIT need not wait for the new copy of a move while that loads.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -31,14 +33,18 @@ pub(crate) const ACK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a replica is still asked after the layout has lost it. It answers reads until its clients have left.
 const REMOVED_LINGER: Duration = Duration::from_secs(5);
 
-/// Interval between requests to a replica that loads during a move. Without its answer, the old copy alone would satisfy WAIT.
-pub(crate) const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Answer of a replica about an offset.
+enum Answer {
+    Applied,
+    Behind,
+    NoData,
+}
 
 /// Whether another replica of the shard shows its data, and is at most about a second behind. Opens links of its own.
 pub(crate) async fn has_follower(replica: &Replica) -> bool {
     let follows = async |peer: Peer| {
-        let asking = async { peer.connect(replica).await?.has_applied(replica.offset()).await };
-        matches!(timeout(CONNECT_TIMEOUT, asking).await, Ok(Ok(true)))
+        let asking = async { peer.connect(replica).await?.ask(replica.offset()).await };
+        matches!(timeout(CONNECT_TIMEOUT, asking).await, Ok(Ok(Answer::Applied)))
     };
     let others = peers(replica)
         .into_iter()
@@ -80,54 +86,52 @@ impl Peer {
         warned_at: &Cell<Option<Instant>>,
         mut untried: Untried,
     ) -> Infallible {
-        let (address, mut backoff, added_at) = (&self.address, Backoff::default(), Instant::now());
+        let (address, mut backoff) = (&self.address, Backoff::default());
         let _listed = Listed(&replica.frontend, address);
         replica.frontend.note_ack(address, Ack::Behind);
         let mut note = |ack| {
             replica.frontend.note_ack(address, ack);
             drop(untried.take());
         };
+        let mut layouts = replica.topology().layout_changes();
         loop {
             let began = Instant::now();
             let Err(error) = self.ask_on_new_link(replica, &mut note).await;
             note(Ack::Offline);
-            // Each replica loads when it wakes, and after it was the primary.
-            if !matches!(error, LinkError::NoData) && peers(replica).contains(&self) && is_warning_due(warned_at) {
+            if peers(replica).contains(&self) && is_warning_due(warned_at) {
                 warn!(?replica, %address, error = error_chain(&error), "WAIT can't count another replica, retrying");
             }
-            // The new copy of a move is about to open its port.
-            match replica.is_moving() && added_at.elapsed() < CONNECT_TIMEOUT {
-                true => sleep(MOVE_POLL_INTERVAL).await,
-                false => backoff.pause(began).await,
+            tokio::select! {
+                () = backoff.pause(began) => {}
+                // A removed replica may be back as the new copy of a move, and WAIT needs its answer.
+                Ok(()) = layouts.changed() => backoff = Backoff::default(),
             }
         }
     }
 
     async fn ask_on_new_link(&self, replica: &Replica, mut note: impl FnMut(Ack)) -> Result<Infallible, LinkError> {
         let mut link = timeout(CONNECT_TIMEOUT, self.connect(replica)).await??;
-        let (mut ack, start) = (Ack::Behind, Offset { losses: 0, records: 0 });
-        while replica.is_moving() {
-            match timeout(CONNECT_TIMEOUT, link.has_applied(start)).await? {
-                Err(LinkError::NoData) => note(Ack::Offline),
-                Err(error) => return Err(error),
-                Ok(_) => {
-                    replica.frontend.note_ack(&self.address, ack);
-                    break;
-                }
-            }
-            sleep(MOVE_POLL_INTERVAL).await;
-        }
+        let (mut ack, mut backoff) = (Ack::Behind, Backoff::default());
         loop {
             // Read together, so the offset includes each turn up to the ticket.
             let (ticket, offset) = (replica.released(), replica.offset());
             // The same offset again: a replica that is always a second behind would never reach the newest one.
-            while !timeout(CONNECT_TIMEOUT, link.has_applied(offset)).await?? {
-                note(ack);
-            }
-            ack = Ack::Applied(ticket);
+            let has_data = loop {
+                match timeout(CONNECT_TIMEOUT, link.ask(offset)).await?? {
+                    Answer::Applied => break true,
+                    Answer::Behind => note(ack),
+                    Answer::NoData => break false,
+                }
+            };
+            ack = if has_data {
+                Ack::Applied(ticket)
+            } else {
+                Ack::Promised(ticket)
+            };
             note(ack);
             tokio::select! {
                 () = request_due(replica, ticket) => {}
+                () = backoff.pause(Instant::now()), if !has_data => {}
                 closed = link.next(|_| None::<Infallible>) => return closed,
             }
         }
@@ -135,17 +139,17 @@ impl Peer {
 }
 
 impl Link {
-    async fn has_applied(&mut self, offset: Offset) -> Result<bool, LinkError> {
+    async fn ask(&mut self, offset: Offset) -> Result<Answer, LinkError> {
         let [losses, records] = [offset.losses, offset.records].map(|number| number.to_string());
         self.send(&[APPLIED, losses.as_bytes(), records.as_bytes()]).await?;
         // An integer reads like an inline request.
         let answer = |words: Args<'_>| match words.get(0)? {
-            b":1" => Some(Ok(true)),
-            b":0" => Some(Ok(false)),
-            b":-1" => Some(Err(LinkError::NoData)),
+            b":1" => Some(Answer::Applied),
+            b":0" => Some(Answer::Behind),
+            b":-1" => Some(Answer::NoData),
             _ => None,
         };
-        self.next(answer).await?
+        self.next(answer).await
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{Replica, STALENESS_MAX};
 use crate::client::Endpoint;
-use crate::relay::{MOVE_POLL_INTERVAL, has_follower};
+use crate::relay::has_follower;
 
 /// Minimum interval between two searches for a replica.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,16 +56,16 @@ impl Replica {
     /// Whether a new client of the reader URL may stay. If not, the node that forwards it tries the next replica.
     pub(crate) fn accept_reader(&self) -> bool {
         let is_fresh = self.staleness().is_some_and(|time| time < STALENESS_MAX);
-        // WAIT has to know the new copy of a move before anybody reads there.
-        let is_new = |at| self.clock().boot().elapsed_since(at) < MOVE_POLL_INTERVAL * 4;
-        let is_unknown = self.is_moving() && self.sleep.loaded_at.get().is_some_and(is_new);
-        (is_fresh && !is_unknown || self.is_resting() || self.serves_soon()) && self.frontend.accept_forwarded()
+        // The primary may not know the new copy of a move before the move ends, so WAIT would not ask it.
+        let is_covered = self.topology().was_settled() && self.offset() >= self.frontend.acks.promised.get();
+        (is_fresh && is_covered || self.is_resting() || self.serves_soon()) && self.frontend.accept_forwarded()
     }
 
     /// Whether the shard has more replicas than the tenant has asked for.
     pub(crate) fn is_moving(&self) -> bool {
         let cluster = self.cluster();
-        let members = cluster.shard(self.stream()).map_or(0, |shard| shard.replicas.len());
-        members > usize::from(cluster.spec.replicas) + 1
+        cluster
+            .shard(self.stream())
+            .is_some_and(|shard| cluster.is_moving(shard))
     }
 }

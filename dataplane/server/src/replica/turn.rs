@@ -249,6 +249,13 @@ impl<'r> Turn<'r> {
         self.transaction.is_some()
     }
 
+    /// Whether this copy of a moving replica has loaded its data, but still lacks writes for which WAIT has counted only the other copy.
+    fn is_arriving(&self) -> bool {
+        self.offset() < self.replica.frontend.acks.promised.get()
+            && self.replica.is_moving()
+            && self.following().is_some()
+    }
+
     /// Whether a data command with these flags may run in this turn.
     pub(crate) fn can_run(&self, flags: Flags) -> Result<(), Refusal> {
         let writes = flags.has(Flags::WRITE);
@@ -256,6 +263,7 @@ impl<'r> Turn<'r> {
             _ if writes && self.acts_as_replica() => Err(Refusal::ReadOnly),
             Standing::Primary if writes && !self.may_write => Err(Refusal::NoCredit),
             Standing::Primary => Ok(()),
+            Standing::Replica if self.is_arriving() => Err(self.replica.not_loaded()),
             Standing::Replica => self.following().map(drop).ok_or(Refusal::Stale),
             Standing::Loading | Standing::Asleep => Err(self.replica.not_loaded()),
             Standing::Lapsed => Err(Refusal::Lapsed),

@@ -1,5 +1,6 @@
 //! Reads at the replica of a standalone cluster, and clients of the reader URL. The tests play the forwarding node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_ownership::Standing;
@@ -177,4 +178,46 @@ async fn a_replica_that_is_cut_off_stops_answering_and_tells_those_who_wait_or_c
     expect_error(&mut waiting, "MASTERDOWN").await;
     caching.expect(">2\r\n$10\r\ninvalidate\r\n_\r\n").await;
     at_url.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_new_copy_of_a_move_takes_no_readers_before_the_move_has_ended() {
+    let mut moving = on_two_nodes();
+    moving.spec.replicas = 0;
+    let (served, _) = serve_peer(moving.clone()).await;
+    demote(&served, 1).await;
+    offer_reader(&served).await.expect_end().await;
+    // In the next move it is an old copy.
+    for layout in [on_two_nodes(), moving] {
+        served.replica.topology().set_layout(Arc::new(layout));
+        reader(&served).await;
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_moving_replica_that_wait_has_passed_over_serves_no_reads_without_those_writes() {
+    for (records, has_them) in [("0", true), ("99", false)] {
+        let (served, _) = primary(ClusterMode::Standalone).await;
+        let mut moving = Arc::unwrap_or_clone(served.replica.cluster());
+        moving.spec.replicas = 0;
+        let secret = crate::relay::secret(&moving, served.replica.stream());
+        served.replica.topology().set_layout(Arc::new(moving));
+        let rest = format!("\r\n$7\r\napplied\r\n$1\r\n0\r\n${}\r\n{records}\r\n", records.len());
+        let mut link = served.connect().await;
+        link.send(
+            [
+                b"*6\r\n$6\r\nPUBSUB\r\n$5\r\nRELAY\r\n$32\r\n",
+                &secret[..],
+                rest.as_bytes(),
+            ]
+            .concat(),
+        )
+        .await;
+        link.expect(":-1\r\n").await;
+        demote(&served, 1).await;
+        assert_eq!(served.replica.accept_reader(), has_them);
+        let mut peer = served.connect().await;
+        peer.ask("READONLY", "+OK\r\n").await;
+        peer.ask("GET k", if has_them { VALUE } else { "-LOADING" }).await;
+    }
 }

@@ -184,3 +184,23 @@ async fn the_new_replica_of_a_move_does_not_count_for_the_old_one_while_that_ans
     drop(old);
     peer.ask("WAIT 1 0", ":1\r\n").await;
 }
+
+#[tokio::test(flavor = "local")]
+async fn the_old_replica_of_a_move_counts_only_if_the_new_one_has_answered_since_the_write() {
+    let (served, mut peer, [mut new, mut old]) = with_replicas().await;
+    let mut layout = Arc::unwrap_or_clone(served.replica.cluster());
+    layout.spec.replicas = 1;
+    served.replica.topology().set_layout(Arc::new(layout));
+    peer.ask("SET k v", "+OK\r\n").await;
+    peer.request("WAIT 1 0").await;
+    answer(&mut old, 1, 1).await;
+    answer(&mut new, 1, -1).await;
+    peer.expect(":1\r\n").await;
+    // The new one may have loaded its data by now.
+    peer.ask("SET k w", "+OK\r\n").await;
+    peer.ask("WAIT 0 0", ":0\r\n").await;
+    answer(&mut old, 2, 1).await;
+    peer.ask("WAIT 1 50", ":0\r\n").await;
+    drop(new);
+    peer.ask("WAIT 1 50", ":0\r\n").await;
+}
