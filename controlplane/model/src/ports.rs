@@ -116,7 +116,7 @@ impl World {
     /// Returns the resting ports after a change, unless it must be refused.
     pub fn resting_ports_after(&self, change: &Change) -> Result<Table<RestingPort>, ForeignPort> {
         let mut after = self.clone();
-        // These changes don't choose ports: they record where nodes listen already.
+        // A recovery and the registration of a node choose no ports. They record where nodes listen already.
         let is_fact = self.recovery.is_some() || change.writes.iter().any(|write| matches!(write, Write::PutNode(..)));
         match after.write_all(change).filter(|_| !is_fact) {
             Some(foreign) => Err(foreign),
