@@ -634,7 +634,8 @@ pub struct Cluster {
 /// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Resharding {
-    /// The stream of the first child is the number of the plan, which the seals of the parents name.
+    /// The stream of the first child is the number of the plan, which the seals of the parents name. A replica may have the address of
+    /// an older one of the cluster, and takes it over at the switch.
     #[prost(message, repeated, tag = "1")]
     pub children: ::prost::alloc::vec::Vec<Shard>,
     /// Settings of the children, as JSON: `tenure_types::ClusterSpec`.
@@ -683,6 +684,12 @@ pub struct Shard {
     /// Whether the shard begins with data. A node then never starts it empty, but waits for a snapshot.
     #[prost(bool, tag = "7")]
     pub begins_with_snapshot: bool,
+    /// Replicas that have left a shard which goes on. They have no data, but still answer at their addresses.
+    #[prost(message, repeated, tag = "8")]
+    pub retired_replicas: ::prost::alloc::vec::Vec<Replica>,
+    /// For a retired shard: its index among the shards of its time. Its addresses stand for the present shard with that index.
+    #[prost(uint32, optional, tag = "9")]
+    pub position: ::core::option::Option<u32>,
 }
 /// Range of hash slots; both ends are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

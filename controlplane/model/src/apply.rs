@@ -53,7 +53,10 @@ impl World {
                 self.saved.delete(|row| Some(row.stream) == stream);
                 self.shards.delete(|row| row.id == *id);
             }
-            Write::PutReplica(row, expect) => self.replicas.put(revised!(row, expect), |row| (row.shard, row.node)),
+            Write::PutReplica(row, expect) => {
+                self.replicas.delete(|other| row.displaces(other));
+                self.replicas.put(revised!(row, expect), |row| (row.shard, row.node))
+            }
             Write::DeleteReplica(shard, node, _) => {
                 self.replicas.delete(|row| (row.shard, row.node) == (*shard, *node))
             }

@@ -64,7 +64,7 @@ pub enum Write {
     PutShard(Shard, Expect),
     /// Deletes a shard. Refused while it has replicas. Begins a new generation.
     DeleteShard(ShardId, Revision),
-    /// Begins a new generation.
+    /// Begins a new generation. First deletes the retired replicas that this one [displaces](Replica::displaces).
     PutReplica(Replica, Expect),
     /// Begins a new generation.
     DeleteReplica(ShardId, tenure_types::NodeId, Revision),

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tenure_types::{
-    ClientCertificates, ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime, access_digest,
+    ClientCertificates, ClusterMode, ClusterSpec, Epoch, Lsn, NodeId, Owner, StreamId, User, WallTime, access_digest,
 };
 
 use crate::{ClusterId, Lineage, Name, Phase, Resharding, Revision, ShardId, TenantKey, Write};
@@ -58,6 +58,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Whether its replicas are retired when they leave. Only cluster clients remember other addresses than the URL.
+    pub fn keeps_addresses(&self) -> bool {
+        self.spec.mode() == ClusterMode::Cluster
+    }
+
     /// Returns the ports of its URLs. In a resharding: those before it and after it.
     pub fn client_ports(&self) -> impl Iterator<Item = u16> + use<> {
         let other = self.resharding.and_then(|resharding| resharding.other.reader_port);
@@ -259,6 +264,8 @@ pub struct Replica {
     pub port: u16,
     /// Whether the port is the one that replicas of the node share. Only in standalone clusters, whose clients are never redirected.
     pub shares_port: bool,
+    /// Whether the port is also that of an older replica of the cluster, until the end of the resharding that has added this one.
+    pub inherits_port: bool,
     /// Desired state of the replica.
     pub state: ReplicaState,
     /// Move that has added this replica, until the old one is removed.
@@ -283,8 +290,24 @@ pub struct Replaces {
 impl Replica {
     /// Returns the write that orders its node to remove the replica.
     pub fn removed(&self, now: WallTime) -> Write {
+        self.put_in(ReplicaState::Leaving, now)
+    }
+
+    /// Returns the write that deletes the row.
+    pub const fn deleted(&self) -> Write {
+        Write::DeleteReplica(self.shard, self.node, self.revision)
+    }
+
+    /// Whether this replica needs the row or the port of a retired one.
+    pub fn displaces(&self, other: &Self) -> bool {
+        (self.state, other.state) == (ReplicaState::Wanted, ReplicaState::Retired)
+            && self.node == other.node
+            && (self.shard == other.shard || self.port == other.port && !self.inherits_port)
+    }
+
+    pub(crate) fn put_in(&self, state: ReplicaState, now: WallTime) -> Write {
         Write::replica(Self {
-            state: ReplicaState::Leaving,
+            state,
             replaces: None,
             since: now,
             ..self.clone()
@@ -300,4 +323,7 @@ pub enum ReplicaState {
     /// The node has to remove the replica. Its port and memory are free again once the node has reported the removal, or once the node
     /// itself is removed.
     Leaving,
+    /// The replica has left its shard and has no data, but answers the cluster clients that still know its address. Its row is deleted after a
+    /// week, or when its tenant needs the port.
+    Retired,
 }

@@ -57,7 +57,7 @@ pub use node::{
 pub use operation::{Lock, Operation, OperationError, OperationState, Step, StepState};
 pub use placement::{
     Allocation, Inventory, Members, NoCapacity, NodeMemory, Placed, PlacementRequest, PortNeed, complete,
-    largest_shard, place, replacement, slots_of, spread,
+    largest_shard, place, place_at, replacement, slots_of, spread,
 };
 pub use plugin::{
     Attachment, PLUGIN_BYTES_OF_TENANT_MAX, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginLogLine, PluginVersion,

@@ -3,7 +3,8 @@
 //! Guarantees:
 //! - The same inventory and the same request always give the same plan, whatever the order of the rows.
 //! - No node is allocated more memory than it has, no port but the shared one is assigned twice, and no node gets data that its engine cannot read.
-//! - A resting port goes only to its tenant, and before any free port of that node.
+//! - A resting port goes only to its tenant, and before any free port of that node. That of a retired replica goes only to its tenant,
+//!   and only if the node or the quota has no other one.
 //! - Members of a shard are on different nodes and, if there are enough, in different zones.
 //! - If a plan with these properties exists, one is found, provided that there are at least as many zones as members.
 //!
@@ -100,6 +101,8 @@ pub struct Placed {
     pub port: u16,
     /// Whether that is the port that replicas of the node share.
     pub shares_port: bool,
+    /// Whether it is that of an older replica of the cluster.
+    pub inherits_port: bool,
     /// Reason for choosing the node, as a sentence, such as `zone b has no other replica of the shard; of 2 nodes there, this node has the
     /// lowest share of allocated memory (12 %)`.
     pub why: String,
@@ -118,6 +121,7 @@ impl Placed {
             node: self.node,
             port: self.port,
             shares_port: self.shares_port,
+            inherits_port: self.inherits_port,
             state: ReplicaState::Wanted,
             why: self.why,
             since: now,
@@ -129,9 +133,37 @@ impl Placed {
 
 /// Places a new cluster. Returns the members of each shard, the primary first.
 pub fn place(inventory: &Inventory, request: &PlacementRequest) -> Result<Vec<Vec<Placed>>, NoCapacity> {
-    place_by(inventory, request, Order::Even)
-        .or_else(|_| place_by(inventory, request, Order::MostCapacity))
+    place_by(inventory, request, &[], Order::Even)
+        .or_else(|_| place_by(inventory, request, &[], Order::MostCapacity))
         .map_err(|no_capacity| with_shared_zones_checked(no_capacity, inventory, request))
+}
+
+/// Places the children of a resharding. The n-th one takes over addresses of the n-th list, in its order, where their nodes have room.
+/// If the others don't fit then, only the first address of each list is kept, or else none.
+pub fn place_at(
+    inventory: &Inventory,
+    request: &PlacementRequest,
+    addresses: &[Vec<(NodeId, u16)>],
+) -> Result<Vec<Vec<Placed>>, NoCapacity> {
+    let keeping = |count| {
+        let addresses = Vec::from_iter(addresses.iter().map(|all| all.get(..count).unwrap_or(all)));
+        let mut inventory = inventory.clone();
+        addresses
+            .concat()
+            .into_iter()
+            .for_each(|(node, port)| inventory.reserve_port(node, port));
+        let place = |order| place_by(&inventory, request, &addresses, order).ok();
+        place(Order::Even).or_else(|| place(Order::MostCapacity))
+    };
+    let kept_first = |plan: &Vec<Vec<Placed>>| {
+        let primaries = plan.iter().filter_map(|members| members.first()).zip(addresses);
+        primaries
+            .filter(|(primary, known)| known.first() == Some(&(primary.node, primary.port)))
+            .count()
+    };
+    // Replicas may take the room that a later primary needs. Of equal plans the last one wins.
+    let best = [1, usize::MAX].into_iter().filter_map(keeping).max_by_key(kept_first);
+    best.map_or_else(|| place(inventory, request), Ok)
 }
 
 /// Nodes on which an existing shard can get no further member.
@@ -208,9 +240,15 @@ pub fn largest_shard(inventory: &Inventory, replicas: u8) -> u64 {
     sizes.into_iter().take(fitting).next_back().unwrap_or(0)
 }
 
-fn place_by(inventory: &Inventory, request: &PlacementRequest, order: Order) -> Result<Vec<Vec<Placed>>, NoCapacity> {
-    let mut plan = Plan::new(inventory, request);
+fn place_by(
+    inventory: &Inventory,
+    request: &PlacementRequest,
+    addresses: &[&[(NodeId, u16)]],
+    order: Order,
+) -> Result<Vec<Vec<Placed>>, NoCapacity> {
+    let (mut plan, mut addresses) = (Plan::new(inventory, request), addresses.iter().copied());
     let mut shard = |number| {
+        let known = addresses.next().unwrap_or_default();
         plan.begin_shard(request.members(), &[], &[]);
         let mut members = Vec::new();
         for _ in 0..request.members() {
@@ -219,7 +257,7 @@ fn place_by(inventory: &Inventory, request: &PlacementRequest, order: Order) -> 
             } else {
                 Rank::Replica
             };
-            let chosen = plan.choose(rank, order);
+            let chosen = plan.choose_among(known).or_else(|| plan.choose(rank, order));
             let taken = chosen.and_then(|chosen| plan.take(chosen));
             members.push(taken.ok_or_else(|| plan.no_capacity(Some(number)))?);
         }
@@ -234,7 +272,7 @@ fn with_shared_zones_checked(no_capacity: NoCapacity, inventory: &Inventory, req
         may_share_zones: true,
         ..request.clone()
     };
-    let fits = !request.may_share_zones && place_by(inventory, &sharing, Order::MostCapacity).is_ok();
+    let fits = !request.may_share_zones && place_by(inventory, &sharing, &[], Order::MostCapacity).is_ok();
     NoCapacity {
         fits_if_zones_are_shared: fits,
         ..no_capacity

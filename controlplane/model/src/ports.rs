@@ -160,7 +160,7 @@ impl World {
                 .any(|port| port == row.port),
             Some(host) => self
                 .nodes_at(host)
-                .flat_map(|node| self.replicas_on(node.id))
+                .flat_map(|node| self.all_replicas_on(node.id))
                 .any(|replica| replica.port == row.port),
         };
         if !is_used && self.resting_port(row.host.clone(), row.port).is_none() {
@@ -213,7 +213,7 @@ impl World {
             });
             let replicas = self
                 .all_shards_of(cluster.id)
-                .flat_map(|shard| self.replicas_of(shard.id));
+                .flat_map(|shard| self.all_replicas_of(shard.id));
             of_urls.chain(replicas.filter_map(|replica| self.port_of(replica)))
         });
         ports.map(|row| (row.key(), row)).collect()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_types::{ClusterSpec, Quota, QuotaUse, StreamId, TenantLoad, fair_share};
 
-use crate::{Cluster, ClusterId, FinalSnapshot, NodeReport, Stage, Tenant, World};
+use crate::{Cluster, FinalSnapshot, NodeReport, Stage, Tenant, World};
 
 /// Quota that a new or larger cluster would exceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -85,10 +85,13 @@ pub fn check_quotas(
     Ok(())
 }
 
-/// Checks that a tenant may have the ports that a change of one cluster takes. Their number is known only after the placement.
-pub fn check_ports(before: &World, after: &World, tenant: &Tenant, cluster: ClusterId) -> Result<(), QuotaExceeded> {
+/// Checks that a tenant may have the ports that a change takes. Their number is known only after the placement.
+pub fn check_ports(before: &World, after: &World, tenant: &Tenant) -> Result<(), QuotaExceeded> {
+    // A port may come from a retired replica of another cluster.
+    let changed = after.changed_clusters(before);
     let ports = |world: &World| {
-        resting_ports(world, tenant) + world.cluster(cluster).map_or(0, |cluster| ports_in_use(world, cluster))
+        let clusters = changed.iter().filter_map(|id| world.cluster(*id));
+        resting_ports(world, tenant) + sum(clusters.map(|cluster| ports_in_use(world, cluster)))
     };
     let needed = ports(after).saturating_sub(ports(before));
     if needed == 0 || tenant.spec.quota(Quota::Ports) == Quota::Ports.unlimited() {
@@ -115,8 +118,9 @@ pub fn check_ports(before: &World, after: &World, tenant: &Tenant, cluster: Clus
 fn ports_in_use(world: &World, cluster: &Cluster) -> u64 {
     let replicas = world
         .all_shards_of(cluster.id)
-        .flat_map(|shard| world.replicas_of(shard.id));
-    (BTreeSet::from_iter(cluster.client_ports()).len() + replicas.filter(|replica| !replica.shares_port).count()) as u64
+        .flat_map(|shard| world.all_replicas_of(shard.id));
+    let own = replicas.filter(|replica| !replica.shares_port && !replica.inherits_port);
+    (BTreeSet::from_iter(cluster.client_ports()).len() + own.count()) as u64
 }
 
 /// Returns the number of a tenant's resting ports, without those of hosts that have left the platform.

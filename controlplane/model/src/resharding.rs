@@ -52,6 +52,9 @@ pub struct Lineage {
     pub depth: u32,
     /// Time of the last seal of its parents. Earlier moments are restored from them. `None` if there are none to restore.
     pub began_at: Option<WallTime>,
+    /// Index of a retired shard among the shards of its time. Its addresses stand for the present shard with that index.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<u32>,
 }
 
 /// Stage of a shard.
@@ -65,7 +68,7 @@ pub enum Stage {
     Current,
     /// A parent after the switch. Followed by `Retired`.
     Sealed,
-    /// Nothing needs the stream, so it is deleted. The replicas redirect clients for a while, and then the row is deleted.
+    /// Nothing needs the stream, so it is deleted. The row stays for as long as it has retired replicas.
     Retired {
         /// Time when the shard was retired.
         at: WallTime,

@@ -9,7 +9,7 @@ use crate::table::Index::{First, Second, Third};
 use crate::{
     Attachment, Authority, Cluster, ClusterId, ControlPlane, Gateway, Identity, JoinToken, Lock, Node, NodeReport,
     Operation, OperationId, PluginId, Process, Pushed, Recalled, Recovery, Removal, Replica, ReplicaState, RestingPort,
-    SavedStream, Shard, ShardId, Snapshotter, Stage, Table, Tenant, TenantKey,
+    SavedStream, Shard, ShardId, Snapshotter, Stage, Table, Tenant, TenantKey, Write,
 };
 
 /// State of the database that decisions need. All parts are consistent. Clones share their tables.
@@ -133,9 +133,42 @@ impl World {
         self.shards.range(Third, |shard| shard.stream, &stream)
     }
 
-    /// Returns the replicas of a shard, ordered by node, including those that are leaving.
-    pub fn replicas_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+    /// Returns the replicas of a shard in all states, ordered by node.
+    pub fn all_replicas_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
         self.replicas.select(First, |replica| replica.shard, shard)
+    }
+
+    /// Returns the replicas of a shard that may have data, ordered by node. That includes those that are leaving.
+    pub fn replicas_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        self.all_replicas_of(shard)
+            .filter(|replica| replica.state != ReplicaState::Retired)
+    }
+
+    /// Returns the retired replicas of a shard, ordered by node.
+    pub fn retired_of(&self, shard: ShardId) -> impl Iterator<Item = &Replica> {
+        self.all_replicas_of(shard)
+            .filter(|replica| replica.state == ReplicaState::Retired)
+    }
+
+    /// Returns the replicas at which clients reach a cluster: its members, and the retired ones.
+    pub fn answering_for(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
+        let all = self
+            .all_shards_of(cluster)
+            .flat_map(|shard| self.all_replicas_of(shard.id));
+        all.filter(|replica| replica.state != ReplicaState::Leaving)
+    }
+
+    /// Returns the write that takes a member out of its shard. It is retired if cluster clients may know its address.
+    pub fn dismissal(&self, member: &Replica, now: WallTime) -> Write {
+        let shown = self
+            .shard(member.shard)
+            .filter(|shard| shard.lineage.stage != Stage::Next);
+        match shown.and_then(|shard| self.cluster(shard.cluster)) {
+            Some(cluster) if cluster.keeps_addresses() && !member.shares_port => {
+                member.put_in(ReplicaState::Retired, now)
+            }
+            Some(_) | None => member.removed(now),
+        }
     }
 
     /// Returns the replicas of a shard, ordered by node, without those that are leaving.
@@ -166,8 +199,14 @@ impl World {
         self.all_shards_of(cluster).flat_map(|shard| self.members_of(shard.id))
     }
 
-    /// Returns the replicas on a node, including those that are leaving.
+    /// Returns the replicas on a node that may have data. That includes those that are leaving.
     pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = &Replica> {
+        self.all_replicas_on(node)
+            .filter(|replica| replica.state != ReplicaState::Retired)
+    }
+
+    /// Returns the replicas on a node in all states.
+    pub fn all_replicas_on(&self, node: NodeId) -> impl Iterator<Item = &Replica> {
         self.replicas.select(Second, |replica| replica.node, node)
     }
 

@@ -113,7 +113,7 @@ impl<'a> Hosted<'a> {
     }
 
     fn is_on(&self, node: NodeId) -> bool {
-        let mut replicas = self.world.members_of_cluster(self.row.id);
+        let mut replicas = self.world.answering_for(self.row.id);
         replicas.any(|replica| replica.node == node)
     }
 
@@ -192,6 +192,11 @@ fn plugins(world: &World, cluster: &Cluster) -> Vec<wire::Plugin> {
 }
 
 fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
+    let mut replicas = Vec::from_iter(world.members_of(shard.id).filter_map(|row| replica(world, row)));
+    let mut retired_replicas = Vec::from_iter(world.retired_of(shard.id).filter_map(|row| replica(world, row)));
+    if shard.is_retired() {
+        replicas.append(&mut retired_replicas);
+    }
     wire::Shard {
         name: shard.name.clone(),
         stream: shard.stream.to_bits(),
@@ -204,10 +209,9 @@ fn shard_of(world: &World, shard: &Shard) -> wire::Shard {
             })
             .collect(),
         preferred: shard.preferred.get(),
-        replicas: world
-            .members_of(shard.id)
-            .filter_map(|row| replica(world, row))
-            .collect(),
+        replicas,
+        retired_replicas,
+        position: shard.lineage.position,
         give_up_epoch: shard.give_up.map(|epoch| epoch.get()),
         begins_with_snapshot: shard.beginning != Beginning::Empty,
     }

@@ -3,7 +3,7 @@
 //! 1. Add the new replica. Its row names the old one.
 //! 2. Wait until it follows, and until the nodes that forward clients know it.
 //! 3. If the old replica is the primary, hand the shard over.
-//! 4. Remove the old replica.
+//! 4. Remove the old replica, or retire it in cluster mode.
 //!
 //! Guarantees that a shard never has fewer replicas that follow because of a move. Operations only do step 1; `progress` does the rest from
 //! rows and reports, so a crash needs no recovery. A move holds no lock: its tenant can change or delete the cluster meanwhile.
@@ -104,6 +104,7 @@ impl<'v> Planner<'v> {
             ..PlacementRequest::of(view.cluster(shard.cluster).ok_or_else(NoCapacity::default)?)
         };
         let to = replacement(&self.inventory, &request, &others, &excluded)?;
+        let to = self.inventory.with_old_address(shard.id, to);
         self.inventory.reserve(&request, &to);
         self.planned.push((shard.id, from, to.node));
         Ok(Move { shard, from, to })

@@ -80,7 +80,9 @@ impl View {
                 && self.replicas_of(shard.id).all(is_settled)
         };
         cluster.state == ClusterState::Active
-            && self.all_shards_of(cluster.id).all(sleeps)
+            && self
+                .all_shards_of(cluster.id)
+                .all(|shard| shard.is_retired() || sleeps(shard))
             && self.operations_of(cluster.id).next().is_none()
     }
 

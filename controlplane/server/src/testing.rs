@@ -374,6 +374,7 @@ pub(crate) fn replica_of(shard: u32, node: u64) -> Replica {
         revision: Revision::FIRST,
         replaces: None,
         shares_port: false,
+        inherits_port: false,
     }
 }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{
-    Change, Cluster, ClusterId, Event, EventId, LeftBehind, Node, NodePolicy, NodeReport, Replica, ReplicaSeen, Shard,
-    Standing, StreamSeen, Tenant, World, quota_use,
+    Change, Cluster, ClusterId, Event, EventId, LeftBehind, Node, NodePolicy, NodeReport, Replica, ReplicaSeen,
+    ReplicaState, Shard, Standing, StreamSeen, Tenant, World, quota_use,
 };
 use tenure_identity::Supplied;
 use tenure_types::{BootTime, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
@@ -165,6 +165,12 @@ impl View {
         of_shard.or_else(of_cluster).map(|refusal| refusal.reason.as_str())
     }
 
+    /// Returns the replicas that a change of a cluster has to reach. A retired one counts while its node runs, which it may never do again.
+    pub(crate) fn awaited_replicas(&self, cluster: ClusterId) -> impl Iterator<Item = &Replica> {
+        self.answering_for(cluster)
+            .filter(|replica| replica.state == ReplicaState::Wanted || self.is_alive(replica.node))
+    }
+
     /// Returns the nodes whose replicas of a cluster enforced, at their last report, users with none of these digests.
     pub(crate) fn with_other_users(&self, cluster: &Cluster, digests: &[u64]) -> BTreeSet<NodeId> {
         let differs = |replica: &&Replica| {
@@ -180,7 +186,7 @@ impl View {
                     })
             })
         };
-        self.members_of_cluster(cluster.id)
+        self.awaited_replicas(cluster.id)
             .filter(differs)
             .map(|replica| replica.node)
             .collect()

@@ -55,6 +55,7 @@ macro_rules! store_contract {
             constraint::a_tenant_in_use_cannot_be_deleted,
             constraint::deleting_a_tenant_deletes_its_api_keys,
             constraint::names_numbers_streams_and_ports_are_unique,
+            constraint::a_replica_displaces_the_retired_one_with_its_port_or_its_row,
             constraint::a_port_that_was_given_up_is_refused_to_other_tenants,
             constraint::a_lock_has_one_unfinished_operation_at_a_time,
             control_plane::one_control_plane_leads_and_only_its_changes_are_applied,

@@ -72,6 +72,11 @@ const MIGRATIONS: Migrations = &[
         "resting ports",
         include_str!("../migrations/postgres/0030_resting_ports.sql"),
     ),
+    (
+        31,
+        "retired replicas",
+        include_str!("../migrations/postgres/0031_retired_replicas.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

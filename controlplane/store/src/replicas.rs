@@ -18,6 +18,7 @@ SELECT
     replaces_node,
     replaces_generation,
     shares_port,
+    inherits_port,
     revision
 FROM replicas";
 
@@ -32,9 +33,10 @@ INSERT INTO replicas (
     replaces_node,
     replaces_generation,
     shares_port,
+    inherits_port,
     revision
 )
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, 1)";
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, 1)";
 
 const UPDATE: &str = "
 UPDATE replicas
@@ -46,12 +48,18 @@ SET
     replaces_node = $7,
     replaces_generation = $8,
     shares_port = $9,
+    inherits_port = $10,
     revision = revision + 1
-WHERE shard = $1 AND node = $2 AND revision = $10";
+WHERE shard = $1 AND node = $2 AND revision = $11";
 
 const DELETE: &str = "
 DELETE FROM replicas
 WHERE shard = $1 AND node = $2 AND revision = $3";
+
+/// See [`Replica::displaces`].
+const DELETE_DISPLACED: &str = "
+DELETE FROM replicas
+WHERE state = 'retired' AND node = $2 AND (shard = $1 OR port = $3 AND NOT $4)";
 
 const DELETE_OF_CLUSTER: &str = "
 DELETE FROM replicas
@@ -69,6 +77,11 @@ pub(crate) async fn all(sql: &mut dyn Transaction) -> Result<Vec<Replica>, Store
 }
 
 pub(crate) async fn put(sql: &mut dyn Transaction, replica: &Replica, expect: Expect) -> Result<(), StoreError> {
+    let Replica { shard, node, port, .. } = *replica;
+    if replica.state == ReplicaState::Wanted {
+        sql.change(DELETE_DISPLACED, values![shard, node, port, replica.inherits_port])
+            .await?;
+    }
     let mut values = columns(replica);
     let written = match expect {
         Expect::Absent => sql.change(INSERT, values).await,
@@ -77,7 +90,6 @@ pub(crate) async fn put(sql: &mut dyn Transaction, replica: &Replica, expect: Ex
             sql.change(UPDATE, values).await
         }
     };
-    let Replica { shard, node, port, .. } = replica;
     put_one(written, || format!("replica of {shard} on {node} at port {port}"))
 }
 
@@ -100,6 +112,7 @@ word_columns! {
     ReplicaState {
         Wanted => "wanted",
         Leaving => "leaving",
+        Retired => "retired",
     }
 }
 
@@ -114,6 +127,7 @@ fn columns(replica: &Replica) -> Vec<Value> {
         replica.replaces.map(|replaces| replaces.node),
         replica.replaces.map(|replaces| replaces.generation),
         replica.shares_port,
+        replica.inherits_port,
     ]
 }
 
@@ -124,6 +138,7 @@ fn replica(row: &Row) -> Result<Replica, SqlError> {
         node: row.get("node")?,
         port: row.get("port")?,
         shares_port: row.get("shares_port")?,
+        inherits_port: row.get("inherits_port")?,
         state: row.get("state")?,
         replaces: replaces.map(|(node, generation)| Replaces { node, generation }),
         why: row.get("why")?,

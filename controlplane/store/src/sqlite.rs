@@ -103,6 +103,11 @@ const MIGRATIONS: Migrations = &[
         "resting ports",
         include_str!("../migrations/sqlite/0030_resting_ports.sql"),
     ),
+    (
+        31,
+        "retired replicas",
+        include_str!("../migrations/sqlite/0031_retired_replicas.sql"),
+    ),
 ];
 
 impl SqliteStore {

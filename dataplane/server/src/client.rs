@@ -432,6 +432,10 @@ impl Clients {
         self.all.borrow().values().cloned().collect()
     }
 
+    pub(crate) fn wake_all(&self) {
+        self.list().iter().for_each(|client| client.wake());
+    }
+
     pub(crate) fn end_all(&self, reason: End) {
         self.list().iter().for_each(|client| client.end(reason));
     }

@@ -173,6 +173,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Does a limited part of the pending work. Returns whether there is more.
     fn step(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
+        self.follow_succession();
         self.handle_end()?;
         self.take_pushes();
         if self.has_lost_replies() {
@@ -213,6 +214,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.release_buffers();
         Ok(self.has_more(read, stop))
+    }
+
+    /// Goes on with the replica that has taken over the address. A script or an export first fails at the one where it began.
+    fn follow_succession(&mut self) {
+        while let Some(next) = self.replica.successor()
+            && self.session.script.is_none()
+            && !self.session.is_exporting()
+        {
+            self.replica.end_sample(&self.client);
+            self.routes = Routes::of(&next);
+            self.replica = next;
+        }
     }
 
     /// Handles each reason to end the connection once.

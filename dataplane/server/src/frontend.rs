@@ -1,4 +1,4 @@
-//! Frontend of a replica: its clients, and what they wait for, subscribe to, watch and cache.
+//! Frontend of an address, which one replica serves at a time: its clients, and what they wait for, subscribe to, watch and cache.
 //! Guarantees that no wait, watch or cache outlasts the role in which it began. Leaves to the replica when its role changes. Never touches
 //! the data, the lease or the log.
 
@@ -13,7 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tenure_engine::{Lookups, Message, key_slot};
+use tenure_engine::{Lookups, Message, Slot, key_slot};
 
 pub(crate) use self::acks::{Ack, Acks, Offset};
 pub(crate) use self::blocked::{Awaited, Blocked, BlockedRequest, Outcome};
@@ -25,7 +25,7 @@ pub(crate) use self::watch::Watch;
 use self::watch::Watches;
 use crate::background::drop_in_background;
 use crate::budget::Budget;
-use crate::client::{Client, Clients, End, Endpoint, Push};
+use crate::client::{Client, Clients, End, Endpoint, Push, TrackingMode};
 use crate::clocks::Clocks;
 use crate::layout::{ClusterLayout, limit};
 use crate::pubsub::{Channels, Deadline, Links, Origin, Topic};
@@ -48,6 +48,8 @@ pub(crate) struct Frontend {
     pub(crate) told_micros: Cell<u64>,
     /// Digest of the users that its clients have.
     pub(crate) access_digest: Cell<u64>,
+    /// Number of times that the address has lost its shard. Wraps to 1.
+    pub(crate) seals: Cell<u8>,
     watches: Rc<RefCell<Watches>>,
     pause: Pause,
     vacating: Vacating,
@@ -68,6 +70,7 @@ impl Frontend {
             tracking: Tracking::new(budget.memory_bytes.take_anyway(0), drop_in_background),
             told_micros: Cell::new(0),
             access_digest: Cell::new(0),
+            seals: Cell::new(0),
             watches: Rc::default(),
             pause: Pause::default(),
             vacating: Vacating::default(),
@@ -169,17 +172,25 @@ impl Frontend {
     }
 
     /// Notes that the slots have passed to the shards of `cluster`. Redirects blocked requests there, and closes subscribers that would miss
-    /// messages: those of shard channels, and all if there are keyspace events. The others get their messages through links.
-    pub(crate) fn note_seal(&self, cluster: &ClusterLayout, has_events: bool) {
+    /// messages: those of shard channels unless their slot `stays` at this address, and all if there are keyspace events. The others get
+    /// their messages through links.
+    pub(crate) fn note_seal(&self, cluster: &ClusterLayout, has_events: bool, stays: impl Fn(Slot) -> bool) {
+        self.seals.update(|count| count % (u8::MAX - 1) + 1);
         self.blocked.fail_all(|key| match key.map(key_slot) {
             Some(slot) => moved(slot, cluster.shard_of(slot.get())).to_string().into(),
             None => UNBLOCKED.into(),
         });
-        self.channels.visit(|topic, _, client| {
-            if topic == Topic::ShardChannel || has_events && topic != Topic::Relay {
+        self.channels.visit(|topic, name, client| {
+            if topic == Topic::ShardChannel && !stays(key_slot(name)) || has_events && topic != Topic::Relay {
                 client.end(End::SentAway);
             }
         });
+    }
+
+    /// Closes the clients that rely on this address for the invalidations of keys that they read elsewhere.
+    pub(crate) fn end_broadcasts(&self) {
+        let mode = |client: &Client| client.info.borrow().tracker.as_ref().map(|tracker| tracker.mode);
+        self.end_clients(|client| mode(client) == Some(TrackingMode::Broadcast));
     }
 
     /// Invalidates the caches of all clients. Waits for no ticket, because none may be released.

@@ -136,7 +136,8 @@ pub struct ClusterLayout {
     pub shards: Vec<ShardLayout>,
     /// Resharding in progress, which replaces all of `shards`.
     pub resharding: Option<Resharding>,
-    /// Shards that were replaced. Their replicas only redirect clients.
+    /// Replicas without data, by the shard that they had, which may still exist. Its `slots` are those of the shard that their addresses
+    /// stand for now: the n-th of the old shards stands for the n-th of the present ones, or for none.
     pub retired: Vec<ShardLayout>,
     /// Plugins that are attached to the cluster.
     pub plugins: Vec<PluginLayout>,
@@ -360,14 +361,45 @@ impl ClusterLayout {
         self.all_shards().find(|shard| shard.stream == stream)
     }
 
+    /// Returns the entry of `retired` that has the replica of a stream on this node.
+    pub(crate) fn retired_on(&self, stream: StreamId, node: NodeId) -> Option<&ShardLayout> {
+        let mut retired = self.retired.iter();
+        retired.find(|shard| shard.stream == stream && shard.replica_on(node).is_some())
+    }
+
+    /// Returns the replica of a stream on a node, whether it is retired or not.
+    pub(crate) fn replica(&self, stream: StreamId, node: NodeId) -> Option<&ReplicaLayout> {
+        let mut shards = self.all_shards().filter(|shard| shard.stream == stream);
+        shards.find_map(|shard| shard.replica_on(node))
+    }
+
+    /// Returns the stream of another replica with the address of this one. In a resharding, a child may have that of an older replica.
+    pub(crate) fn partner_of(&self, stream: StreamId, node: NodeId) -> Option<StreamId> {
+        self.resharding.as_ref()?;
+        let own = self.replica(stream, node).filter(|own| !own.shares_port)?;
+        let mut others = self.all_shards().filter(|shard| shard.stream != stream);
+        Some(others.find(|shard| shard.replicas.contains(own))?.stream)
+    }
+
+    /// Returns the stream of the replica whose address this one takes over at the switch.
+    pub(crate) fn predecessor_of(&self, stream: StreamId, node: NodeId) -> Option<StreamId> {
+        let mut children = self.resharding.as_ref()?.children.iter();
+        children
+            .any(|child| child.stream == stream)
+            .then(|| self.partner_of(stream, node))?
+    }
+
     /// Returns the time without use after which the replicas of a stream sleep. `None` if they stay awake, as all do in a resharding.
     pub(crate) fn sleeps_after(&self, stream: StreamId) -> Option<Duration> {
         let is_settled = || self.resharding.is_none() && self.shards.iter().any(|shard| shard.stream == stream);
         self.spec.sleep_after().filter(|_| is_settled())
     }
 
-    /// Returns the memory that a replica of a stream needs while it is awake, in bytes.
-    pub(crate) fn reserved_bytes(&self, stream: StreamId) -> u64 {
+    /// Returns the memory that the replica of a stream on a node needs while it is awake, in bytes.
+    pub(crate) fn reserved_bytes(&self, stream: StreamId, node: NodeId) -> u64 {
+        if self.retired_on(stream, node).is_some() {
+            return 0;
+        }
         let is_in = |shards: &[ShardLayout]| shards.iter().any(|shard| shard.stream == stream);
         let resharding = self
             .resharding
@@ -383,6 +415,11 @@ impl ClusterLayout {
     pub(crate) fn resharded(&self) -> Option<Self> {
         let mut after = self.resharding.as_ref().map(|_| self.clone())?;
         let Resharding { children, spec, .. } = after.resharding.take()?;
+        for (position, parent) in after.shards.iter_mut().enumerate() {
+            parent.slots = children
+                .get(position)
+                .map_or_else(Vec::new, |child| child.slots.clone());
+        }
         after.retired.append(&mut after.shards);
         (after.shards, after.spec) = (children, spec);
         Some(after)

@@ -1,4 +1,4 @@
-//! Ways into one replica: its port if it has one, and its entrance.
+//! Ways into the replica that serves an address: its port if it has one, and its entrance.
 //!
 //! Guarantees that every new connection is accepted, and has a seat in the node's lobby until its login. Handshakes have a timeout. Errors
 //! of `accept` never cause a busy loop. After a stop it accepts no more connections, sends its clients away, and ends once they have left.
@@ -10,7 +10,7 @@ mod heartbeats;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{self, SocketAddr};
@@ -38,7 +38,7 @@ use crate::client::{Client, ClientIds, Endpoint, Via};
 use crate::connection::{Buffers, Connection};
 use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, read_header};
 use crate::frontend::Change;
-use crate::replica::Replica;
+use crate::replica::Incumbent;
 use crate::session::Table;
 
 /// Queue of the kernel for new connections. After a failover many clients connect at once.
@@ -61,7 +61,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 
 /// Port that serves a replica to clients. Runs in a [`tokio::task::LocalSet`].
 pub(crate) struct Listener {
-    pub(crate) replica: Rc<Replica>,
+    pub(crate) replica: Incumbent,
+    /// Port of its successor, which is served from the succession on.
+    pub(crate) next_port: Rc<Cell<Option<Port>>>,
     pub(crate) table: Rc<Table>,
     /// Shared by all replicas of a worker.
     pub(crate) buffers: Rc<Buffers>,
@@ -73,8 +75,6 @@ pub(crate) struct Listener {
     pub(crate) forwarders: Forwarders,
     /// Shared by all ports of a process.
     pub(crate) lobby: Lobby,
-    /// Gets the entrance when the replica has slept for a while without a connection. The listener has closed its port then.
-    pub(crate) on_unused: Option<Box<dyn Fn(Entrance)>>,
 }
 
 /// TLS configuration for new connections to the ports of a cluster. `None`: without TLS.
@@ -118,6 +118,8 @@ struct Arrival {
 pub(crate) struct Port {
     pub(crate) listener: Option<TcpListener>,
     pub(crate) entrance: Entrance,
+    /// Gets the entrance when the replica has slept for a while without a connection. The listener has closed its port then.
+    pub(crate) on_unused: Option<Box<dyn Fn(Entrance)>>,
 }
 
 /// New connection.
@@ -129,13 +131,15 @@ enum Source {
 type Socket = Replayed<TcpStream>;
 
 impl Port {
-    /// Waits for a connection. Returns it with its two addresses.
-    async fn next(&mut self) -> io::Result<(Source, Forwarded)> {
+    /// Waits for a connection. Returns it with its two addresses. `earlier`: the entrance of the predecessor.
+    async fn next(&mut self, earlier: Option<&mut Entrance>) -> io::Result<(Source, Forwarded)> {
+        let offered = |offer: Box<Offer>| {
+            let addresses = offer.addresses;
+            Ok((Source::Offered(offer), addresses))
+        };
         tokio::select! {
-            Some(offer) = self.entrance.next() => {
-                let addresses = offer.addresses;
-                Ok((Source::Offered(offer), addresses))
-            }
+            Some(offer) = self.entrance.next() => offered(offer),
+            Some(offer) = async { earlier?.next().await } => offered(offer),
             Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => {
                 let (stream, addresses) = prepared(accepted)?;
                 Ok((Source::Accepted(stream), addresses))
@@ -170,11 +174,11 @@ struct Running {
 impl Listener {
     /// Serves clients until `stop` is set, and then until every connection has ended. Dropping the future ends them at once.
     pub(crate) async fn serve(self, port: Port, stop: watch::Receiver<bool>) {
-        let this = Rc::new(self);
+        let (frontend, this) = (Rc::clone(&self.replica.get().frontend), Rc::new(self));
         tokio::select! {
             () = this.serve_until(port, stop) => {}
-            never = this.replica.see_off() => match never {},
-            never = this.replica.frontend.expire_users() => match never {},
+            never = frontend.see_off(|| this.replica.get().awaits_owner()) => match never {},
+            never = frontend.expire_users() => match never {},
         }
     }
 
@@ -183,20 +187,27 @@ impl Listener {
         let mut vacated = pin!(async {
             // A dropped sender counts as a stop, too.
             let _ = stopping.wait_for(|stop| *stop).await;
-            self.replica.vacate(Change::Stop).await
+            // The frontend stays closed after a stop.
+            drop(self.replica.get().vacate(Change::Stop).await);
         });
+        let mut earlier = None;
         loop {
+            let replica = self.replica.get();
+            if let Some(old) = port.take_if(|port| port.entrance.stream != replica.stream()) {
+                (port, earlier) = (self.next_port.take(), Some(old.entrance));
+            }
             let is_empty =
                 running.connections.is_empty() && running.headers.is_empty() && running.handshakes.is_empty();
-            let on_unused = self.on_unused.as_ref().filter(|_| is_empty && port.is_some());
+            let is_unused = is_empty && port.as_ref().is_some_and(|port| port.on_unused.is_some());
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop), if port.is_some() => port = None,
-                _ = &mut vacated => break,
+                _ = stop.wait_for(|stop| *stop), if port.is_some() => (port, earlier) = (None, None),
+                () = &mut vacated => break,
+                () = replica.passed_on() => {}
                 Some(ended) = running.connections.join_next() => log_panic(ended),
                 Some(read) = running.headers.join_next() => self.arrived(read, &mut running),
                 Some(done) = running.handshakes.join_next() => self.arrived(done, &mut running),
-                Some(accepted) = async { Some(port.as_mut()?.next().await) } => match accepted {
+                Some(accepted) = async { Some(port.as_mut()?.next(earlier.as_mut()).await) } => match accepted {
                     Ok((source, addresses)) => {
                         self.accepted(source, addresses, &mut running);
                         self.lobby.pace().await;
@@ -205,9 +216,9 @@ impl Listener {
                     Err(error) if error.kind() == ErrorKind::InvalidInput => port = None,
                     Err(error) => pause_after(&error).await,
                 },
-                () = self.replica.slept(), if on_unused.is_some() => {
-                    if let Some((port, on_unused)) = port.take().zip(on_unused) {
-                        on_unused(port.entrance);
+                () = replica.slept(), if is_unused => {
+                    if let Some(Port { entrance, on_unused: Some(on_unused), .. }) = port.take() {
+                        on_unused(entrance);
                     }
                 }
             }
@@ -220,12 +231,16 @@ impl Listener {
     }
 
     fn accepted(self: &Rc<Self>, source: Source, addresses: Forwarded, running: &mut Running) {
-        self.replica.counters.connections_received.update(|count| count + 1);
+        self.replica
+            .get()
+            .counters
+            .connections_received
+            .update(|count| count + 1);
         let seat = self.lobby.enter(addresses.client.ip());
         let mut arrival = Arrival {
             address: addresses.client,
             local_address: addresses.to,
-            endpoint: self.replica.endpoint(),
+            endpoint: self.replica.get().endpoint(),
             forwarder_id: None,
             forwarder: None,
             server_name: None,
@@ -238,10 +253,7 @@ impl Listener {
             (Some(config), source) => {
                 running.handshakes.spawn_local(async move {
                     let handshake = this.handshake(config.into(), source, &mut arrival, &heartbeats);
-                    let stream = this
-                        .replica
-                        .metered_for(|| true, seat.unless_evicted(handshake))
-                        .await??;
+                    let stream = this.replica.metered(|| true, seat.unless_evicted(handshake)).await??;
                     Some((stream, arrival))
                 });
             }
@@ -280,11 +292,12 @@ impl Listener {
             Ok(None) => return,
             Err(failed) => return log_panic(Err(failed)),
         };
-        let now = self.replica.clock().boot();
+        let replica = self.replica.get();
+        let now = replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
         client.endpoint.set(match arrival.endpoint {
             // The replica may have been promoted during the handshake.
-            Endpoint::Replica => self.replica.endpoint(),
+            Endpoint::Replica => replica.endpoint(),
             known @ (Endpoint::Primary | Endpoint::Reader) => known,
         });
         if let Some(forwarder) = arrival.forwarder_id {
@@ -296,24 +309,24 @@ impl Listener {
             client.via.get_or_init(|| Box::new(Via { forwarder, address }));
         }
         if let Some(certificate) = &arrival.certificate {
-            log_in_by_certificate(&self.replica, &client, certificate);
+            log_in_by_certificate(&replica, &client, certificate);
         }
         let mut connection = Connection::new(
             stream,
             arrival.seat,
             Rc::clone(&client),
-            Rc::clone(&self.replica),
+            Rc::clone(&replica),
             Rc::clone(&self.table),
             Rc::clone(&self.buffers),
         );
-        self.replica.reporting.news.note_activity();
+        replica.reporting.news.note_activity();
         if arrival.forwarder.as_ref().is_some_and(|node| node.is_stopping()) {
-            self.replica.frontend.send_away(&client);
+            replica.frontend.send_away(&client);
         }
-        self.replica.frontend.involve(&client);
-        let (replica, forwarder) = (Rc::clone(&self.replica), (arrival.forwarder, arrival.is_open));
+        replica.frontend.involve(&client);
+        let (replica, forwarder) = (self.replica.clone(), (arrival.forwarder, arrival.is_open));
         running.connections.spawn_local(async move {
-            replica.metered_for(|| !client.is_admitted(), connection.serve()).await;
+            replica.metered(|| !client.is_admitted(), connection.serve()).await;
             drop(forwarder);
         });
     }
@@ -351,7 +364,7 @@ impl Listener {
 
     /// Takes a connection whose header names no client. Returns it unless it carries the heartbeats of a node.
     fn hear(&self, header: &Header, stream: TcpStream, heartbeats: &Heartbeats) -> Option<Socket> {
-        if *header == Header::naming(self.replica.stream()) {
+        if *header == Header::naming(self.replica.get().stream()) {
             return Some(stream.into());
         }
         self.forwarders.sender_of(header)?;
@@ -363,15 +376,22 @@ impl Listener {
     /// shard, or the primary changes.
     fn admit(&self, header: &Header, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
         let forwarded = header.forwarded?;
+        let replica = self.replica.get();
+        let partner = || {
+            replica
+                .topology()
+                .layout()
+                .partner_of(replica.stream(), replica.config.node)
+        };
         arrival.endpoint = match forwarded.is_reader {
-            _ if header.stream != self.replica.stream() => return None,
-            true => self.replica.accept_reader().then_some(Endpoint::Reader)?,
-            false => self.replica.accept_forwarded().then_some(Endpoint::Primary)?,
+            _ if header.stream != replica.stream() && Some(header.stream) != partner() => return None,
+            true => replica.accept_reader().then_some(Endpoint::Reader)?,
+            false => replica.accept_forwarded().then_some(Endpoint::Primary)?,
         };
         arrival.forwarder_id = Some(header.forwarder);
         let node = self.forwarders.sender_of(header);
         if let Some(node) = node {
-            arrival.forwarder = Some(heartbeats.watch(&self.replica, header.forwarder, node));
+            arrival.forwarder = Some(heartbeats.watch(&replica, header.forwarder, node));
             (arrival.address, arrival.local_address) = (forwarded.client, forwarded.to);
             self.lobby.reseat(&arrival.seat, forwarded.client.ip());
         }
@@ -413,9 +433,9 @@ impl Listener {
                         self.ids.next(),
                         arrival.address,
                         local_address,
-                        self.replica.clock().boot(),
+                        self.replica.get().clock().boot(),
                     );
-                    self.replica.note_denied(
+                    self.replica.get().note_denied(
                         &client,
                         Reason::Certificate,
                         Context::Client,

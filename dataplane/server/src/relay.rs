@@ -8,7 +8,7 @@
 //! broken are lost. With TLS, a link shows its secret only to a server that has the cluster's key. [`acks`] has the links for WAIT.
 //!
 //! ```text
-//!   PUBSUB RELAY secret same-shard|other-shard  ──▶
+//!   PUBSUB RELAY secret same-shard|other-shard  ──▶            again when a resharding changes which it is
 //!                                               ◀──  [relay]   then [kind, channel, payload] for each message
 //!   PUBSUB RELAY secret in-use|probe            ──▶            between the replicas of a cluster that can sleep
 //!                                               ◀──  [relay]
@@ -32,10 +32,10 @@ use sha2::{Digest, Sha256};
 use socket2::{SockRef, TcpKeepalive};
 use tenure_engine::{Args, Message, MessageKind};
 use tenure_resp::{Parsed, ReplyWriter, RequestError, RequestParser, Version};
-use tenure_types::{Address, ClusterSpec, StreamId};
+use tenure_types::{Address, ClusterSpec, NodeId, StreamId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
@@ -45,8 +45,8 @@ pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
 use crate::budget::{Budget, Connected, Share};
 use crate::forwarded::Header;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
-use crate::pubsub::{Origin, kind_name};
-use crate::replica::{Replica, error_chain};
+use crate::pubsub::{Links, Origin, kind_name};
+use crate::replica::{Incumbent, Replica, error_chain};
 use crate::tls::{self, TlsError};
 
 /// Last argument of the request of a replica of the same shard. It gets keyspace events and the messages of shard channels, too.
@@ -109,23 +109,23 @@ pub(crate) fn secret(cluster: &ClusterLayout, stream: StreamId) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// Keeps links to the other replicas while this one has subscribers. Never returns.
-pub(crate) async fn relay(replica: &Replica) -> Infallible {
-    let warned_at = Cell::new(None);
+/// Keeps links to the other addresses while this one has subscribers. They outlast a succession at either end. Never returns.
+pub(crate) async fn relay(here: &Incumbent) -> Infallible {
+    let (frontend, warned_at) = (Rc::clone(&here.get().frontend), Cell::new(None));
     loop {
-        replica.frontend.links.close().await;
+        frontend.links.close().await;
         let unused = async {
             sleep(LINGER).await;
-            while replica.frontend.channels.subscribers() > 0 {
+            while frontend.channels.subscribers() > 0 {
                 sleep(LINGER).await;
             }
         };
         let links = Box::pin(keep_links(
-            replica,
+            here.get().topology().layout_changes(),
             Duration::ZERO,
-            |_| true,
-            |peer, untried| peer.keep_link(replica, &warned_at, untried),
-            || replica.frontend.links.open(),
+            || peers(&here.get()),
+            |peer, untried| peer.keep_link(here, &warned_at, untried),
+            || frontend.links.open(),
         ));
         tokio::select! {
             never = links => match never {},
@@ -137,12 +137,12 @@ pub(crate) async fn relay(replica: &Replica) -> Infallible {
 /// Token that each of the first links holds until it was tried once.
 type Untried = Option<mpsc::Sender<Infallible>>;
 
-/// Runs `keep` for each other replica that is wanted, as long as the layout has it and for `linger` more. Calls `on_tried` when the first
+/// Runs `keep` for each peer as long as it is `wanted`, and for `linger` more. Calls `on_tried` when the first
 /// links were tried, or after [`SUBSCRIBE_TIMEOUT`].
 async fn keep_links<F: Future<Output = Infallible>>(
-    replica: &Replica,
+    mut changes: watch::Receiver<()>,
     linger: Duration,
-    is_wanted: impl Fn(&Peer) -> bool,
+    wanted: impl Fn() -> BTreeSet<Peer>,
     keep: impl Fn(Peer, Untried) -> F,
     on_tried: impl FnOnce(),
 ) -> Infallible {
@@ -153,13 +153,12 @@ async fn keep_links<F: Future<Output = Infallible>>(
         on_tried();
         std::future::pending().await
     });
-    let mut changes = replica.topology().layout_changes();
     // Each with the time of its end, if the layout has lost its peer.
     let mut links: BTreeMap<Peer, (AbortHandle, Option<Instant>)> = BTreeMap::new();
     let mut running = FuturesUnordered::new();
     loop {
         let mut removed = std::mem::take(&mut links);
-        for peer in peers(replica).into_iter().filter(&is_wanted) {
+        for peer in wanted() {
             let handle = removed.remove(&peer).map(|(handle, _)| handle);
             let handle = handle.unwrap_or_else(|| {
                 let (link, handle) = abortable(keep(peer.clone(), untried.clone()));
@@ -193,7 +192,7 @@ async fn keep_links<F: Future<Output = Infallible>>(
 /// Tells the other replicas that the cluster is in use. Those that miss it get the next message.
 pub(crate) async fn tell_use(replica: &Replica) {
     let tell = async |peer: Peer| drop(timeout(CALL_TIMEOUT, peer.open(replica, IN_USE)).await);
-    futures::stream::iter(peers(replica))
+    futures::stream::iter(peers_in(replica, replica.cluster().live_shards()))
         .for_each_concurrent(CALLS_MAX, tell)
         .await;
 }
@@ -203,7 +202,7 @@ pub(crate) async fn is_unreachable(replica: &Replica, shard: &ShardLayout) -> bo
     let Some(primary) = shard.replica_on(shard.primary) else {
         return true;
     };
-    let answer = timeout(CALL_TIMEOUT, Peer::of(shard, primary).open(replica, PROBE)).await;
+    let answer = timeout(CALL_TIMEOUT, Peer::of(primary).open(replica, PROBE)).await;
     !matches!(
         answer,
         Ok(Ok(_) | Err(LinkError::Refused(_) | LinkError::NoConnections))
@@ -212,24 +211,28 @@ pub(crate) async fn is_unreachable(replica: &Replica, shard: &ShardLayout) -> bo
 
 /// Returns the other replicas of the cluster. Clients of old and new shards reach each other during a resharding, and after it.
 fn peers(replica: &Replica) -> BTreeSet<Peer> {
-    let mut peers = BTreeSet::new();
-    for shard in replica.cluster().all_shards() {
-        let (stream, all) = (shard.stream, shard.replicas.iter());
-        // By address: another node may have had that of this one, and not have come back yet.
-        let own = shard
-            .address_on(replica.config.node)
-            .filter(|_| stream == replica.stream());
-        let others = all.filter(|other| own.as_ref() != Some(&other.address));
-        peers.extend(others.map(|other| Peer::of(shard, other)));
-    }
-    peers
+    peers_in(replica, replica.cluster().all_shards())
 }
 
-/// Other replica of the cluster.
+/// Returns the other addresses of these shards, each once.
+fn peers_in<'s>(replica: &Replica, shards: impl Iterator<Item = &'s ShardLayout>) -> BTreeSet<Peer> {
+    // By address: another node may have had that of this one, and not have come back yet.
+    let own = replica
+        .cluster()
+        .replica(replica.stream(), replica.config.node)
+        .cloned();
+    let is_other = |other: &&ReplicaLayout| own.as_ref().is_none_or(|own| own.address != other.address);
+    let all = shards.flat_map(|shard| &shard.replicas).filter(is_other);
+    BTreeMap::from_iter(all.map(|other| (&other.address, Peer::of(other))))
+        .into_values()
+        .collect()
+}
+
+/// Other address of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Peer {
-    stream: StreamId,
     address: Address,
+    node: NodeId,
     shares_port: bool,
 }
 
@@ -257,59 +260,86 @@ enum LinkError {
 }
 
 impl Peer {
-    fn of(shard: &ShardLayout, replica: &ReplicaLayout) -> Self {
+    fn of(replica: &ReplicaLayout) -> Self {
         Self {
-            stream: shard.stream,
             address: replica.address.clone(),
+            node: replica.node,
             shares_port: replica.shares_port,
         }
     }
 
-    /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
-    async fn keep_link(self, replica: &Replica, warned_at: &Cell<Option<Instant>>, mut untried: Untried) -> Infallible {
-        let (mut backoff, mut broken) = (Backoff::default(), None);
-        let address = &self.address;
-        let shard = match self.stream == replica.stream() {
-            true => SAME_SHARD,
-            false => b"other-shard",
+    fn is_in(&self, shard: &ShardLayout) -> bool {
+        shard.replicas.iter().any(|replica| replica.address == self.address)
+    }
+
+    /// Returns the last argument of the request for its messages. A retired replica gets those of the shard that it stands for.
+    fn relation(&self, own: &Replica) -> &'static [u8] {
+        let cluster = own.cluster();
+        let shard = match cluster.retired_on(own.stream(), own.config.node) {
+            Some(retired) => retired.slots.first().and_then(|range| cluster.shard_of(range.first)),
+            None => cluster.shard(own.stream()),
         };
+        if shard.is_some_and(|shard| self.is_in(shard)) {
+            SAME_SHARD
+        } else {
+            b"other-shard"
+        }
+    }
+
+    /// Whether this is a retired replica on a node that doesn't run. That is no fault: the node may have been drained for good.
+    fn is_gone(&self, own: &Replica) -> bool {
+        own.services.engines.is_silent(self.node) && !own.cluster().live_shards().any(|shard| self.is_in(shard))
+    }
+
+    /// Delivers the messages of this peer, and connects again whenever the link breaks. Drops `untried` after the first attempt.
+    async fn keep_link(self, here: &Incumbent, warned_at: &Cell<Option<Instant>>, untried: Untried) -> Infallible {
+        let frontend = Rc::clone(&here.get().frontend);
+        let (mut backoff, mut broken) = (Backoff::default(), None);
+        let mut untried = untried.filter(|_| !self.is_gone(&here.get()));
         loop {
-            let opened = timeout(CONNECT_TIMEOUT, self.open(replica, shard)).await;
+            let relation = self.relation(&here.get());
+            let opened = timeout(CONNECT_TIMEOUT, self.open(&here.get(), relation)).await;
             drop(untried.take());
             let opened_at = Instant::now();
             let error = match opened.unwrap_or_else(|late| Err(late.into())) {
                 Ok(link) => {
                     broken = None;
-                    let Err(error) = link.deliver_all(replica).await;
+                    let Err(error) = link.deliver_all(here, &self, relation).await;
                     error
                 }
                 Err(error) => error,
             };
-            let error = error_chain(&error);
-            if is_warning_due(warned_at) {
+            let (replica, address, error) = (here.get(), &self.address, error_chain(&error));
+            let is_missed = !self.is_gone(&replica);
+            if is_missed && is_warning_due(warned_at) {
                 warn!(?replica, %address, error, "subscribers miss the messages of another replica, retrying");
             }
-            broken.get_or_insert_with(|| Broken::count(replica));
+            broken = is_missed.then(|| broken.take().unwrap_or_else(|| Broken::count(&frontend.links)));
             backoff.pause(opened_at).await;
         }
     }
 
     /// Sends a request with this last argument, and waits for its confirmation.
     async fn open(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
-        let mut link = self.connect(replica).await?;
+        let stream = replica
+            .cluster()
+            .all_shards()
+            .find(|shard| self.is_in(shard))
+            .map(|shard| shard.stream);
+        let mut link = self.connect(replica, stream.ok_or(LinkError::Closed)?).await?;
         link.send(&[kind]).await?;
         link.next(|words| words.iter().eq([CONFIRMATION]).then_some(())).await?;
         Ok(link)
     }
 
-    async fn connect(&self, replica: &Replica) -> Result<Link, LinkError> {
+    async fn connect(&self, replica: &Replica, stream: StreamId) -> Result<Link, LinkError> {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
         let mut socket = TcpStream::connect(self.address.to_string()).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
         if self.shares_port {
-            socket.write_all(&Header::naming(self.stream).encode()).await?;
+            socket.write_all(&Header::naming(stream).encode()).await?;
         }
         let socket: Box<dyn Socket> = match &cluster.tls {
             Some(shown) => {
@@ -324,7 +354,7 @@ impl Peer {
         };
         Ok(Link {
             socket,
-            secret: secret(&cluster, self.stream),
+            secret: secret(&cluster, stream),
             // The limit of requests may be raised while the link is open.
             parser: RequestParser::new(limit(ClusterSpec::REQUEST_BYTES_MAX) + HEAD_BYTES_MAX),
             input: BytesMut::new(),
@@ -386,19 +416,37 @@ impl Link {
         Ok(self.socket.flush().await?)
     }
 
-    async fn deliver_all(mut self, replica: &Replica) -> Result<Infallible, LinkError> {
+    /// Delivers messages until the link breaks. `relation`: the one that was requested. A new link for another one would lose messages.
+    async fn deliver_all(
+        mut self,
+        here: &Incumbent,
+        peer: &Peer,
+        mut relation: &[u8],
+    ) -> Result<Infallible, LinkError> {
         let deliver = |words: Args<'_>| {
+            if words.get(0) == Some(CONFIRMATION) {
+                return Some(());
+            }
             let kinds = [MessageKind::Plain, MessageKind::Sharded, MessageKind::Event];
             let kind = kinds.into_iter().find(|kind| words.get(0) == Some(kind_name(*kind)))?;
             let (channel, payload) = (words.get(1)?, words.get(2)?);
-            replica
+            here.get()
                 .frontend
                 .deliver([Message { kind, channel, payload }], Origin::Elsewhere);
             Some(())
         };
+        let mut changes = here.get().topology().layout_changes();
+        changes.mark_changed();
         loop {
-            self.next(deliver).await?;
-            replica.give_way().await;
+            tokio::select! {
+                delivered = self.next(deliver) => delivered?,
+                Ok(()) = changes.changed() => {
+                    if std::mem::replace(&mut relation, peer.relation(&here.get())) != relation {
+                        self.send(&[relation]).await?;
+                    }
+                }
+            }
+            here.get().give_way().await;
         }
     }
 
@@ -442,17 +490,17 @@ impl Link {
 }
 
 /// Link that counts as broken until this is dropped.
-struct Broken<'r>(&'r Replica);
+struct Broken<'r>(&'r Links);
 
 impl<'r> Broken<'r> {
-    fn count(replica: &'r Replica) -> Self {
-        replica.frontend.links.broken.update(|count| count + 1);
-        Self(replica)
+    fn count(links: &'r Links) -> Self {
+        links.broken.update(|count| count + 1);
+        Self(links)
     }
 }
 
 impl Drop for Broken<'_> {
     fn drop(&mut self) {
-        self.0.frontend.links.broken.update(|count| count - 1);
+        self.0.broken.update(|count| count - 1);
     }
 }

@@ -5,7 +5,7 @@
 //! ```text
 //!   follow ──▶ take over (fence) ──▶ own (load, wait-out, serve) ──▶ Fenced ──▶ follow …    one task per replica: `life`
 //!     ▲ ▲ nominate ◀── observe             │ turns ──▶ commit ──▶ Log
-//!     └ initial_data ◀── Snapshots         ├ seal ──▶ sealed
+//!     └ initial_data ◀── Snapshots         ├ seal ──▶ sealed ──▶ succession
 //!         └ inherit ◀── parents            └ idle ──▶ sleep ──▶ follow …
 //! ```
 
@@ -39,6 +39,7 @@ mod serving;
 mod signals;
 mod sleep;
 mod state;
+mod succession;
 mod take_over;
 #[cfg(test)]
 mod tests;
@@ -69,6 +70,7 @@ use self::role::Role;
 use self::signals::Signals;
 use self::sleep::Sleep;
 use self::state::{State, empty_image};
+use self::succession::Succession;
 use crate::access::AccessLog;
 use crate::background::drop_in_background;
 use crate::budget::Share;
@@ -96,6 +98,7 @@ pub(crate) use self::renew::renew_now;
 pub(crate) use self::replicas::Replicas;
 pub(crate) use self::report::{News, error_chain};
 pub use self::report::{Refused, ReplicaReport};
+pub(crate) use self::succession::Incumbent;
 pub(crate) use self::turn::{MemoryNeed, ScriptEnd, ScriptInfo, Turn};
 
 /// Reason for refusing a command on data.
@@ -109,8 +112,9 @@ pub(crate) enum Refusal {
     Outdated,
     #[error("CLUSTERDOWN The shard stopped because its data doesn't match its log; an operator has to intervene")]
     Broken,
-    #[error("CLUSTERDOWN New shards have replaced this one: refresh the map of slots")]
-    Sealed,
+    /// Redirection of a command without keys, by a replica without data.
+    #[error("{0}")]
+    Sealed(Box<str>),
     #[error(
         "CLUSTERDOWN The cluster is asleep, and its node has no free memory to wake it. Nothing was executed: try again later"
     )]
@@ -156,6 +160,8 @@ pub(crate) struct ReplicaParts {
     pub(crate) seed: u64,
     /// Notified when there is something to report.
     pub(crate) news: Rc<News>,
+    /// Replica that holds the same address until the switch of a resharding.
+    pub(crate) predecessor: Option<Rc<Replica>>,
 }
 
 /// Replica of a shard on this node. Lives on the thread of one worker, together with its connections.
@@ -179,8 +185,10 @@ pub(crate) struct Replica {
     sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
     uncommitted_bytes: Share,
-    pub(crate) frontend: Frontend,
-    pub(crate) scripts: Scripts,
+    succession: Succession,
+    /// Shared by the replicas of one address, like `scripts`.
+    pub(crate) frontend: Rc<Frontend>,
+    pub(crate) scripts: Rc<Scripts>,
     pub(crate) exports: Exports,
     /// ID of the client for which accesses are sampled.
     pub(crate) sampling_client: Cell<Option<u64>>,
@@ -199,6 +207,13 @@ impl Replica {
         let Services { clock, budget, .. } = &parts.services;
         let stream = parts.config.stream;
         let state = State::new(stream, &parts.topology.layout_for(stream, false), budget, parts.seed);
+        let (frontend, scripts) = match &parts.predecessor {
+            Some(before) => (Rc::clone(&before.frontend), Rc::clone(&before.scripts)),
+            None => (
+                Rc::new(Frontend::new(Rc::clone(&parts.topology), Arc::clone(clock), budget)),
+                Rc::new(Scripts::new(parts.compiler, budget)),
+            ),
+        };
         let replica = Rc::new(Self {
             started_at: clock.boot(),
             state: RefCell::new(state),
@@ -208,8 +223,9 @@ impl Replica {
             growth: Growth::default(),
             sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
-            frontend: Frontend::new(Rc::clone(&parts.topology), Arc::clone(clock), budget),
-            scripts: Scripts::new(parts.compiler, budget),
+            succession: Succession::default(),
+            frontend,
+            scripts,
             config: parts.config,
             services: parts.services,
             topology: parts.topology,
@@ -225,6 +241,7 @@ impl Replica {
             access_log: RefCell::default(),
         });
         replica.apply_limits();
+        parts.predecessor.inspect(|before| replica.line_up_behind(before));
         replica
     }
 
@@ -241,26 +258,23 @@ impl Replica {
 
     /// Runs a future of this replica, and measures the time that its thread spends on it.
     pub(crate) async fn metered<F: Future>(&self, future: F) -> F::Output {
-        self.metered_for(|| false, future).await
+        let mut future = pin!(future);
+        poll_fn(|cx| self.meter(|| false, || future.as_mut().poll(cx))).await
     }
 
-    /// Like [`Self::metered`], for a client. The tenant isn't billed for the time in which that `is_stranger`.
-    pub(crate) async fn metered_for<F: Future>(&self, is_stranger: impl Fn() -> bool, future: F) -> F::Output {
-        let mut future = pin!(future);
-        poll_fn(|cx| {
-            let began = self.clock().boot();
-            let polled = future.as_mut().poll(cx);
-            let nanos = self.clock().boot().as_nanos().saturating_sub(began.as_nanos());
-            let meter = &self.services.meter;
-            let counter = if is_stranger() {
-                &meter.stranger_nanos
-            } else {
-                &meter.busy_nanos
-            };
-            counter.add(nanos);
-            polled
-        })
-        .await
+    /// Measures the time of some work. The tenant isn't billed for it if its client `is_stranger` afterwards.
+    fn meter<T>(&self, is_stranger: impl Fn() -> bool, work: impl FnOnce() -> T) -> T {
+        let began = self.clock().boot();
+        let result = work();
+        let nanos = self.clock().boot().as_nanos().saturating_sub(began.as_nanos());
+        let meter = &self.services.meter;
+        let counter = if is_stranger() {
+            &meter.stranger_nanos
+        } else {
+            &meter.busy_nanos
+        };
+        counter.add(nanos);
+        result
     }
 
     /// Returns the total time that the thread has worked for the shard.
@@ -291,7 +305,8 @@ impl Replica {
 
     /// Returns the current layout of the cluster, as the clients of this replica see it.
     pub(crate) fn cluster(&self) -> Arc<ClusterLayout> {
-        self.topology.layout_for(self.config.stream, self.is_sealed.get())
+        let has_seal = self.is_sealed.get() && !self.is_retired();
+        self.topology.layout_for(self.config.stream, has_seal)
     }
 
     /// Returns the layout of the cluster, with the known primaries.
@@ -398,15 +413,15 @@ impl Replica {
             plugin: None,
             reason,
         });
-        // A sealed replica is kept for its clients, not for the links of other replicas.
-        let links = if self.is_sealed.get() {
-            self.frontend.channels.links()
-        } else {
-            0
+        let clients = self.holds_address().then(|| self.frontend.clients.len());
+        let standing = match self.is_sealed.get() && self.has_left_shard() {
+            // The control plane would take `Sealed` for a seal of the stream, if it gave this node a replica again.
+            true => Standing::Loading,
+            false => self.reported(state.standing(self.clock().boot())),
         };
         ReplicaReport {
             stream: self.config.stream,
-            standing: self.reported(state.standing(self.clock().boot())),
+            standing,
             is_waking: trouble.is_none() && self.is_waking(),
             incarnation: state.incarnation,
             epoch: self.topology.epoch_of(self.config.stream),
@@ -415,7 +430,7 @@ impl Replica {
             keys: state.image.keyspace().len() as u64,
             memory_bytes: memory_bytes.max(self.reporting.needed_bytes.get()) as u64,
             requested_bytes: self.growth.requested(self.clock().boot()).map_or(0, |(_, bytes)| bytes),
-            clients: self.frontend.clients.len().saturating_sub(links) as u64,
+            clients: clients.unwrap_or(0) as u64,
             slots_crossed_at: self.reporting.slots_crossed_at.get(),
             access_digest: self.frontend.access_digest.get(),
             snapshot_due_at: self
@@ -569,19 +584,23 @@ impl Replica {
             self.frontend.note_demotion();
         }
         self.signals.epoch_end.set(None);
-        send_invalidations(&self.frontend, &self.state.borrow());
-        self.frontend.note_role_change();
+        if self.holds_address() {
+            send_invalidations(&self.frontend, &self.state.borrow());
+            self.frontend.note_role_change();
+        }
         // Evaluate the last status again: the replica may already be the owner, or may be able to take over the shard now.
         self.signals.observed.send_modify(|_| {});
-        self.frontend.clients.list().iter().for_each(|client| client.wake());
+        self.frontend.clients.wake_all();
         self.reporting.news.report_now();
         self.signals.notify_change();
     }
 
     /// Replaces the image by an empty one with a new incarnation.
     fn discard_image(&self) {
-        // The snapshot of the next image may be newer than a SCRIPT FLUSH.
-        self.scripts.flush();
+        if self.holds_address() {
+            // The snapshot of the next image may be newer than a SCRIPT FLUSH.
+            self.scripts.flush();
+        }
         self.discard_data();
     }
 

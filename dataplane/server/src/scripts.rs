@@ -167,9 +167,14 @@ impl Scripts {
 
     /// Frees the interpreter with all scripts and functions.
     pub(crate) fn unload(&self) {
+        self.forget_functions();
+        self.flush();
+    }
+
+    /// Drops the compiled functions.
+    pub(crate) fn forget_functions(&self) {
         self.functions.take();
         self.functions_revision.set(None);
-        self.flush();
     }
 
     /// Returns the number of stored and local scripts.

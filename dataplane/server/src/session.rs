@@ -12,6 +12,7 @@ mod script;
 mod table;
 mod transaction;
 
+use std::num::NonZeroU8;
 use std::rc::Rc;
 
 use tenure_engine::rdb::Content;
@@ -60,6 +61,8 @@ pub(crate) struct Session {
     /// Outcome for which the first request in the input waits.
     pub(crate) deferred: Option<Deferred>,
     pub(crate) login: Login,
+    /// One more than [`crate::frontend::Frontend::seals`] at the latest SCAN.
+    scanned_at: Option<NonZeroU8>,
     throttle: Throttle,
     /// Whether EXEC is running the queued commands.
     runs_queue: bool,
@@ -106,6 +109,7 @@ impl Session {
             blocked: None,
             deferred: None,
             login: Login::Settled,
+            scanned_at: None,
             throttle: Throttle::New,
             runs_queue: false,
         }

@@ -187,18 +187,19 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
     let address = socket.local_addr().unwrap();
     let (buffers, forwarders) = (Rc::<Buffers>::default(), Forwarders::default());
     let listener = Listener {
-        replica: Rc::clone(&replica),
+        replica: crate::replica::Incumbent::new(&replica),
+        next_port: Rc::default(),
         table: Rc::new(crate::commands::testing::table()),
         buffers: Rc::clone(&buffers),
         ids: Arc::new(ClientIds::new()),
         tls: Rc::new(TlsSettings::new(tls)),
         forwarders: forwarders.clone(),
         lobby: Pools::for_tests().lobby,
-        on_unused: None,
     };
     let port = crate::listener::Port {
         listener: Some(socket),
         entrance: forwarders.entrances().open(replica.stream()),
+        on_unused: None,
     };
     let (stop, stopped) = watch::channel(false);
     let task = tokio::task::spawn_local(listener.serve(port, stopped));

@@ -76,7 +76,7 @@ impl Topology {
         self.desired.borrow().shard(stream).map(read)
     }
 
-    /// Returns a receiver that is notified when the layout is replaced.
+    /// Returns a receiver that is notified when the layout is replaced, or when an address loses its shard or gets another one.
     pub(crate) fn layout_changes(&self) -> watch::Receiver<()> {
         self.layout_changed.subscribe()
     }
@@ -119,6 +119,11 @@ impl Topology {
         self.handovers.replace(handovers);
         self.desired.replace(layout);
         self.show_owners();
+        self.notify_change();
+    }
+
+    /// Notifies the receivers of [`Self::layout_changes`].
+    pub(crate) fn notify_change(&self) {
         self.layout_changed.send_replace(());
     }
 

@@ -277,7 +277,8 @@ async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<NewRepl
 
 /// Closes or wakes connections that wait for the log, and closes those without a login after a timeout. Returns whether any still wait.
 fn sweep(replicas: &[Rc<Replica>], reply_deadline: Duration) -> bool {
-    let waits = replicas.iter().map(|replica| sweep_replica(replica, reply_deadline));
+    let serving = replicas.iter().filter(|replica| replica.holds_address());
+    let waits = serving.map(|replica| sweep_replica(replica, reply_deadline));
     waits.fold(false, |any, waits| any | waits)
 }
 

@@ -35,7 +35,13 @@ pub(super) fn rows() -> Vec<Row> {
         }],
         are_parents: true,
     };
+    let left = Shard {
+        retired_replicas: vec![Replica::default()],
+        position: Some(0),
+        ..Shard::default()
+    };
     vec![
+        Row::of(left, "42 00  48 00"),
         Row::of(cluster, "62 0b  0a 03 0a0162  12 02 7b7d  18 01  6a 03 0a0161"),
         Row::of(route, "30 01  40 02  4a 01 61"),
         Row::of(report, "10 06"),

@@ -61,6 +61,8 @@ struct Candidate<'a> {
     zone: &'a str,
     /// Ports that the request can get, at most one for each of its shards.
     ports_free: VecDeque<u16>,
+    /// Number of those at the front that the tenant had before.
+    ports_old: usize,
     /// Ports of the node that rest.
     ports_resting: &'a BTreeMap<u16, Option<Heir>>,
     /// Whether `ports_free` has the shared port.
@@ -75,6 +77,8 @@ struct Candidate<'a> {
 /// Chosen node: its index among the candidates, and the reason.
 pub(super) struct Chosen {
     candidate: usize,
+    /// Port that the member takes over from an older replica.
+    inherited: Option<u16>,
     why: String,
 }
 
@@ -143,13 +147,34 @@ impl<'a> Plan<'a> {
         }
         let (index, candidate) = *group.first()?;
         let why = reason.explain(candidate);
-        Some(Chosen { candidate: index, why })
+        Some(Chosen {
+            candidate: index,
+            inherited: None,
+            why,
+        })
+    }
+
+    /// Returns the first of these addresses that the next member can take over.
+    pub(super) fn choose_among(&self, addresses: &[(NodeId, u16)]) -> Option<Chosen> {
+        addresses.iter().find_map(|(node, port)| {
+            let fits = |candidate: &Candidate<'_>| {
+                candidate.id == *node && self.is_apart(candidate) && self.has_memory(candidate)
+            };
+            Some(Chosen {
+                candidate: self.candidates.iter().position(fits)?,
+                inherited: Some(*port),
+                why: "clients know this address from an earlier shard".to_owned(),
+            })
+        })
     }
 
     /// Assigns the next member to the node. Returns `None` if the node has no free port, which `choose` rules out.
     pub(super) fn take(&mut self, chosen: Chosen) -> Option<(usize, Placed)> {
         let candidate = self.candidates.get_mut(chosen.candidate)?;
-        let port = candidate.ports_free.pop_front()?;
+        let port = chosen.inherited.or_else(|| {
+            candidate.ports_old = candidate.ports_old.saturating_sub(1);
+            candidate.ports_free.pop_front()
+        })?;
         candidate.promised_bytes += u128::from(self.request.memory_bytes);
         candidate.cluster_members += 1;
         candidate.tenant_members += 1;
@@ -159,6 +184,7 @@ impl<'a> Plan<'a> {
             node: candidate.id,
             port,
             shares_port: candidate.shares_port,
+            inherits_port: chosen.inherited.is_some(),
             why: chosen.why,
         };
         Some((chosen.candidate, placed))
@@ -167,7 +193,7 @@ impl<'a> Plan<'a> {
     /// Completes a shard and returns its members, the primary first. If capacity has decided the order, the node with the fewest primaries
     /// gets the primary.
     pub(super) fn primary_first(&mut self, mut members: Vec<(usize, Placed)>, order: Order) -> Vec<Placed> {
-        if order == Order::MostCapacity {
+        if order == Order::MostCapacity && !members.iter().any(|(_, placed)| placed.inherits_port) {
             let primaries = |candidate: usize| self.candidates.get(candidate).map(|candidate| candidate.primaries);
             members.sort_by_key(|(candidate, placed)| (primaries(*candidate), placed.node));
         }
@@ -233,10 +259,15 @@ impl<'a> Plan<'a> {
     }
 
     fn allows(&self, candidate: &Candidate<'_>) -> bool {
+        self.is_apart(candidate) && self.capacity(candidate) > 0
+    }
+
+    /// Whether a node is far enough from the other members of the shard.
+    fn is_apart(&self, candidate: &Candidate<'_>) -> bool {
         let shard = &self.shard;
         let is_elsewhere = !shard.excluded.contains(&candidate.id) && !shard.assigned.contains(&candidate.id);
         let zone_is_free = !self.needs_new_zone() || !shard.zones.contains_key(candidate.zone);
-        is_elsewhere && zone_is_free && self.capacity(candidate) > 0
+        is_elsewhere && zone_is_free
     }
 
     fn has_memory(&self, candidate: &Candidate<'_>) -> bool {
@@ -299,7 +330,7 @@ impl<'a> Plan<'a> {
             Criterion::Primaries => candidate.primaries,
             Criterion::ClusterMembers => candidate.cluster_members,
             Criterion::TenantMembers => candidate.tenant_members,
-            Criterion::OldPort => (!candidate.has_old_port()).into(),
+            Criterion::OldPort => (candidate.ports_old == 0).into(),
             Criterion::AllocatedMemory => (candidate.promised_bytes << SHARE_BITS)
                 .checked_div(candidate.memory_bytes)
                 .unwrap_or_default(),
@@ -345,6 +376,7 @@ impl<'a> Candidate<'a> {
         Self {
             id: node.id,
             shares_port: shared.is_some(),
+            ports_old: shared.map_or_else(|| node.old_ports(request).len(), |_| 0),
             ports_resting: &node.ports_resting,
             zone: &node.zone,
             // A node has at most one member of each shard.
@@ -358,15 +390,6 @@ impl<'a> Candidate<'a> {
             cluster_members: cluster_members().count() as u128,
             tenant_members: tenant_members.count() as u128,
         }
-    }
-
-    /// Whether the next member would get a resting port of its tenant.
-    fn has_old_port(&self) -> bool {
-        !self.shares_port
-            && self
-                .ports_free
-                .front()
-                .is_some_and(|port| self.ports_resting.contains_key(port))
     }
 }
 

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_types::{NodeId, WallTime};
+use tenure_types::{NodeId, Quota, WallTime};
 
 use crate::{
     Cluster, ClusterId, Node, NodePolicy, Placed, PlacementRequest, PortNeed, PortRange, ReplicaState, RestingPort,
-    Shard, TenantKey, World,
+    Shard, ShardId, TenantKey, World, quota_use,
 };
 
 /// Resources of all nodes, as input for placement.
@@ -43,6 +43,8 @@ pub(super) struct NodeResources {
     pub(super) ports_taken: BTreeSet<u16>,
     /// Ports that rest, each with the tenant that may take it, if any. None of them is taken.
     pub(super) ports_resting: BTreeMap<u16, Option<Heir>>,
+    /// Taken ports that only a retired replica has.
+    ports_retired: BTreeMap<u16, RetiredPort>,
     /// Port that replicas share, or have shared.
     shared_port: Option<u16>,
     /// Members that the node has to host. Replicas that are being removed only count for memory and ports.
@@ -57,6 +59,16 @@ pub(super) struct Heir {
     cluster: Option<ClusterId>,
     /// See [`RestingPort::rank`].
     rank: (bool, Option<WallTime>),
+}
+
+/// Port of a retired replica. Its tenant takes it only if it can have no other one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct RetiredPort {
+    tenant: TenantKey,
+    shard: ShardId,
+    since: WallTime,
+    /// Number of further ports that the quota of the tenant allows.
+    quota_left: u64,
 }
 
 /// Whether a node accepts new shards.
@@ -87,6 +99,7 @@ pub struct Allocation {
     bytes: u64,
     /// `None` if the replica is being removed or replaced.
     member: Option<Member>,
+    retired: Option<RetiredPort>,
 }
 
 impl Allocation {
@@ -110,9 +123,30 @@ impl Allocation {
                     tenant: cluster.tenant,
                     is_primary: shard.preferred == replica.node,
                 }),
+                retired: None,
+            }));
+            all.extend(world.retired_of(shard.id).map(|replica| Self {
+                retired: Some(RetiredPort {
+                    tenant: cluster.tenant,
+                    shard: shard.id,
+                    since: replica.since,
+                    quota_left: 0,
+                }),
+                ..Self::port(replica.node, replica.port)
             }));
         }
         all
+    }
+
+    const fn port(node: NodeId, port: u16) -> Self {
+        Self {
+            node,
+            port,
+            shares_port: false,
+            bytes: 0,
+            member: None,
+            retired: None,
+        }
     }
 }
 
@@ -138,6 +172,19 @@ impl Inventory {
         nodes.sort_by_key(|node| node.id);
         let mut inventory = Self { nodes };
         allocations.for_each(|allocation| inventory.allocate(allocation));
+        let mut quotas = BTreeMap::new();
+        for retired in inventory
+            .nodes
+            .iter_mut()
+            .flat_map(|node| node.ports_retired.values_mut())
+        {
+            retired.quota_left = *quotas.entry(retired.tenant).or_insert_with(|| {
+                let ports = world
+                    .tenant(retired.tenant)
+                    .map(|tenant| quota_use(world, &[], tenant, Quota::Ports));
+                ports.map_or(0, |ports| ports.max.saturating_sub(ports.used))
+            });
+        }
         let dead = Vec::from_iter(world.nodes.iter().filter(|node| !alive(node)));
         inventory
             .nodes
@@ -158,7 +205,26 @@ impl Inventory {
                 tenant: request.tenant,
                 is_primary: false,
             }),
+            retired: None,
         });
+    }
+
+    /// Keeps a port from all further members.
+    pub(super) fn reserve_port(&mut self, node: NodeId, port: u16) {
+        self.allocate(Allocation::port(node, port));
+    }
+
+    /// Gives a member of a shard the address that the shard had on its node, if that still answers and is not reserved.
+    pub fn with_old_address(&self, shard: ShardId, placed: Placed) -> Placed {
+        let node = self
+            .nodes
+            .iter()
+            .filter(|node| node.id == placed.node && !placed.shares_port);
+        let old = node
+            .flat_map(|node| &node.ports_retired)
+            .find(|(_, retired)| retired.shard == shard);
+        let port = old.map_or(placed.port, |(port, _)| *port);
+        Placed { port, ..placed }
     }
 
     /// Returns the port of its own that a member of this request would get on a node.
@@ -188,7 +254,10 @@ impl Inventory {
             node.promised_bytes += u128::from(allocation.bytes);
             node.members.extend(allocation.member);
             if node.shared_port != Some(allocation.port) {
-                node.ports_taken.insert(allocation.port);
+                match (node.ports_taken.insert(allocation.port), allocation.retired) {
+                    (true, Some(retired)) => node.ports_retired.insert(allocation.port, retired),
+                    (false, _) | (_, None) => node.ports_retired.remove(&allocation.port),
+                };
                 node.ports_resting.remove(&allocation.port);
                 node.shared_port = node.shared_port.or(allocation.shares_port.then_some(allocation.port));
             }
@@ -234,6 +303,7 @@ impl NodeResources {
             promised_bytes: 0,
             ports_taken: BTreeSet::new(),
             ports_resting: BTreeMap::new(),
+            ports_retired: BTreeMap::new(),
             shared_port: None,
             members: Vec::new(),
         }
@@ -245,7 +315,7 @@ impl NodeResources {
         let replaced = dead
             .iter()
             .filter(|other| other.host == node.host && other.id != node.id);
-        let lost = replaced.flat_map(|other| world.replicas_on(other.id));
+        let lost = replaced.flat_map(|other| world.all_replicas_on(other.id));
         let lost = lost.filter(|replica| node.ports.iter().any(|range| range.contains(replica.port)));
         let lost = Vec::from_iter(lost.filter_map(|replica| world.port_of(replica)));
         let resting = [Some(&node.host), None].map(|host| world.resting_ports_in(host, &node.ports));
@@ -259,20 +329,34 @@ impl NodeResources {
         }
     }
 
-    /// Returns the resting ports that a request may take: those of the same cluster, and then those that have rested longest.
-    fn old_ports(&self, request: &PlacementRequest) -> Vec<u16> {
+    /// Returns the resting ports that a request may take: those of the same cluster, and then those that have rested longest. Near its
+    /// quota, those of the tenant's retired replicas follow.
+    pub(super) fn old_ports(&self, request: &PlacementRequest) -> Vec<u16> {
         let resting = self
             .ports_resting
             .iter()
             .filter_map(|(port, heir)| Some((*port, (*heir)?)));
         let mut own = Vec::from_iter(resting.filter(|(_, heir)| heir.tenant == request.tenant));
         own.sort_by_key(|(_, heir)| (heir.cluster != Some(request.cluster), heir.rank));
-        own.into_iter().map(|(port, _)| port).collect()
+        let resting = own.into_iter().map(|(port, _)| port);
+        resting.chain(self.retired_ports(request, true)).collect()
+    }
+
+    /// Returns the ports of the tenant's retired replicas, the oldest first, if new ports for the request would exceed its quota or not.
+    fn retired_ports(&self, request: &PlacementRequest, would_exceed: bool) -> Vec<u16> {
+        // With two for the URLs.
+        let needed = u64::from(request.shards) * request.members() as u64 + 2;
+        let fits =
+            |retired: &RetiredPort| retired.tenant == request.tenant && (retired.quota_left < needed) == would_exceed;
+        let mut own = Vec::from_iter(self.ports_retired.iter().filter(|(_, retired)| fits(retired)));
+        own.sort_by_key(|(_, retired)| retired.since);
+        own.into_iter().map(|(port, _)| *port).collect()
     }
 
     /// Returns the ports that members of a request can have for themselves, in the order in which they get them.
     pub(super) fn ports_for(&self, request: &PlacementRequest) -> impl Iterator<Item = u16> {
-        self.old_ports(request).into_iter().chain(self.ports_free())
+        let unused = self.old_ports(request).into_iter().chain(self.ports_free());
+        unused.chain(self.retired_ports(request, false))
     }
 
     /// Returns the ports that any tenant can get, in the node's order.

@@ -81,6 +81,7 @@ pub(crate) fn put(
             revision: Revision::FIRST,
             replaces: None,
             shares_port: false,
+            inherits_port: false,
         });
     }
 }

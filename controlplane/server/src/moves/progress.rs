@@ -5,8 +5,9 @@ use tenure_control_model::{Change, NodePolicy, Replica, Shard, Standing, Write};
 use tenure_types::NodeId;
 
 use super::event;
+use crate::observed::since;
 use crate::operations::failover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
-use crate::operations::waits::{is_lost, not_following, not_started, without_generation};
+use crate::operations::waits::{ROLLOUT_TIMEOUT, is_lost, not_following, not_loaded, not_started, without_generation};
 use crate::show::data_node;
 use crate::view::View;
 
@@ -60,7 +61,9 @@ fn step(view: &View, shard: &Shard, new: &Replica) -> Option<(String, Vec<Write>
     // Otherwise nothing is lost with the old replica, and the new one might never follow either.
     if owner.is_some() && !is_useless {
         let waiting = not_started(view, cluster, new).or_else(|| not_following(view, new));
-        if let Some(waiting) = waiting.or_else(|| not_known(view, replaces.generation)) {
+        // A tenant's plugin must not hold a drain up for ever.
+        let plugin = || not_loaded(view, cluster, new).filter(|_| since(new.since, view.now) < ROLLOUT_TIMEOUT);
+        if let Some(waiting) = waiting.or_else(plugin).or_else(|| not_known(view, replaces.generation)) {
             return wait(waiting);
         }
         let owner = view.primary_of(shard);
@@ -109,7 +112,7 @@ pub(crate) fn finish(view: &View, shard: &Shard, old: &Replica, new: NodeId) -> 
         let best = owner.filter(|owner| alive.contains(owner)).or(alive.first().copied());
         (next.preferred, next.give_up) = (best.unwrap_or(new), None);
     }
-    vec![old.removed(view.now), Write::shard(next)]
+    vec![view.dismissal(old, view.now), Write::shard(next)]
 }
 
 /// Returns the writes that take back the moves to these replicas, except those for which it is too late.

@@ -124,10 +124,9 @@ fn plan(call: &Call, view: &View) -> Result<Decision, ApiError> {
     };
     let message = format!("cluster {} is being deleted, with its data", view.cluster_path(cluster));
     change.writes.push(Write::cluster(deleting));
-    change.writes.extend(
-        view.members_of_cluster(cluster.id)
-            .map(|replica| replica.removed(view.now)),
-    );
+    change
+        .writes
+        .extend(view.answering_for(cluster.id).map(|replica| replica.removed(view.now)));
     change
         .writes
         .push(Write::AddEvent(view.event("cluster-deleting", Some(cluster), message)));

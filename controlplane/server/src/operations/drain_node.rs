@@ -311,7 +311,7 @@ impl<'v> Work<'v> {
             if let Some(state) = moves::in_progress(view, replica) {
                 running.push(state);
             } else if shard.has_ended() {
-                // The replica only redirects clients. It stays as long as it is useful, or as its node.
+                // The replica has no data, and is retired soon.
             } else if !keeps_replicas || open_members(view, shard).next().is_none() {
                 waiting.push((MoveKind::Replica, shard));
             } else if is_handing_over(view, shard) {
@@ -406,8 +406,8 @@ impl Workflow for RemoveNode {
         for (shard, preferred) in preferring.filter_map(|shard| Some((shard.clone(), other?))) {
             run.write(Write::shard(Shard { preferred, ..shard }));
         }
-        view.replicas_on(id)
-            .for_each(|replica| run.write(Write::DeleteReplica(replica.shard, id, replica.revision)));
+        view.all_replicas_on(id)
+            .for_each(|replica| run.write(replica.deleted()));
         view.node(id)
             .into_iter()
             .for_each(|node| run.write(Write::DeleteNode(id, node.revision)));

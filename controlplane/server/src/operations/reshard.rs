@@ -2,24 +2,26 @@
 //! Guarantees that the parents get the order to seal only when the rest needs no control plane, that nothing is cancelled after that, and
 //! that no parent is retired before all children have snapshots. The rules are those of `log-quorum/model/src/resharding`.
 //!
-//! 1. The request places the children. The parents get new snapshots: the children's are made in the same way, and old ones may be larger.
+//! 1. The request places the children, at the addresses of the parents where it can. The parents get new snapshots: the children's are made in
+//!    the same way, and old ones may be larger.
 //! 2. The children load and follow their parents.
 //! 3. When all are close behind, and all nodes have stored the plan, the parents get the order to seal. The nodes switch by themselves.
 //! 4. When every child has an owner, the children become the current shards. The snapshotter saves them, and the parents a last time.
-//! 5. The parents are retired. `reconcile/retired` deletes their streams, and later their replicas.
+//! 5. The parents are retired, with the replicas whose addresses no child has. `reconcile/retired` deletes their streams, and later the rest.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{
-    Beginning, Change, Cluster, ClusterId, Lineage, Operation, Phase, PlacementRequest, Resharding, Shard, Stage,
-    Standing, Write, place, size, slots_of,
+    Beginning, Change, Cluster, ClusterId, Lineage, Operation, Phase, PlacementRequest, Replica, ReplicaState,
+    Resharding, Shard, Stage, Standing, Write, place_at, size, slots_of,
 };
-use tenure_types::{ClusterSpec, EvictionPolicy, StreamId, WallTime};
+use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, StreamId, WallTime};
 
 use super::create_cluster::added_shards;
 use super::delete_cluster::{removals, restoring_from};
-use super::waits::{follows, loaded, not_started, without_generation};
+use super::waits::{follows, loaded, not_loaded, not_started, without_generation};
 use crate::service::{ApiError, Call, Code, Decision};
 use crate::show::data_node;
 use crate::snapshots::{idle, lacking, next_begin, obstacle};
@@ -75,15 +77,9 @@ pub(super) fn plan(
         ..PlacementRequest::of(after)
     };
     let inventory = view.after(&change).inventory();
-    let placed = place(&inventory, &request).map_err(|no_capacity| {
+    let placed = place_at(&inventory, &request, &known_addresses(view, id, spec.shards)).map_err(|no_capacity| {
         if no_capacity.without_port > 0 {
-            let retired = view.shards.iter().filter(|shard| shard.is_retired());
-            let count = retired.flat_map(|shard| view.members_of(shard.id)).count();
-            let held = match count {
-                0 => String::new(),
-                _ => format!(". Replicas from earlier reshardings hold {count} ports, for ten minutes and then until their clients have left"),
-            };
-            let detail = format!("the new shards need ports while the old ones still run: {no_capacity}{held}");
+            let detail = format!("the new shards need more ports: {no_capacity}");
             return ApiError::new(Code::NoCapacity, detail);
         }
         let members = u64::from(spec.shards) * (u64::from(spec.replicas) + 1);
@@ -103,8 +99,25 @@ pub(super) fn plan(
             .map(|shard| shard.lineage.depth + 1)
             .max()
             .unwrap_or(0),
-        began_at: None,
+        ..Lineage::default()
     };
+    let mut pairs = view.shards_of(id).zip(&placed);
+    let lost = pairs.find(|(parent, child)| {
+        !child
+            .iter()
+            .any(|new| new.inherits_port && new.node == primary(view, parent))
+    });
+    if let Some((parent, _)) = lost {
+        let message = format!(
+            "{} can take no new shard beside {}, so the address of that primary will only redirect. Clients that keep the primaries of their start \
+             need a restart after the switch",
+            data_node(primary(view, parent)),
+            view.path_of(parent)
+        );
+        change
+            .writes
+            .push(Write::AddEvent(view.event("address-not-kept", Some(after), message)));
+    }
     let children = (first_number(view, id, spec.shards)..)
         .zip(slots_of(spec.shards))
         .zip(streams);
@@ -114,6 +127,38 @@ pub(super) fn plan(
         return Decision::of_cluster(view, change, id, None);
     }
     Decision::start(view, change, &operation(view, after))
+}
+
+/// Returns the addresses that stand for each of the first `count` shards of a cluster: those of the primary, of the other members, and of
+/// retired replicas, the latest first. So the first shards always have the oldest addresses.
+fn known_addresses(view: &View, cluster: ClusterId, count: u16) -> Vec<Vec<(NodeId, u16)>> {
+    let mut known = vec![Vec::new(); count.into()];
+    // A node of 0.1.0 can't give one port to two replicas.
+    if view
+        .nodes
+        .iter()
+        .any(|node| node.version == "0.1.0" && node.version != env!("CARGO_PKG_VERSION"))
+    {
+        return known;
+    }
+    let retired = view
+        .all_shards_of(cluster)
+        .filter_map(|shard| Some((shard.lineage.position? as usize, shard)));
+    let mut shards = Vec::from_iter(view.shards_of(cluster).enumerate().chain(retired));
+    shards.sort_by_key(|(_, shard)| Reverse(shard.lineage.depth));
+    for (position, shard) in shards {
+        let mut replicas = Vec::from_iter(view.future_members_of(shard.id).chain(view.retired_of(shard.id)));
+        replicas.sort_by_key(|replica| replica.node != primary(view, shard));
+        if let Some(known) = known.get_mut(position) {
+            known.extend(replicas.iter().map(|replica| (replica.node, replica.port)));
+        }
+    }
+    known
+}
+
+/// Returns the node that clients know as the primary of a shard.
+fn primary(view: &View, shard: &Shard) -> NodeId {
+    view.owned(shard).map_or(shard.preferred, |(_, owner)| owner.node)
 }
 
 /// Returns the operation that completes the resharding of a cluster, whatever its phase.
@@ -199,14 +244,20 @@ impl Reshard {
             if let Some(waiting) = waiting.or(behind) {
                 return Progress::At(LOAD, waiting);
             }
-            // The node of a preferred replica may have been drained meanwhile.
-            for child in view
-                .shards_in(cluster.id, Stage::Next)
-                .filter(|child| !view.is_open(child.preferred))
-            {
-                if let Some(open) = view.members_of(child.id).find(|replica| view.is_open(replica.node)) {
+            // A parent may have failed over meanwhile, and a node may have been drained.
+            let mut primaries = view.shards_of(cluster.id).map(|parent| primary(view, parent));
+            for child in view.shards_in(cluster.id, Stage::Next) {
+                let known = primaries.next();
+                let open = view.members_of(child.id).filter(|replica| view.is_open(replica.node));
+                let best = open.max_by_key(|replica| {
+                    (
+                        replica.inherits_port && Some(replica.node) == known,
+                        replica.node == child.preferred,
+                    )
+                });
+                if let Some(best) = best.filter(|best| best.node != child.preferred) {
                     run.write(Write::shard(Shard {
-                        preferred: open.node,
+                        preferred: best.node,
                         ..child.clone()
                     }));
                 }
@@ -278,6 +329,9 @@ fn not_ready(view: &View, cluster: &Cluster) -> Option<String> {
         };
         let waiting = not_started(view, cluster, replica).unwrap_or_else(loading);
         return Some(format!("{ready} of {all} replicas have caught up; {waiting}"));
+    }
+    if let Some(waiting) = members(Stage::Next).find_map(|(_, replica)| not_loaded(view, cluster, replica)) {
+        return Some(waiting);
     }
     // Any replica of a parent may have to seal it without the control plane.
     if let Some(waiting) = members(Stage::Current).find_map(|(_, replica)| not_started(view, cluster, replica)) {
@@ -367,7 +421,12 @@ fn save(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: Wall
     for removal in removals(view, cluster, parents.clone(), window_seconds, window_seconds > 0) {
         run.write(Write::AddRemoval(removal));
     }
-    parents.for_each(|parent| run.write(Write::shard(parent.in_stage(Stage::Retired { at: view.now }))));
+    for (position, parent) in (0..).zip(parents) {
+        let mut retired = parent.in_stage(Stage::Retired { at: view.now });
+        retired.lineage.position = Some(position);
+        run.write(Write::shard(retired));
+    }
+    pass_ports_on(run, cluster);
     for child in children {
         // The first snapshot of a child has the time of the last seal.
         let saved = view.saved_of(child.stream).filter(|saved| !saved.is_truncated);
@@ -387,6 +446,28 @@ fn save(run: &mut Run<'_>, cluster: &Cluster, resharding: Resharding, from: Wall
     }));
     run.event("cluster-updated", format!("cluster {} was changed", cluster.name));
     Progress::Done("the old shards are retired".to_owned())
+}
+
+/// Leaves the inherited ports to the children alone, and retires the other replicas of the parents.
+fn pass_ports_on(run: &mut Run<'_>, cluster: &Cluster) {
+    let view = run.view;
+    let heirs = || view.answering_for(cluster.id).filter(|replica| replica.inherits_port);
+    let inherited = BTreeSet::from_iter(heirs().map(|heir| (heir.node, heir.port)));
+    for shard in view.all_shards_of(cluster.id) {
+        for old in view.all_replicas_of(shard.id).filter(|replica| !replica.inherits_port) {
+            if inherited.contains(&(old.node, old.port)) {
+                run.write(old.deleted());
+            } else if shard.has_ended() && old.state == ReplicaState::Wanted {
+                run.write(view.dismissal(old, view.now));
+            }
+        }
+    }
+    heirs().for_each(|heir| {
+        run.write(Write::replica(Replica {
+            inherits_port: false,
+            ..heir.clone()
+        }))
+    });
 }
 
 fn in_phase(cluster: Cluster, phase: Phase, other: ClusterSpec) -> Write {

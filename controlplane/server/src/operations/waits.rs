@@ -11,7 +11,7 @@ use crate::view::View;
 use crate::workflow::{Progress, Run};
 
 /// Timeout of a rollout. It is limited, because its operation blocks others.
-pub(super) const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reason why a rollout cannot be cancelled.
 pub(super) const IRREVOCABLE: &str =
@@ -59,7 +59,7 @@ pub(super) fn rollout(
     };
     let (mut finished, mut lost) = (0, Vec::new());
     let (mut waiting, mut refused) = (None, None);
-    let nodes = BTreeSet::from_iter(view.members_of_cluster(cluster.id).map(|replica| replica.node));
+    let nodes = BTreeSet::from_iter(view.awaited_replicas(cluster.id).map(|replica| replica.node));
     for node in &nodes {
         let name = data_node(*node);
         let report = view
@@ -109,6 +109,15 @@ pub(crate) fn not_started(view: &View, cluster: &Cluster, replica: &Replica) -> 
         None if view.is_alive(replica.node) => format!("{node} has not started shard {name} yet"),
         None => format!("{node}, which should host shard {name}, is not responding"),
     })
+}
+
+/// Waits until the node of a replica runs the plugins of its cluster.
+pub(crate) fn not_loaded(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
+    let (report, tenant) = (view.report_of(replica.node)?, view.tenant(cluster.tenant)?);
+    let mut plugins = view.attachments_of(cluster.id);
+    let is_missing = |plugin: &&_| !matches!(report.plugin(tenant.number, &cluster.name, plugin).into(), OnNode::Done);
+    let plugin = plugins.find(is_missing)?;
+    Some(format!("{} is loading plugin {}", data_node(replica.node), plugin.name))
 }
 
 /// Waits until a replica follows its shard, or is its primary.

@@ -126,7 +126,7 @@ fn certificate(view: &View, cluster: &Cluster, source: [u8; 32]) -> Result<Certi
 
 /// Returns the hosts at which clients reach the cluster: those of its URLs, and those of its replicas.
 fn hosts(view: &View, cluster: &Cluster) -> BTreeSet<String> {
-    let replicas = view.members_of_cluster(cluster.id);
+    let replicas = view.answering_for(cluster.id);
     let of_nodes: BTreeSet<Host> = replicas
         .filter_map(|replica| Some(view.address_of(replica)?.host))
         .collect();

@@ -1,6 +1,6 @@
 //! Deletes the rows of replicas that have left, once their nodes report that they are removed. Their ports can then be reused.
 
-use tenure_control_model::{Change, ClusterState, Replica, ReplicaState, Write};
+use tenure_control_model::{Change, ClusterState, Replica, ReplicaState};
 
 use crate::view::View;
 
@@ -14,9 +14,7 @@ pub(super) fn plan(view: &View) -> Vec<Change> {
         cluster.is_some_and(|cluster| cluster.state != ClusterState::Deleting)
     });
     let removed = remaining.filter(|replica| view.is_removed(replica));
-    removed
-        .map(|replica| Change::from(Write::DeleteReplica(replica.shard, replica.node, replica.revision)))
-        .collect()
+    removed.map(|replica| Change::from(replica.deleted())).collect()
 }
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ mod tests {
             else {
                 panic!("{change:?}");
             };
-            assert_eq!((old.state, new.state), (ReplicaState::Leaving, ReplicaState::Wanted));
+            assert_eq!((old.state, new.state), (ReplicaState::Retired, ReplicaState::Wanted));
             let preferred = rest.iter().find_map(|write| {
                 let Write::PutShard(shard, _) = write else {
                     return None;

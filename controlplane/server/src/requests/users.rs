@@ -388,7 +388,7 @@ async fn wait_for_nodes(call: Call) -> Result<(), ApiError> {
             Some(report) => behind.contains(node) || report.generation < generation,
             None => view.is_alive(*node) || behind.contains(node) && !would_hear,
         };
-        let Some(node) = view.members_of_cluster(id).map(|replica| replica.node).find(is_awaited) else {
+        let Some(node) = view.awaited_replicas(id).map(|replica| replica.node).find(is_awaited) else {
             return Ok(());
         };
         if began.elapsed() > APPLY_TIMEOUT {

@@ -51,7 +51,7 @@ impl Decision {
         let (before, view) = (view, &view.after(&change));
         let cluster = view.cluster(id).ok_or_else(ApiError::internal)?;
         let tenant = view.tenant(cluster.tenant).ok_or_else(ApiError::internal)?;
-        check_ports(before, view, tenant, id)
+        check_ports(before, view, tenant)
             .map_err(|exceeded| ApiError::new(Code::QuotaExceeded, exceeded.to_string()))?;
         let mut body = ClusterChange {
             cluster: show::cluster(view, cluster),

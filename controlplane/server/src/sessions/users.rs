@@ -29,7 +29,7 @@ pub(crate) async fn change(
 ) -> Result<UserChanged, Status> {
     let view = service.view().await.map_err(status)?;
     let hosted = view.shard_of(StreamId::from_bits(change.stream));
-    let hosted = hosted.filter(|shard| view.replicas_of(shard.id).any(|replica| is_caller(replica.node)));
+    let hosted = hosted.filter(|shard| view.all_replicas_of(shard.id).any(|replica| is_caller(replica.node)));
     let cluster = hosted.and_then(|shard| view.cluster(shard.cluster));
     let cluster = cluster.ok_or_else(|| Status::aborted("this node no longer hosts the cluster"))?;
     let (tenant, name) = (view.tenant_name(cluster.tenant), cluster.name.to_string());

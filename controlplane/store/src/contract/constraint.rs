@@ -1,6 +1,8 @@
 //! Rules for references between rows and for unique values.
 
-use tenure_control_model::{Cluster, Expect, Lock, Remembered, Replica, Revision, Shard, Tenant, Write};
+use tenure_control_model::{
+    Change, Cluster, Expect, Lock, Remembered, Replica, ReplicaState, Revision, Shard, Tenant, Write,
+};
 use tenure_types::TenantId;
 
 use super::UnderTest;
@@ -25,6 +27,59 @@ pub async fn deleting_a_cluster_deletes_its_shards_and_replicas(under_test: &mut
     assert_eq!(world.shards, [shard.clone()]);
     assert_eq!(world.replicas, [replica(&shard, 1)]);
     assert_eq!(store.events(None, Some(deleted.id), &all()).await.unwrap(), [event(1)]);
+}
+
+/// A replica that inherits the port leaves it to its holder.
+pub async fn a_replica_displaces_the_retired_one_with_its_port_or_its_row(under_test: &mut impl UnderTest) {
+    let cluster = apply_cluster(&under_test.store()).await;
+    let (old, child) = (replica(&shard(&cluster, 1), 1), shard(&cluster, 9));
+    let retired = |row: &Replica| {
+        Write::replica(Replica {
+            state: ReplicaState::Retired,
+            ..row.clone()
+        })
+    };
+    let heir = Replica {
+        shard: child.id,
+        inherits_port: true,
+        ..old.clone()
+    };
+    let holder = Replica {
+        inherits_port: false,
+        ..heir.clone()
+    };
+    let back = Replica { port: 9, ..old.clone() };
+    let add = |row: &Replica| Write::PutReplica(row.clone(), Expect::Absent);
+    for (writes, ports) in [
+        (
+            vec![
+                retired(&old),
+                Write::PutShard(child.clone(), Expect::Absent),
+                add(&heir),
+            ],
+            vec![old.port],
+        ),
+        (vec![Write::replica(holder)], vec![]),
+        (
+            vec![
+                add(&back),
+                retired(&back),
+                add(&Replica {
+                    port: 10,
+                    ..back.clone()
+                }),
+            ],
+            vec![10],
+        ),
+    ] {
+        apply(&under_test.store(), Change { writes }).await;
+        let known = under_test.store().world().await.unwrap();
+        under_test.restart().await;
+        let stored = under_test.store().world().await.unwrap();
+        assert_eq!(stored.replicas, known.replicas);
+        let here = stored.all_replicas_of(old.shard).filter(|row| row.node == old.node);
+        assert_eq!(Vec::from_iter(here.map(|row| row.port)), ports);
+    }
 }
 
 /// Whatever has planned the change, and also after a restart.

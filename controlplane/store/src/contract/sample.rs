@@ -174,6 +174,7 @@ pub(super) fn shard(cluster: &Cluster, number: u32) -> Shard {
         lineage: Lineage {
             depth: 2,
             began_at: Some(at(18)),
+            position: Some(3),
             ..Lineage::default()
         },
         revision: Revision::FIRST,
@@ -197,6 +198,7 @@ pub(super) fn replica(shard: &Shard, node: u64) -> Replica {
         revision: Revision::FIRST,
         replaces: None,
         shares_port: false,
+        inherits_port: false,
     }
 }
 

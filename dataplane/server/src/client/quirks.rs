@@ -5,19 +5,16 @@
 //!
 //! - **Celery 5** exits at the error UNBLOCKED. So a blocked client that is sent away is closed without it.
 //!   Test: `forwarded_clients_are_disconnected_when_the_shard_gets_another_owner`.
-//! - **go-redis 9** ignores MOVED as a reply to SSUBSCRIBE, and **Lettuce 6** sends commands without keys to one node until it has to
-//!   reconnect. So a sealed shard closes the connection after these errors.
-//!   Test: `restores_forks_locks_and_waiting_clients_work_across_a_resharding`.
+//! - **go-redis 9** ignores MOVED as a reply to SSUBSCRIBE. So an address that has lost its shard closes the connection after it.
+//!   Test: `after_a_merge_the_spare_addresses_answer_without_keys_and_redirect_the_rest`.
 //! - **Lettuce 6** needs a node with the flag `myself`, and never forgets one that lists itself. So a sealed shard poses as a new one.
-//!   Test: `restores_forks_locks_and_waiting_clients_work_across_a_resharding`.
+//!   Test: `after_a_merge_the_spare_addresses_answer_without_keys_and_redirect_the_rest`.
 //! - **Lettuce 6** ignores the invalidation of a whole cache. So its keys stay tracked.
 //!   Test: `keys_stay_tracked_after_the_invalidation_of_all_caches`.
 //! - **ioredis 5 and 6** and **node-redis 6.4** send the rest of a transaction on their next connection. So it fails before it is closed.
 //!   Test: `a_transaction_that_outlasts_the_handover_fails_on_its_own_connection`.
 //! - **ioredis 6** sends the source of a script once per connection. So a sleeping replica keeps its scripts while it has clients.
 //!   Test: `whatever_is_stored_beside_the_keys_is_there_for_the_first_request`.
-//! - **redis-py 8** forgets the URL once it knows the nodes of a cluster. So the control plane keeps old replicas that have clients.
-//!   Test: `one_shard_becomes_four_and_then_two_without_an_error_or_a_stale_read`.
 //! - **redis-py 8** waits 5 s for a reply. So a cluster that lacks the memory to wake says so earlier.
 //!   Test: `without_room_nothing_is_loaded_and_a_request_waits_and_then_gets_a_clear_error`.
 //! - **redis-py 8** sends one more request after MOVING, unless it finds the connection closed. So idle connections are closed.
@@ -49,6 +46,20 @@ impl ClientInfo {
     /// Test: `ioredis_never_runs_a_transaction_whose_watch_a_planned_change_has_ended`.
     pub(crate) fn overlooks_lost_watch(&self) -> bool {
         self.is_library("ioredis")
+    }
+
+    /// Whether CLUSTER SLOTS has to list spare addresses as replicas. **Jedis 7.5** sends commands without keys to the primaries of its
+    /// start, and fails for good once one of them is missing there. It reads from replicas only after READONLY.
+    /// Test: `after_a_merge_the_spare_addresses_answer_without_keys_and_redirect_the_rest`.
+    pub(crate) fn clings_to_primaries(&self) -> bool {
+        self.is_library("jedis") && !self.readonly
+    }
+
+    /// Whether the library can't follow MOVED for a command without keys. **redis-py 8** raises an error then, but after CLUSTERDOWN it
+    /// refreshes its map and tries again.
+    /// Test: `a_replica_that_has_left_its_shard_keeps_its_subscribers_and_hides_no_keys`.
+    pub(crate) fn needs_key_to_move(&self) -> bool {
+        self.is_library("redis-py")
     }
 
     /// Whether the library has this name. Frameworks append their own, as in `redis-py(django-redis_v6.0.0)`.

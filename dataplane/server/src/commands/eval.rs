@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use tenure_engine::Args;
 use tenure_engine::command::{Flags, specs};
+use tenure_ownership::Standing;
 use tenure_scripts::{Interpreter, Script};
 use tenure_types::TenantCode;
 
@@ -52,7 +53,12 @@ fn by_text(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<
 
 fn by_hash(call: &mut SessionCall<'_, '_>, interpreter: &Interpreter) -> Result<Script, SessionError> {
     let stored = call.turn.image().scripts();
-    call.replica.scripts.find(interpreter, stored, &call.args[1])
+    let found = call.replica.scripts.find(interpreter, stored, &call.args[1]);
+    if found.is_err() && call.turn.standing() == Standing::Sealed {
+        // The stored scripts have gone with the data.
+        call.turn.can_answer(Flags::NONE)?;
+    }
+    found
 }
 
 fn eval(call: &mut SessionCall<'_, '_>, find: Find, may_write: bool) -> Result<Next, SessionError> {

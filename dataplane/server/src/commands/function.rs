@@ -85,15 +85,17 @@ const DELETE: SessionCommand = SessionCommand::new(
         .doc("Removes a library with its functions.", "O(N) for N functions"),
     |call| {
         let name = &call.args[2];
-        call.turn.can_run(Flags::WRITE)?;
-        call.turn.look_at_metadata();
-        if call.turn.image().libraries().get(name).is_none() {
-            return Err(SessionError::LibraryNotFound);
-        }
+        let mut is_missing = false;
         call.turn.change_metadata(call.args.bytes(), |image| {
-            image.write(Effect::RemoveLibrary { name })?;
+            is_missing = image.libraries().get(name).is_none();
+            if !is_missing {
+                image.write(Effect::RemoveLibrary { name })?;
+            }
             Ok(())
         })?;
+        if is_missing {
+            return Err(SessionError::LibraryNotFound);
+        }
         call.replica.scripts.forget_library(name);
         call.reply.ok();
         Ok(Next::Continue)

@@ -98,14 +98,24 @@ const RELAY_SPEC: Spec = Spec {
     name: "pubsub|relay",
     arity: Arity::AtLeast(4),
     ..specs::PUBSUB_NUMPAT
-        .with(Flags::NO_AUTH.and(Flags::NO_MULTI).and(Flags::ADMIN))
+        .with(
+            Flags::NO_AUTH
+                .and(Flags::ALLOW_SUBSCRIBED)
+                .and(Flags::NO_MULTI)
+                .and(Flags::ADMIN),
+        )
         .doc("Serves the link of another replica.", "O(1)")
 };
 
 /// Request of another replica, see [`crate::relay`]. COMMAND doesn't list it. The connection gets no user.
 pub(super) const RELAY: SessionCommand = SessionCommand::new(RELAY_SPEC, |call| {
-    let expected = secret(&call.replica.cluster(), call.replica.stream());
-    if !bool::from(call.args[2].ct_eq(&expected)) {
+    let (cluster, own) = (call.replica.topology().layout(), call.replica.stream());
+    // The other node doesn't know if a successor has the address yet. An offset fits only one stream.
+    let partner = cluster.partner_of(own, call.replica.config.node);
+    let mut streams = partner.filter(|_| &call.args[3] != APPLIED).into_iter().chain([own]);
+    // An open link asks for other messages with the secret of its start.
+    let is_open = call.session.subscriptions(Topic::Relay) > 0 && &call.args[3] != APPLIED;
+    if !is_open && !streams.any(|stream| call.args[2].ct_eq(&secret(&cluster, stream)).into()) {
         return Err(SessionError::WrongRelaySecret);
     }
     if &call.args[3] == IN_USE {

@@ -23,7 +23,7 @@ pub(super) const SCRIPT: SessionCommand = SessionCommand::container(
 );
 
 const EXISTS: SessionCommand = SessionCommand::new(
-    specs::SCRIPT_EXISTS.doc(
+    specs::SCRIPT_EXISTS.with(Flags::NEEDS_OWNER).doc(
         "Returns which scripts are cached, by their SHA-1.",
         "O(N) for N scripts",
     ),
@@ -109,7 +109,9 @@ fn load(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 const SHOW: SessionCommand = SessionCommand::new(
-    newer::SCRIPT_SHOW.doc("Returns a cached script, by its SHA-1.", "O(N) for a script of N bytes"),
+    newer::SCRIPT_SHOW
+        .with(Flags::NEEDS_OWNER)
+        .doc("Returns a cached script, by its SHA-1.", "O(N) for a script of N bytes"),
     |call| {
         call.turn.look_at_metadata();
         let text = call.replica.scripts.text(call.turn.image().scripts(), &call.args[2]);

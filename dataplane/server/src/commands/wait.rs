@@ -35,6 +35,10 @@ fn wait(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_primary(call, "WAIT")?;
     let needed = integer(&call.args[1])?;
     let timeout = Some(timeout(&call.args[2])?).filter(|timeout| !timeout.is_zero());
+    if call.turn.is_spare() {
+        call.reply.integer(0);
+        return Ok(Next::Continue);
+    }
     let (frontend, ticket) = (&call.replica.frontend, call.turn.covering(call.client.written.get()));
     frontend.acks.request(ticket);
     if frontend.enough_acks(ticket, needed).is_none() && !call.turn.is_atomic() {
@@ -65,7 +69,7 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn check_primary(call: &SessionCall<'_, '_>, command: &'static str) -> Result<(), SessionError> {
-    match call.turn.acts_as_replica() {
+    match call.turn.acts_as_replica() && !call.turn.is_spare() {
         true => Err(SessionError::WaitOnReplica { command }),
         false => Ok(()),
     }

@@ -187,7 +187,7 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
     check_unique("users", users.iter().map(|user| &user.name))?;
     let certificates = Some(&wire.client_certificates).filter(|json| !json.is_empty());
     let certificates = certificates.map(|json| serde_json::from_str(json)).transpose();
-    let cluster = ClusterLayout {
+    let mut cluster = ClusterLayout {
         name: name("the cluster", &wire.name)?,
         tenant: TenantId::new(wire.tenant),
         tenant_name: wire.tenant_name.clone(),
@@ -209,6 +209,25 @@ fn cluster(wire: &wire::Cluster, of: &ClusterName, refused: &mut Vec<Refused>) -
     };
     check_unique("shards", cluster.all_shards().map(|shard| &shard.name))?;
     check_unique("shards with", cluster.all_shards().map(|shard| shard.stream))?;
+    for (retired, wire) in cluster.retired.iter_mut().zip(&wire.retired) {
+        let present = wire
+            .position
+            .and_then(|position| cluster.shards.get(usize::try_from(position).ok()?));
+        retired.slots = present.map_or_else(Vec::new, |present| present.slots.clone());
+    }
+    let children = wire.resharding.iter().flat_map(|resharding| &resharding.children);
+    for live in wire
+        .shards
+        .iter()
+        .chain(children)
+        .filter(|live| !live.retired_replicas.is_empty())
+    {
+        let replicas = replicas(&live.name, &live.retired_replicas)?;
+        cluster.retired.push(ShardLayout {
+            replicas,
+            ..shard(live)?
+        });
+    }
     let plugins = plugins(wire, of, refused);
     Ok(ClusterLayout { plugins, ..cluster })
 }
@@ -360,6 +379,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
                 .into(),
             give_up_epoch: None,
             begins_with_snapshot: false,
+            ..wire::Shard::default()
         }],
         resharding: None,
         retired: Vec::new(),

@@ -44,7 +44,7 @@ pub(crate) struct Entrance {
     offers: mpsc::Receiver<Box<Offer>>,
     /// Offer that [`Entrance::knocked`] has taken from the channel.
     first: Option<Box<Offer>>,
-    stream: StreamId,
+    pub(crate) stream: StreamId,
     all: Entrances,
 }
 

@@ -83,7 +83,7 @@ impl Frontend {
         let (layout, mut applied, mut behind) = (self.topology.layout(), 0, 0);
         let is_member = |address: &Address| {
             layout
-                .all_shards()
+                .live_shards()
                 .flat_map(|shard| &shard.replicas)
                 .any(|member| member.address == *address)
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 use tenure_preface::Hello;
-use tenure_types::NodeId;
+use tenure_types::{NodeId, StreamId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -74,14 +74,14 @@ impl Arrived {
             () = self.left() => None,
         };
         let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
-        let Destination { heartbeats, stream, .. } = &*self.destination;
+        let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
         let is_reader = self.addresses.is_reader;
         Ok(Connected {
             is_reader,
             route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
             node: replica.node,
             known,
-            heartbeat: heartbeats.join(origin, *stream, replica, self.destination.location(), is_reader),
+            heartbeat: heartbeats.join(origin, stream, replica, self.destination.location(), is_reader),
             destination: self.destination,
             _files: files,
         })
@@ -125,7 +125,7 @@ impl Arrived {
                 };
                 for replica in candidates {
                     let attempt = rotation.attempt(replica.node);
-                    if let Ok(Ok(primary)) = timeout(within, self.open(&replica, origin)).await {
+                    if let Ok(Ok(primary)) = timeout(within, self.open(&replica, known.stream, origin)).await {
                         attempt.succeed();
                         if turn.is_some() {
                             waiting.reached.notify_waiters();
@@ -159,9 +159,9 @@ impl Arrived {
     }
 
     /// Connects with a replica, and sends it the first bytes of the client. Fails if the replica doesn't take it.
-    async fn open(&self, replica: &ReplicaLayout, origin: &Origin) -> io::Result<Reached> {
-        if origin.hosts(replica, self.destination.stream) {
-            let accepted = origin.offer(replica, self.destination.stream, self.addresses).await;
+    async fn open(&self, replica: &ReplicaLayout, stream: StreamId, origin: &Origin) -> io::Result<Reached> {
+        if origin.hosts(replica, stream) {
+            let accepted = origin.offer(replica, stream, self.addresses).await;
             return accepted
                 .map(Reached::Local)
                 .ok_or(io::ErrorKind::ConnectionRefused.into());
@@ -169,7 +169,7 @@ impl Arrived {
         // A ClientHello has no effect, so it can be repeated elsewhere. Other first bytes may be a write.
         let Hello { bytes, is_tls, .. } = &self.hello;
         let (early, late) = bytes.split_at(if *is_tls { bytes.len() } else { 0 });
-        let connecting = origin.connect(replica, self.destination.stream, Some(self.addresses), early);
+        let connecting = origin.connect(replica, stream, Some(self.addresses), early);
         let mut replica = connecting.await?;
         // If the client ends meanwhile, the replica gets a reset, and saves the work of a handshake.
         SockRef::from(&replica).set_linger(Some(Duration::ZERO))?;

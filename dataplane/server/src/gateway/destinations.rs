@@ -55,7 +55,6 @@ struct Used {
 /// Shard to which the clients of one cluster are forwarded.
 #[derive(Debug)]
 pub(super) struct Destination {
-    pub(super) stream: StreamId,
     watcher: Arc<Watcher>,
     location: watch::Sender<Location>,
     /// Connections of its tenant.
@@ -78,6 +77,8 @@ pub(super) struct Waiting {
 /// Newest known location of a primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Location {
+    /// Stream of the cluster's first shard.
+    pub(super) stream: StreamId,
     /// Replicas of the shard. `None`: the stable address was removed, or the node stops.
     replicas: Option<Arc<[ReplicaLayout]>>,
     /// Whether any of them may get clients if the primary can't be reached.
@@ -115,6 +116,8 @@ impl Destinations {
     pub(super) fn replace(&self, layout: GatewayLayout, streams: Option<&BTreeSet<StreamId>>) -> bool {
         let table = &mut *self.lock();
         let shared_port = std::mem::replace(&mut table.shared_port, layout.shared_port);
+        let used = table.used.keys().filter_map(|stream| table.routes.get(stream));
+        let resharded = Vec::from_iter(used.filter(|route| route.any_replica).cloned());
         if streams.is_none() {
             (table.ports, table.server_names, table.routes) = Default::default();
         }
@@ -136,6 +139,9 @@ impl Destinations {
                 .server_names
                 .extend(route.names().map(|name| (name.clone(), route.stream)));
             table.routes.insert(route.stream, route);
+        }
+        for old in &resharded {
+            table.follow_resharding(old).inspect(|()| self.added.notify_one());
         }
         for (stream, used) in &table.used {
             used.destination.update(|location| match table.routes.get(stream) {
@@ -183,7 +189,6 @@ impl Destinations {
         let used = table.used.entry(stream).or_insert_with(|| {
             self.added.notify_one();
             let destination = Destination {
-                stream,
                 watcher: Arc::clone(&self.watcher),
                 location: watch::Sender::new(location),
                 connections: Account::of(&self.connections, tenant),
@@ -265,6 +270,24 @@ impl Destinations {
     }
 }
 
+impl Table {
+    /// Moves the clients of a route to the shard that has its URL now. Their connections go on, because that has the same addresses.
+    fn follow_resharding(&mut self, old: &RouteLayout) -> Option<()> {
+        let by_port = old.port.and_then(|port| self.ports.get(&port));
+        let new = self
+            .routes
+            .get(by_port.or_else(|| self.server_names.get(old.server_name.as_ref()?))?)?;
+        if new.tenant != old.tenant || self.used.contains_key(&new.stream) {
+            return None;
+        }
+        let used = self.used.remove(&old.stream)?;
+        used.destination
+            .update(|location| *location = Location::of(new, Primary::Unknown));
+        self.used.insert(new.stream, used);
+        Some(())
+    }
+}
+
 impl Destination {
     fn update(&self, change: impl FnOnce(&mut Location)) {
         self.location.send_if_modified(|location| {
@@ -281,13 +304,15 @@ impl Destination {
 
     /// Asks the log again, because the known primary could not be reached.
     pub(super) fn doubt(&self) {
-        self.watcher.poll_within(self.stream, ASK_WITHIN);
+        let stream = self.location.borrow().stream;
+        self.watcher.poll_within(stream, ASK_WITHIN);
     }
 }
 
 impl Location {
     fn of(route: &RouteLayout, primary: Primary) -> Self {
         Self {
+            stream: route.stream,
             replicas: Some(route.replicas.as_slice().into()),
             any_replica: route.any_replica,
             sleeps: route.sleeps,

@@ -110,7 +110,10 @@ impl DataNode {
                 };
                 match wanted.entry(stream) {
                     Entry::Vacant(free) => {
-                        let (bytes, is_held) = (layout.reserved_bytes(stream), layout.sleeps_after(stream).is_none());
+                        let (bytes, is_held) = (
+                            layout.reserved_bytes(stream, self.shared.node),
+                            layout.sleeps_after(stream).is_none(),
+                        );
                         free.insert((identity, Reservation { bytes, is_held }));
                     }
                     Entry::Occupied(_) => {

@@ -140,7 +140,7 @@ pub(super) async fn list(inventory: Weak<Mutex<Inventory>>) -> Vec<Dormant> {
     let dormant = inventory
         .replicas
         .iter()
-        .filter(|(_, replica)| replica.worker.is_none());
+        .filter(|(_, replica)| replica.worker.is_none() && !replica.identity.is_retired);
     let dormant = dormant.filter_map(|(stream, replica)| {
         Some(Dormant {
             stream: *stream,

@@ -91,7 +91,7 @@ pub(super) struct HostedReplica {
     /// `None` while it is dormant.
     pub(super) worker: Option<WorkerId>,
     /// `None` if it has begun at the shared port. All its clients then come through its entrance.
-    listener: Option<Bound>,
+    listener: Option<Arc<Bound>>,
     pub(super) identity: Identity,
     /// Whether its shard is known to sleep whenever it is dormant.
     pub(super) has_rested: bool,
@@ -100,14 +100,15 @@ pub(super) struct HostedReplica {
     keeper: Option<Task>,
 }
 
-/// Properties that never change during the life of a replica. If one of them differs, it is another replica. The exception: one that has
-/// begun at the shared port can get another port.
+/// Properties that never change during the life of a replica. If one of them differs, it is another replica. The exceptions: it can be
+/// retired, and one that has begun at the shared port can get another port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) cluster: ClusterName,
     pub(super) shard: String,
     pub(super) port: u16,
     shares_port: bool,
+    pub(super) is_retired: bool,
     /// Hash seed of its image.
     seed: u64,
 }
@@ -182,7 +183,11 @@ impl Inventory {
                 self.ports.insert(identity.port, port);
             }
         } else if known.is_none() {
-            listener = Some(Bound::open(address).map_err(unbound)?);
+            let of_node = || Some(Arc::clone(&self.ports.get(&identity.port)?.bound));
+            let open = self
+                .partner_of(stream, identity)
+                .and_then(|partner| partner.listener.clone().or_else(of_node));
+            listener = Some(open.map_or_else(|| Bound::open(address), Ok).map_err(unbound)?);
         }
         if self.replicas.contains_key(&stream) {
             self.update_dormant(stream);
@@ -217,6 +222,12 @@ impl Inventory {
         Ok(())
     }
 
+    /// Returns the other replica with the same address. The two share their port and their worker.
+    fn partner_of(&self, stream: StreamId, identity: &Identity) -> Option<&HostedReplica> {
+        let layout = &self.clusters.get(&identity.cluster)?.layout;
+        self.replicas.get(&layout.partner_of(stream, self.node.shared.node)?)
+    }
+
     fn begin(&mut self, stream: StreamId, cluster: &ClusterName) -> Result<Kept, HostError> {
         let shared = &self.node.shared;
         let entrance = shared.forwarders.entrances().open(stream);
@@ -243,7 +254,10 @@ impl Inventory {
     ) -> Result<oneshot::Receiver<Entrance>, HostError> {
         // The shard is missing if a worker has not taken the last change of the cluster.
         let replica = self.replicas.get(&stream).ok_or(HostError::Busy)?;
-        let worker = self.least_loaded_worker(replica.identity.cluster.tenant);
+        let of_partner = self
+            .partner_of(stream, &replica.identity)
+            .and_then(|partner| partner.worker);
+        let worker = of_partner.unwrap_or_else(|| self.least_loaded_worker(replica.identity.cluster.tenant));
         self.check_answers(worker)?;
         let cluster = self
             .clusters
@@ -386,11 +400,10 @@ impl Inventory {
 impl HostedReplica {
     /// Whether the replica can go on with this identity.
     pub(super) fn can_become(&self, wanted: &Identity) -> bool {
-        let Identity {
-            cluster, shard, seed, ..
-        } = &self.identity;
-        let is_same_shard = (cluster, shard, seed) == (&wanted.cluster, &wanted.shard, &wanted.seed);
-        self.identity == *wanted || self.listener.is_none() && is_same_shard
+        let own = &self.identity;
+        let is_same_shard = (&own.cluster, &own.shard, own.seed) == (&wanted.cluster, &wanted.shard, wanted.seed);
+        let keeps_port = self.listener.is_none() || (own.port, own.shares_port) == (wanted.port, wanted.shares_port);
+        is_same_shard && keeps_port && (wanted.is_retired || !own.is_retired)
     }
 }
 
@@ -455,6 +468,7 @@ impl Identity {
             shard: shard.name.clone(),
             port: replica.address.port,
             shares_port: replica.shares_port,
+            is_retired: cluster.retired_on(shard.stream, node).is_some(),
             seed: cluster.seed,
         })
     }

@@ -29,7 +29,7 @@ pub(super) struct NodePort {
     /// Stream of a replica that has got a port of its own while it was running. `None` for the shared port.
     pub(super) only: Option<StreamId>,
     _accepting: Task,
-    _bound: Bound,
+    pub(super) bound: Arc<Bound>,
 }
 
 /// State that the connections of a port share.
@@ -40,8 +40,8 @@ struct Router {
 }
 
 impl Bound {
-    pub(super) fn open(address: SocketAddr) -> io::Result<Self> {
-        listener::open(address).map(Arc::new).map(Self)
+    pub(super) fn open(address: SocketAddr) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self(Arc::new(listener::open(address)?))))
     }
 }
 
@@ -82,7 +82,7 @@ impl NodePort {
         Ok(Self {
             only,
             _accepting: Task(node.runtime.spawn(accepting)),
-            _bound: bound,
+            bound,
         })
     }
 }

@@ -10,6 +10,7 @@
 //! -1 is also a promise to take no readers before it has them. So WAIT need not wait for the new copy of a move while that loads.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tenure_types::Address;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::{Backoff, CONNECT_TIMEOUT, Link, LinkError, Peer, Untried, is_warning_due, keep_links, peers};
+use super::{Backoff, CONNECT_TIMEOUT, Link, LinkError, Peer, Untried, is_warning_due, keep_links, peers_in};
 use crate::frontend::{Ack, Frontend, Offset};
 use crate::replica::{Replica, error_chain};
 
@@ -43,13 +44,22 @@ enum Answer {
 /// Whether another replica of the shard shows its data, and is at most about a second behind. Opens links of its own.
 pub(crate) async fn has_follower(replica: &Replica) -> bool {
     let follows = async |peer: Peer| {
-        let asking = async { peer.connect(replica).await?.ask(replica.offset()).await };
+        let asking = async {
+            peer.connect(replica, replica.stream())
+                .await?
+                .ask(replica.offset())
+                .await
+        };
         matches!(timeout(CONNECT_TIMEOUT, asking).await, Ok(Ok(Answer::Applied)))
     };
-    let others = peers(replica)
-        .into_iter()
-        .filter(|peer| peer.stream == replica.stream());
-    join_all(others.map(follows)).await.contains(&true)
+    join_all(followers(replica).into_iter().map(follows))
+        .await
+        .contains(&true)
+}
+
+/// Returns the other replicas of the shard, without retired ones.
+fn followers(replica: &Replica) -> BTreeSet<Peer> {
+    peers_in(replica, replica.cluster().shard(replica.stream()).into_iter())
 }
 
 /// Keeps the links from the first WAIT of an epoch to its end. Never returns.
@@ -63,9 +73,9 @@ pub(crate) async fn collect_acks(replica: &Replica) -> Infallible {
         };
         // Boxed, so that the task of every replica stays small.
         let links = Box::pin(keep_links(
-            replica,
+            replica.topology().layout_changes(),
             REMOVED_LINGER,
-            |peer| peer.stream == replica.stream(),
+            || followers(replica),
             |peer, untried| peer.keep_asking(replica, &warned_at, untried),
             || replica.frontend.note_all_asked(),
         ));
@@ -98,7 +108,7 @@ impl Peer {
             let began = Instant::now();
             let Err(error) = self.ask_on_new_link(replica, &mut note).await;
             note(Ack::Offline);
-            if peers(replica).contains(&self) && is_warning_due(warned_at) {
+            if followers(replica).contains(&self) && is_warning_due(warned_at) {
                 warn!(?replica, %address, error = error_chain(&error), "WAIT can't count another replica, retrying");
             }
             tokio::select! {
@@ -110,7 +120,7 @@ impl Peer {
     }
 
     async fn ask_on_new_link(&self, replica: &Replica, mut note: impl FnMut(Ack)) -> Result<Infallible, LinkError> {
-        let mut link = timeout(CONNECT_TIMEOUT, self.connect(replica)).await??;
+        let mut link = timeout(CONNECT_TIMEOUT, self.connect(replica, replica.stream())).await??;
         let (mut ack, mut backoff) = (Ack::Behind, Backoff::default());
         loop {
             // Read together, so the offset includes each turn up to the ticket.

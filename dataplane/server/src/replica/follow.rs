@@ -78,6 +78,10 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
     if !replica.has_initial_data() {
         load_initial_data(replica).await?;
     }
+    replica.got_address().await;
+    if !replica.is_resting() {
+        replica.scripts.resume(replica.state.borrow().image.scripts());
+    }
     replica.check_unsealed()?;
     if replica.is_loading() {
         let asked_at = replica.clock().boot();

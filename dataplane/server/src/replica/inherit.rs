@@ -218,6 +218,7 @@ impl<'h> Followed<'h> {
         }
         // The parent sends its clients here from now on.
         replica.expect_owner_change();
+        replica.note_switch();
         self.set_close(true, replica, behind);
         Ok(())
     }

@@ -126,7 +126,8 @@ impl Replica {
         let owner = self.topology.owner_of(self.config.stream);
         let knows_no_other =
             self.owner_change.is_taking_over.get() || owner.is_none_or(|owner| owner == self.config.node);
-        is_unowned && (knows_no_other || self.is_resting()) && self.owner_change.is_recent()
+        let has_data_soon = self.is_resting() || self.follows_parents.get();
+        is_unowned && (knows_no_other || has_data_soon) && self.owner_change.is_recent()
     }
 
     /// Whether a forwarded client has to connect again to reach the primary. `standing`: state of the replica, which awaits no owner.
@@ -147,14 +148,13 @@ impl Replica {
 
     /// Sends away the clients that can't stay during a change. Returns when none of them is likely to send another request.
     pub(crate) async fn vacate(&self, change: Change) -> Vacated<'_> {
-        let awaits_owner = || self.waits_until().is_some();
         let runs_script = || self.state.borrow().script.is_some();
-        self.frontend.vacate(change, awaits_owner, runs_script).await
+        self.frontend.vacate(change, || self.awaits_owner(), runs_script).await
     }
 
-    /// Notifies and closes the clients that have a part in a change. Never returns.
-    pub(crate) async fn see_off(&self) -> Infallible {
-        self.frontend.see_off(|| self.waits_until().is_some()).await
+    /// Whether new requests wait for an owner.
+    pub(crate) fn awaits_owner(&self) -> bool {
+        self.waits_until().is_some()
     }
 
     /// Whether a new client that was forwarded here may stay. If not, the node that forwards it finds the next owner.

@@ -21,7 +21,7 @@ pub(super) enum Role {
     /// The replica owns an epoch. Its lease and its wait-out determine what it executes. Followed by `Loading` after a fence. The image is
     /// kept unless it holds changes that will never be committed.
     Owner(Box<Pipeline>),
-    /// The stream has ended with a seal, or the shard is retired. The replica has no data. Final, unless the log loses the seal.
+    /// The stream has ended with a seal, or the replica is retired. It has no data. Final, unless the log loses the seal.
     Sealed,
     /// The cluster is idle, or may be: the first role in a cluster that can sleep. The replica has no data. Followed by `Loading`.
     Asleep,
@@ -67,6 +67,18 @@ pub(super) enum Broken {
     /// The stream has reached its maximum length.
     #[error("the stream has no positions left")]
     NoPositionsLeft,
+}
+
+impl Broken {
+    /// Whether the log no longer has the stream.
+    pub(super) const fn is_deleted(self) -> bool {
+        matches!(
+            self,
+            Self::NoStream(tenure_log::CreateRefused::Deleted)
+                | Self::NoEpoch(tenure_log::FenceRefused::NoStream)
+                | Self::Refused(Unsettled::NoStream)
+        )
+    }
 }
 
 /// Reason why the log can't continue an image.

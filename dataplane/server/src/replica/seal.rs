@@ -1,20 +1,21 @@
-//! End of a shard in a resharding: when its owner seals it, and what its replicas do afterwards.
+//! End of a shard in a resharding: when its owner seals it, and what its replicas do afterwards. A retired replica does the same.
 //! Guarantees that the seal of the first parent decides. Only that one waits for the control plane. The other owners seal when they have
 //! read it in the log, so either all slots pass to the children or none. Leaves to `own` how the seal is written.
 
 use std::time::Duration;
 
 use futures::StreamExt;
-use tenure_engine::EventClasses;
 use tenure_engine::slices::seal_in;
+use tenure_engine::{EventClasses, Slot};
 use tenure_ownership::Standing;
 use tenure_types::StreamId;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::info;
 
-use super::Replica;
 use super::initial_data::{SILENCE_MIN, describe};
 use super::role::Role;
+use super::{Refusal, Replica};
+use crate::session::{Rejection, moved};
 
 /// Pause between two looks at the first parent while its seal is expected. Grows with the time that it takes.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
@@ -30,8 +31,7 @@ pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
     let (mut expected_at, mut decided_at) = (None, None);
     loop {
         let layout = replica.topology.layout();
-        let is_parent = layout.shards.iter().any(|shard| shard.stream == replica.stream());
-        let resharding = layout.resharding.as_ref().filter(|_| is_parent);
+        let resharding = layout.resharding.as_ref().filter(|_| replica.is_parent());
         let Some((resharding, first)) = resharding.zip(layout.shards.first()) else {
             // The sender lives as long as the replica.
             let _ = orders.changed().await;
@@ -72,10 +72,42 @@ impl Replica {
         state.standing(self.clock().boot()) == Standing::Primary && state.may_write() && is_quiet
     }
 
-    /// Whether the layout has the shard only for redirections.
+    /// Whether a resharding in progress replaces the shard.
+    pub(super) fn is_parent(&self) -> bool {
+        let layout = self.topology.layout();
+        layout.resharding.is_some() && layout.shards.iter().any(|shard| shard.stream == self.stream())
+    }
+
+    /// Whether the layout has the replica only for the clients that still know its address.
     pub(crate) fn is_retired(&self) -> bool {
         let layout = self.topology.layout();
-        layout.retired.iter().any(|shard| shard.stream == self.stream())
+        layout.retired_on(self.stream(), self.config.node).is_some()
+    }
+
+    /// Whether the replica is retired, and its shard goes on elsewhere.
+    pub(super) fn has_left_shard(&self) -> bool {
+        let layout = self.topology.layout();
+        self.is_retired() && layout.live_shards().any(|shard| shard.stream == self.stream())
+    }
+
+    /// Whether the address of this sealed replica stands for no shard. It then answers as a node without keys, so that a client which asks
+    /// all primaries of an old map counts no key twice.
+    pub(super) fn is_spare(&self) -> bool {
+        let cluster = self.cluster();
+        let own = cluster.retired_on(self.stream(), self.config.node);
+        own.is_some_and(|own| own.slots.is_empty())
+    }
+
+    /// Returns the redirection of a command without keys that this sealed replica can't answer: to the shard that it stands for, or else to
+    /// the first one.
+    pub(super) fn redirection(&self) -> Refusal {
+        let cluster = self.cluster();
+        let own = cluster.retired_on(self.stream(), self.config.node);
+        let slot = own.and_then(|own| Slot::new(own.slots.first().map_or(0, |range| range.first)));
+        let error = slot.map_or(Rejection::SlotNotServed, |slot| {
+            moved(slot, cluster.shard_of(slot.get()))
+        });
+        Refusal::Sealed(error.to_string().into())
     }
 
     /// Whether the shard has slots now. Others have no metrics: they would look like shards without a primary, and their keys would count
@@ -86,11 +118,12 @@ impl Replica {
         let is_pending = pending
             .flat_map(|resharding| &resharding.children)
             .any(|child| child.stream == self.stream());
-        !self.is_sealed.get() && (!is_pending || self.has_initial_data())
+        self.holds_address() && !self.is_sealed.get() && (!is_pending || self.has_initial_data())
     }
 
-    /// Resolves when the shard is retired.
+    /// Resolves when the replica is retired.
     pub(super) async fn retired(&self) {
+        self.got_address().await;
         let mut orders = self.topology.layout_changes();
         while !self.is_retired() {
             // The sender lives as long as the replica.
@@ -98,17 +131,31 @@ impl Replica {
         }
     }
 
-    /// Drops the data, and sends all clients to the new shards from now on.
+    /// Drops the data, and from now on leaves all clients to the successor or to other nodes.
     pub(super) fn redirect_clients(&self) {
         if self.is_sealed.get() {
             return;
         }
-        info!(replica = ?self, "new shards have replaced the shard");
+        info!(replica = ?self, "other replicas have taken over the slots");
         let has_events = self.state.borrow().image.event_classes() != EventClasses::default();
-        let after = self.topology.layout_for(self.stream(), true);
-        self.frontend.note_seal(&after, has_events);
+        let (after, next) = (
+            self.topology.layout_for(self.stream(), !self.is_retired()),
+            self.expected_successor(),
+        );
+        let stays = |slot| !self.is_retired() && next.as_ref().is_some_and(|next| next.has_slot(slot));
+        self.frontend.note_seal(&after, has_events, stays);
         self.change_role(Role::Sealed);
-        self.discard_image();
+        if next.is_none() {
+            self.scripts.unload();
+        }
+        self.discard_data();
+        // A replica that was asleep needs the primaries again, for its redirections.
+        self.set_watched(true);
         self.reporting.note_trouble(None);
+        self.pass_on_if_due();
+        if self.holds_address() && !self.is_spare() {
+            self.frontend.end_broadcasts();
+        }
+        self.topology.notify_change();
     }
 }

@@ -57,6 +57,7 @@ impl ReplicaParts {
             compiler: crate::testing::compiler(),
             seed: 1,
             news: Rc::default(),
+            predecessor: None,
         }
     }
 }

@@ -227,7 +227,7 @@ async fn answer_probes(replica: &Replica) -> Infallible {
             }
         }
         replica.sleep.probed_at.set(Some(Instant::now()));
-        replica.frontend.clients.list().iter().for_each(|client| client.wake());
+        replica.frontend.clients.wake_all();
     }
 }
 

@@ -175,7 +175,13 @@ impl<'r> Turn<'r> {
 
     /// Whether that client is served as by a replica. A reader is, also at the primary.
     pub(crate) fn acts_as_replica(&self) -> bool {
-        self.is_reader || self.standing == Standing::Replica
+        self.is_reader || matches!(self.standing, Standing::Replica | Standing::Sealed)
+    }
+
+    /// Whether the replica answers as a node without slots. Cluster clients send it what they send to all primaries, which has no effect.
+    #[inline]
+    pub(crate) fn is_spare(&self) -> bool {
+        self.standing == Standing::Sealed && self.replica.is_spare()
     }
 
     /// Returns the staleness of a replica that follows and shows its data. `None` for all others.
@@ -260,6 +266,8 @@ impl<'r> Turn<'r> {
     pub(crate) fn can_run(&self, flags: Flags) -> Result<(), Refusal> {
         let writes = flags.has(Flags::WRITE);
         match self.standing {
+            Standing::Sealed if !writes && self.is_spare() => Ok(()),
+            Standing::Sealed => Err(self.replica.redirection()),
             _ if writes && self.acts_as_replica() => Err(Refusal::ReadOnly),
             Standing::Primary if writes && !self.may_write => Err(Refusal::NoCredit),
             Standing::Primary => Ok(()),
@@ -269,7 +277,6 @@ impl<'r> Turn<'r> {
             Standing::Lapsed => Err(Refusal::Lapsed),
             Standing::Outdated => Err(Refusal::Outdated),
             Standing::Broken => Err(Refusal::Broken),
-            Standing::Sealed => Err(Refusal::Sealed),
         }
     }
 
@@ -288,7 +295,12 @@ impl<'r> Turn<'r> {
             Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
             Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
             Standing::Broken if !flags.has(Flags::STALE) => Err(Refusal::Broken),
-            Standing::Sealed if !flags.has(Flags::STALE) => Err(Refusal::Sealed),
+            Standing::Sealed if flags.has(Flags::NEEDS_OWNER) && (!flags.has(Flags::WRITE) || self.is_spare()) => {
+                Ok(())
+            }
+            Standing::Sealed if !flags.has(Flags::STALE) && !flags.has(Flags::ALLOW_BUSY) => {
+                Err(self.replica.redirection())
+            }
             Standing::Loading
             | Standing::Asleep
             | Standing::Sealed
@@ -408,7 +420,11 @@ impl<'r> Turn<'r> {
         reply: &mut dyn Reply,
         is_retry: bool,
     ) -> Result<Option<Wait>, Refusal> {
-        self.can_run(command.spec.flags)?;
+        if let Err(refusal) = self.can_run(command.spec.flags) {
+            // The writes without keys only remove all keys, and there are none.
+            let is_done = self.is_spare() && command.spec.keys.is_empty();
+            return is_done.then(|| reply.ok()).map(|()| None).ok_or(refusal);
+        }
         check_keys(&command.spec, args)?;
         self.check_space(command.spec.flags, args)?;
         self.begin_change(command.spec.flags);
@@ -476,6 +492,9 @@ impl<'r> Turn<'r> {
         args_bytes: usize,
         change: impl FnOnce(&mut Image) -> Result<(), CommandError>,
     ) -> Result<(), Refusal> {
+        if self.is_spare() {
+            return Ok(());
+        }
         self.can_run(Flags::WRITE)?;
         if self.transaction.is_none() {
             self.check_log_space(args_bytes)?;

@@ -307,8 +307,11 @@ impl Dispatch<'_, '_> {
         // 3. Check the request.
         let slots = match self.admit(&command, args, Context::Client) {
             Ok(slots) => slots,
+            Err(Rejection::Moved { slot, .. }) if self.replica.awaits_successor(slot) => return Ok(Next::AwaitWakeUp),
             Err(moved @ Rejection::Moved { .. })
-                if self.turn.standing() == Standing::Sealed && command.spec().flags.has(Flags::ALLOW_SUBSCRIBED) =>
+                if self.replica.frontend.seals.get() > 0
+                    && self.session.subscriber.is_none()
+                    && command.spec().flags.has(Flags::ALLOW_SUBSCRIBED) =>
             {
                 // Some subscribers ignore errors, and would wait here for messages: see `client/quirks.rs`.
                 let moved = self.reject(Some(&command), moved);
@@ -477,6 +480,9 @@ impl Dispatch<'_, '_> {
         }
         match command {
             Registered::Engine(command) => {
+                if command.spec.flags.has(Flags::ALL_KEYS) {
+                    self.check_cursor(&command.spec, args)?;
+                }
                 let mut reply = Writer::new(self.output, protocol, output_bytes_max);
                 let wait = self.turn.run(command, args, &mut reply)?;
                 reply.check_length().map_err(Refusal::Command)?;
@@ -597,12 +603,10 @@ impl Dispatch<'_, '_> {
     pub(super) fn finish(&mut self, start: usize, outcome: Result<Next, Rejection>) -> Next {
         let next = outcome.unwrap_or_else(|rejection| {
             self.output.truncate(start);
-            self.write_error(&rejection.text());
-            // Some libraries look for another node only when they connect again: see `client/quirks.rs`.
-            match matches!(rejection, Rejection::Refused(Refusal::Sealed)) {
-                true => Next::Close,
-                false => Next::Continue,
-            }
+            let cannot_follow = matches!(rejection, Rejection::Refused(Refusal::Sealed(_)))
+                && self.client.info.borrow().needs_key_to_move();
+            self.write_error(&if cannot_follow { Rejection::OldMap } else { rejection }.text());
+            Next::Continue
         });
         let runs_again = next.retries() || matches!(next, Next::Block | Next::Pause);
         match self.session.replies {

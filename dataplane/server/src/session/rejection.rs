@@ -70,6 +70,11 @@ pub(crate) enum Rejection {
     /// Not TRYAGAIN, after which libraries repeat only this command.
     #[error("EXECABORT A planned change has ended WATCH, and this command has not run. Start again with WATCH")]
     WatchEnded,
+    #[error("ERR The shards have changed during this SCAN. Refresh the map of slots, and start again")]
+    ScanEnded,
+    /// In place of MOVED for a command without keys: see `client/quirks.rs`.
+    #[error("CLUSTERDOWN The primary has another address now: refresh the map of slots")]
+    OldMap,
     /// EXEC itself was rejected.
     #[error("EXECABORT Transaction discarded because of: {}", without_code(because))]
     Exec { because: Box<Rejection> },
@@ -166,6 +171,8 @@ impl Rejection {
             | Self::Exec { .. }
             | Self::Refused(_)
             | Self::WatchEnded
+            | Self::ScanEnded
+            | Self::OldMap
             | Self::Session(_) => self.to_string().into_bytes().into(),
         }
     }

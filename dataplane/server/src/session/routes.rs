@@ -21,7 +21,7 @@ use crate::replica::Replica;
 #[derive(Debug)]
 pub(crate) struct Routes {
     cluster: Arc<ClusterLayout>,
-    /// Index of the replica's shard in the layout. `None` if the layout no longer has it.
+    /// Index of the replica's shard in the layout. `None` if the layout no longer has it, or the replica is retired.
     own: Option<usize>,
     node: NodeId,
 }
@@ -32,7 +32,8 @@ impl Routes {
         let own = cluster
             .shards
             .iter()
-            .position(|shard| shard.name == replica.config.shard_name);
+            .position(|shard| shard.name == replica.config.shard_name)
+            .filter(|_| !replica.is_retired());
         let node = replica.config.node;
         Self { cluster, own, node }
     }
@@ -154,6 +155,12 @@ impl Dispatch<'_, '_> {
                 if spec.flags.has(Flags::READONLY)
                     && (self.client.endpoint.get() == Endpoint::Primary || self.routes.cluster.is_standalone()) =>
             {
+                if !reads_replicas
+                    && !self.routes.cluster.is_standalone()
+                    && self.client.info.borrow().needs_key_to_move()
+                {
+                    return Err(Rejection::OldMap);
+                }
                 self.routes.first_slot().map_or(slots, KeySlots::One)
             }
             _ => slots,

@@ -2,6 +2,7 @@
 //! Guarantees that a removed replica closes its port at once, acknowledges executed writes, releases its epoch and closes its connections,
 //! each within a limited time, before it is dropped. There is at most one replica of a stream. One that sleeps and has no connection
 //! is dropped, too, and leaves its entrance to the node.
+//! A successor starts after the replica that holds its address. When the holder stops, the other one starts again.
 //! Leaves to the node which replicas run on which worker.
 
 #[cfg(test)]
@@ -36,7 +37,7 @@ use crate::layout::ClusterLayout;
 use crate::listener::{Listener, Port, TlsSettings};
 use crate::plugin::{Attached, Natives, Plugins};
 use crate::relay::relay;
-use crate::replica::{News, Replica, ReplicaConfig, ReplicaParts, Replicas, Services, run_replica};
+use crate::replica::{Incumbent, News, Replica, ReplicaConfig, ReplicaParts, Replicas, Services, run_replica};
 use crate::session::Table;
 use crate::topology::Topology;
 
@@ -59,7 +60,7 @@ pub(super) struct Hosting {
     clusters: BTreeMap<ClusterName, Cluster>,
     running: BTreeMap<StreamId, RunningReplica>,
     tasks: JoinSet<StreamId>,
-    /// Replicas that could not start because file descriptors ran out, or that start again once they have ended.
+    /// Replicas that lack their predecessor or file descriptors, or that start again once they have ended.
     waiting: Vec<NewReplica>,
     news: Rc<News>,
     reporter: Rc<Reporter>,
@@ -104,7 +105,16 @@ struct RunningReplica {
     /// Entrance of a replica that stops because it is unused.
     entrance: Rc<Cell<Option<Entrance>>>,
     stop: watch::Sender<bool>,
+    address: Rc<AddressTasks>,
     removing: Vec<Removing>,
+}
+
+/// Listener and relay of an address. They end with the replica that holds it last.
+#[derive(Default)]
+struct AddressTasks {
+    stop: watch::Sender<bool>,
+    listening: Cell<Option<JoinHandle<()>>>,
+    next_port: Rc<Cell<Option<Port>>>,
 }
 
 /// Parts of a [`NewReplica`] that outlast its restarts.
@@ -124,6 +134,11 @@ impl RunningReplica {
     fn stop(&mut self) {
         self.restart = None;
         self.stop.send_replace(true);
+        if self.replica.withdraw() {
+            self.address.next_port.take();
+        } else if self.replica.holds_address() {
+            self.address.stop.send_replace(true);
+        }
     }
 }
 
@@ -179,6 +194,13 @@ impl Hosting {
             // Removing one of them would remove the other one as well.
             return error!(shard, "the thread already has a replica of this shard");
         }
+        let before = hosted.cluster.predecessor_of(hosted.shard.stream, self.shared.node);
+        let serves = |before: &&RunningReplica| !*before.stop.borrow() && before.replica.holds_address();
+        let (predecessor, address) = match before.map(|stream| self.running.get(&stream).filter(serves)) {
+            None => (None, Rc::<AddressTasks>::default()),
+            Some(Some(before)) => (Some(Rc::clone(&before.replica)), Rc::clone(&before.address)),
+            Some(None) => return self.waiting.push(hosted),
+        };
         let socket =
             |listener: &std::net::TcpListener| listener.try_clone().and_then(tokio::net::TcpListener::from_std);
         let socket = match hosted.listener.as_deref().map(socket).transpose() {
@@ -247,44 +269,44 @@ impl Hosting {
             compiler: Arc::clone(&shared.compiler),
             seed: shared.next_seed.fetch_add(1, Ordering::Relaxed),
             news: Rc::clone(&self.news),
+            predecessor,
         });
         if is_resting {
             replica.continue_rest();
         }
         let ((stop, stopped), returned) = (watch::channel(false), Rc::<Cell<_>>::default());
         let on_unused = {
-            let (shared, replica, stop, returned) = (
+            let (shared, replica, stops, returned) = (
                 Arc::clone(shared),
                 Rc::clone(&replica),
-                stop.clone(),
+                [stop.clone(), address.stop.clone()],
                 Rc::clone(&returned),
             );
             move |entrance| {
                 // First, so that no report lacks the replica.
                 shared.reports.put_dormant(replica.report());
                 returned.set(Some(entrance));
-                stop.send_replace(true);
+                stops.iter().for_each(|stop| _ = stop.send_replace(true));
             }
         };
         let port = Port {
             listener: socket,
             entrance: entrance.unwrap_or_else(|| shared.forwarders.entrances().open(stream)),
-        };
-        let serving = Listener {
-            replica: Rc::clone(&replica),
-            table: Rc::clone(&self.table),
-            buffers: Rc::clone(&self.buffers),
-            ids: Arc::clone(&self.shared.client_ids),
-            tls: Rc::clone(&cluster.tls),
-            forwarders: self.shared.forwarders.clone(),
-            lobby: self.shared.pools.lobby.clone(),
             on_unused: Some(Box::new(on_unused)),
         };
-        // Before the first client can subscribe.
-        tokio::task::spawn_local(relay_until(Rc::clone(&replica), stopped.clone()));
-        let listening = tokio::task::spawn_local(serving.serve(port, stopped.clone()));
+        if before.is_some() {
+            address.next_port.set(Some(port));
+        } else {
+            let tls = Rc::clone(&cluster.tls);
+            self.listen(&replica, tls, port, &address);
+        }
         tokio::task::spawn_local(settle(Rc::clone(&replica), stopped.clone()));
-        let life = run_to_end(Rc::clone(&replica), Rc::clone(&self.replicas), listening, stopped);
+        let life = run_to_end(
+            Rc::clone(&replica),
+            Rc::clone(&self.replicas),
+            Rc::clone(&address),
+            stopped,
+        );
         self.tasks.spawn_local(life);
         self.replicas.add(&replica);
         let running = RunningReplica {
@@ -293,14 +315,46 @@ impl Hosting {
             restart: Some(Restart { listener, unused }),
             entrance: returned,
             stop,
+            address,
             removing: Vec::new(),
         };
         self.running.insert(stream, running);
+        let node = self.shared.node;
+        self.start_waiting(|hosted| hosted.cluster.predecessor_of(hosted.shard.stream, node) == Some(stream));
+    }
+
+    /// Starts the tasks of an address with its first replica.
+    fn listen(&self, replica: &Rc<Replica>, tls: Rc<TlsSettings>, port: Port, address: &AddressTasks) {
+        let serving = Listener {
+            replica: Incumbent::new(replica),
+            next_port: Rc::clone(&address.next_port),
+            table: Rc::clone(&self.table),
+            buffers: Rc::clone(&self.buffers),
+            ids: Arc::clone(&self.shared.client_ids),
+            tls,
+            forwarders: self.shared.forwarders.clone(),
+            lobby: self.shared.pools.lobby.clone(),
+        };
+        // Before the first client can subscribe.
+        tokio::task::spawn_local(relay_until(Incumbent::new(replica), address.stop.subscribe()));
+        let listening = tokio::task::spawn_local(serving.serve(port, address.stop.subscribe()));
+        address.listening.set(Some(listening));
+    }
+
+    /// Tries to start these waiting replicas, unless they still run.
+    fn start_waiting(&mut self, which: impl Fn(&NewReplica) -> bool) {
+        let is_due = |hosted: &mut NewReplica| which(hosted) && !self.running.contains_key(&hosted.shard.stream);
+        let waiting: Vec<_> = self.waiting.extract_if(.., is_due).collect();
+        waiting.into_iter().for_each(|hosted| self.host(hosted));
     }
 
     /// Stops all replicas, and starts them again from their snapshots. Their ports stay open.
     pub(super) fn reload(&mut self) {
-        for running in self.running.values_mut() {
+        self.restart(|_| true);
+    }
+
+    fn restart(&mut self, which: impl Fn(&RunningReplica) -> bool) {
+        for running in self.running.values_mut().filter(|running| which(running)) {
             self.waiting.extend(running.again(&self.clusters));
             running.stop();
         }
@@ -314,6 +368,10 @@ impl Hosting {
             info!(replica = ?running.replica, "removing a shard");
             running.removing.push(removing);
             running.stop();
+            if running.replica.holds_address() {
+                let address = Rc::clone(&running.address);
+                self.restart(|other| Rc::ptr_eq(&other.address, &address));
+            }
         }
     }
 
@@ -350,9 +408,7 @@ impl Hosting {
         tokio::select! {
             Some(ended) = self.tasks.join_next() => ended.map(|stream| self.drop_replica(stream)),
             () = tokio::time::sleep(RETRY_INTERVAL), if waits => {
-                let has_ended = |hosted: &mut NewReplica| !self.running.contains_key(&hosted.shard.stream);
-                let waiting: Vec<_> = self.waiting.extract_if(.., has_ended).collect();
-                waiting.into_iter().for_each(|hosted| self.host(hosted));
+                self.start_waiting(|_| true);
                 Ok(())
             }
             else => std::future::pending().await,
@@ -367,6 +423,11 @@ impl Hosting {
     }
 
     fn drop_replica(&mut self, stream: StreamId) {
+        // Only a predecessor whose seal may be lost ends by itself.
+        if let Some(lost) = self.running.get(&stream).filter(|ended| !*ended.stop.borrow()) {
+            let address = Rc::clone(&lost.address);
+            self.restart(|other| Rc::ptr_eq(&other.address, &address));
+        }
         let Some(left) = self.running.remove(&stream) else {
             return;
         };
@@ -399,7 +460,7 @@ impl Hosting {
 async fn run_to_end(
     replica: Rc<Replica>,
     replicas: Rc<Replicas>,
-    mut listening: JoinHandle<()>,
+    address: Rc<AddressTasks>,
     stop: watch::Receiver<bool>,
 ) -> StreamId {
     let stream = replica.stream();
@@ -415,8 +476,14 @@ async fn run_to_end(
         () = overdue => warn!(?replica, "could not release the epoch in time, the next owner has to wait"),
     }
     // A broken replica stays until it is stopped, so that its clients get an error with the reason.
-    let moved_at = stopped_at.await + MOVE_TIMEOUT;
+    let moved_at = tokio::select! {
+        stopped_at = stopped_at => stopped_at + MOVE_TIMEOUT,
+        () = replica.lost_seal() => Instant::now(),
+    };
     replicas.remove(&replica);
+    let Some(mut listening) = replica.holds_address().then(|| address.listening.take()).flatten() else {
+        return stream;
+    };
     let deadline = moved_at.max(Instant::now()) + LAST_REPLIES_TIMEOUT;
     if timeout_at(deadline, &mut listening).await.is_err() {
         listening.abort();
@@ -427,10 +494,10 @@ async fn run_to_end(
 }
 
 /// Gets the messages of other replicas for the subscribers of this one, until it is stopped.
-async fn relay_until(replica: Rc<Replica>, mut stop: watch::Receiver<bool>) {
+async fn relay_until(replica: Incumbent, mut stop: watch::Receiver<bool>) {
     tokio::select! {
-        never = replica.metered(relay(&replica)) => match never {},
-        _ = stop.wait_for(|stop| *stop) => replica.frontend.links.open(),
+        never = replica.metered(|| false, relay(&replica)) => match never {},
+        _ = stop.wait_for(|stop| *stop) => replica.get().frontend.links.open(),
     }
 }
 

@@ -173,7 +173,12 @@ impl Reporter {
     fn publish_if(&self, with_numbers: bool) {
         let replicas = self.replicas.list();
         let awake = replicas.iter().filter(|replica| !replica.is_asleep());
-        let reserved = awake.map(|replica| replica.topology().layout().reserved_bytes(replica.stream()));
+        let reserved = awake.map(|replica| {
+            replica
+                .topology()
+                .layout()
+                .reserved_bytes(replica.stream(), replica.config.node)
+        });
         self.worker
             .heap
             .set_reserved_bytes(limit(reserved.fold(0, u64::saturating_add)));

@@ -13,7 +13,7 @@ use tenure_wire::control_v1::{Down, Hello, Up, up};
 
 use crate::external_clients::transport;
 use crate::stable_url::address_of;
-use crate::support::control_plane::cluster::{BATCH, check_keys, is_closed, read_only, slot, write_keys};
+use crate::support::control_plane::cluster::{BATCH, Cluster, check_keys, is_closed, read_only, slot, write_keys};
 use crate::support::control_plane::command_line::CommandLine;
 use crate::support::control_plane::load::Load;
 use crate::support::control_plane::{Plane, Shape, node_of, proxy};
@@ -201,8 +201,8 @@ async fn a_shard_without_replicas_moves_permanently_if_its_node_is_lost() {
             .all(|replica| replica.node != before.node)
     })
     .await;
-    // The node has started with its last known replicas, and may report before it has closed this one.
-    until_true("its port is closed", async || is_closed(old_address).await).await;
+    // The node has started with its last known replicas, and may report before it has retired this one.
+    until_retired(&shop, old_address).await;
     assert_eq!(plane.primary("shop").await.1.node, after.node);
     check_keys(&shop.client().await, 0..30).await;
 }
@@ -691,7 +691,7 @@ async fn a_replica_on_a_lost_node_is_replaced_and_clients_learn_of_it() {
     })
     .await;
     let old_address = lost.address.parse().unwrap();
-    until_true("its port is closed", async || is_closed(old_address).await).await;
+    until_retired(&shop, old_address).await;
     assert_eq!(plane.shard("shop").epoch, epoch);
     load.check("replaced").await;
 }
@@ -830,4 +830,15 @@ async fn upgrade(plane: &mut Plane, node: NodeId) {
     let pretend = |config: &mut toml::Table| _ = config.insert("pretended_engine".to_owned(), 1000.into());
     plane.edit_config(node, pretend);
     plane.data.restart(node).await.unwrap();
+}
+
+/// Waits until an address redirects even the reads that a replica would answer.
+async fn until_retired(cluster: &Cluster, address: std::net::SocketAddr) {
+    until("the old address redirects", async || {
+        let mut old = cluster.connection_to(address).await.ok()?;
+        redis::cmd("READONLY").query_async::<()>(&mut old).await.ok()?;
+        let error = redis::cmd("DBSIZE").query_async::<u64>(&mut old).await.err()?;
+        (error.code() == Some("MOVED")).then_some(())
+    })
+    .await;
 }

@@ -69,8 +69,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
                 address: address.to_string(),
                 shares_port: false,
             }],
-            give_up_epoch: None,
-            begins_with_snapshot: false,
+            ..Shard::default()
         }],
         resharding: None,
         retired: Vec::new(),

@@ -321,6 +321,48 @@ async fn a_resharding_survives_the_kill_of_the_snapshotter_at_each_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_primaries_of_an_old_map_answer_after_a_merge_a_drain_and_a_restart() {
+    let (mut plane, cluster) = shop("reshard-addresses", 1).await;
+    reshard(&plane, 3);
+    let mut known = Vec::new();
+    for shard in plane.show("shop").shards {
+        let primary = shard
+            .replicas
+            .iter()
+            .find(|replica| Some(&replica.node) == shard.owner.as_ref())
+            .unwrap();
+        let address = primary.address.parse().unwrap();
+        known.push((
+            primary.node.clone(),
+            address,
+            cluster.connection_to(address).await.unwrap(),
+        ));
+    }
+    reshard(&plane, 2);
+    let mut keys = 0;
+    for (.., connection) in &mut known {
+        keys += cmd("DBSIZE").query_async::<usize>(connection).await.unwrap();
+    }
+    assert_eq!(keys, BATCHES * BATCH);
+
+    plane.shell.succeeds(&["node", "drain", &known[0].0, "--wait"]);
+    let load = cmd("SCRIPT").arg("LOAD").arg("return 1").clone();
+    for (.., connection) in &mut known {
+        load.query_async::<String>(connection).await.unwrap();
+    }
+    plane.data.kill_all().await.unwrap();
+    plane.start_data().await;
+    for (at, expected) in [(0, Err("MOVED".to_owned())), (2, Ok(0))] {
+        let mut old = until("an old address answers", async || {
+            cluster.connection_to(known[at].1).await.ok()
+        })
+        .await;
+        let keys = cmd("DBSIZE").query_async::<usize>(&mut old).await;
+        assert_eq!(keys.map_err(|error| error.code().unwrap().to_owned()), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restores_forks_locks_and_waiting_clients_work_across_a_resharding() {
     let (plane, cluster) = shop("reshard-across", 1).await;
     plane.shell.succeeds(&["plugin", "attach", "shop", "lock", "--wait"]);
@@ -349,13 +391,8 @@ async fn restores_forks_locks_and_waiting_clients_work_across_a_resharding() {
 
     reshard(&plane, 3);
     assert_eq!(blocked.await.unwrap().unwrap_err().code(), Some("MOVED"));
-    // An empty end of SCAN would hide keys. After both errors, some clients leave only if their connection ends.
-    for (name, code) in [("SCAN", "CLUSTERDOWN"), ("SSUBSCRIBE", "MOVED")] {
-        let mut stale = cluster.connection_to(address).await.unwrap();
-        let error = cmd(name).arg(0).query_async::<()>(&mut stale).await.unwrap_err();
-        assert_eq!(error.code(), Some(code));
-        cmd("PING").query_async::<()>(&mut stale).await.unwrap_err();
-    }
+    let first = plane.show("shop").shards.remove(0);
+    assert!(first.replicas.iter().any(|new| new.address == address.to_string()));
     let nodes: String = cmd("CLUSTER").arg("NODES").query_async(&mut old).await.unwrap();
     assert_eq!(
         (nodes.lines().count(), nodes.matches("myself").count()),

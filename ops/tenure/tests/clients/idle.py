@@ -6,4 +6,6 @@ import redis
 url, ca = sys.argv[1:]
 client = redis.RedisCluster.from_url(url, ssl_ca_certs=ca)
 for _ in sys.stdin:
+    # As in Redis Cluster, only a redirection tells it of an added shard. These keys are in both halves of the slots.
+    client.get("a"), client.get("b")
     print(client.incr("idle"), client.dbsize(target_nodes="primaries"), len(list(client.scan_iter(count=1000))), flush=True)

@@ -446,8 +446,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "link-secret",
         file: "dataplane/server/src/commands/pubsub.rs",
-        text: "if !bool::from(call.args[2].ct_eq(&expected)) {",
-        without: "if call.args[2].is_empty() && !bool::from(call.args[2].ct_eq(&expected)) {",
+        text: "if !is_open && ",
+        without: "if call.args[2].is_empty() && !is_open && ",
         target: "--package tenure-server --lib",
         test: "node::tests::relay::a_link_needs_the_secret_of_its_shard_and_gets_nothing_but_messages",
     },
@@ -1046,8 +1046,8 @@ pub(crate) const ALL: &[Mutation] = &[
     Mutation {
         name: "reader-never-writes",
         file: "dataplane/server/src/replica/turn.rs",
-        text: "self.is_reader || self.standing",
-        without: "self.standing",
+        text: "self.is_reader || matches!",
+        without: "matches!",
         target: "--package tenure-server --lib",
         test: "connection::tests::replica_reads::a_reader_writes_in_no_role",
     },
@@ -1082,5 +1082,13 @@ pub(crate) const ALL: &[Mutation] = &[
         without: "end_request(false)",
         target: "--package tenure-server --lib",
         test: "access::tests::nothing_that_is_pipelined_behind_a_failed_login_runs",
+    },
+    Mutation {
+        name: "retired-replica",
+        file: "dataplane/server/src/replica/seal.rs",
+        text: "own.is_some_and(|own| own.slots.is_empty())",
+        without: "own.is_some()",
+        target: "--package tenure-server --lib",
+        test: "node::tests::addresses::a_replica_that_has_left_its_shard_keeps_its_subscribers_and_hides_no_keys",
     },
 ];

@@ -1,10 +1,9 @@
 //! Workflow that follows the creation of a cluster until every shard has a primary and every replica follows.
 
 use serde::{Deserialize, Serialize};
-use tenure_control_model::{Beginning, Change, Cluster, ClusterState, Replica, Shard, Write};
+use tenure_control_model::{Beginning, Change, Cluster, ClusterState, Shard, Write};
 
-use crate::operations::waits::{OnNode, ROLLOUT_TIMEOUT, loaded, not_following, not_started};
-use crate::show::data_node;
+use crate::operations::waits::{ROLLOUT_TIMEOUT, loaded, not_following, not_loaded, not_started};
 use crate::snapshots::{final_failure, obstacle};
 use crate::view::View;
 use crate::workflow::{Progress, Run, Workflow};
@@ -74,15 +73,6 @@ fn progress(view: &View, cluster: &Cluster) -> Progress {
         return Progress::At(ELECT, waiting);
     }
     Progress::Done("every shard has a primary, and every replica follows".to_owned())
-}
-
-/// Returns a plugin that the node of a replica does not run yet, as a message.
-fn not_loaded(view: &View, cluster: &Cluster, replica: &Replica) -> Option<String> {
-    let (report, tenant) = (view.report_of(replica.node)?, view.tenant(cluster.tenant)?);
-    let mut plugins = view.attachments_of(cluster.id);
-    let is_missing = |plugin: &&_| !matches!(report.plugin(tenant.number, &cluster.name, plugin).into(), OnNode::Done);
-    let plugin = plugins.find(is_missing)?;
-    Some(format!("{} is loading plugin {}", data_node(replica.node), plugin.name))
 }
 
 /// Returns the progress of restoring the cluster's data. `None` if no shard is being restored.

@@ -24,7 +24,8 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
         engine_min: shards().map(|shard| view.engine_needed(shard)).max().unwrap_or(0),
         ..PlacementRequest::of(cluster)
     };
-    let placed = complete(&view.inventory(), &request, &members);
+    let mut inventory = view.inventory();
+    let placed = complete(&inventory, &request, &members);
     let placed = placed.map_err(|no_capacity| {
         let (replicas, nodes) = (usize::from(cluster.spec.replicas), no_capacity.nodes);
         let detail = if replicas >= nodes {
@@ -37,9 +38,14 @@ pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, Ap
         };
         ApiError::new(Code::NoCapacity, detail)
     })?;
+    placed
+        .iter()
+        .flatten()
+        .for_each(|placed| inventory.reserve(&request, placed));
+    let add = |shard: &Shard, placed| inventory.with_old_address(shard.id, placed).added(shard.id, view.now);
     let added = shards()
         .zip(placed)
-        .flat_map(|(shard, placed)| placed.into_iter().map(|placed| placed.added(shard.id, view.now)));
+        .flat_map(|(shard, placed)| placed.into_iter().map(|placed| add(shard, placed)));
     Ok(added.collect())
 }
 
@@ -125,7 +131,7 @@ pub(super) fn removals(view: &View, cluster: &Cluster) -> Vec<Write> {
         // A replica that is moving is removed from both of its nodes.
         let both = |old| [Some(old), view.successor_of(old)];
         let surplus = Vec::from_iter(surplus.iter().copied().flat_map(both).flatten());
-        writes.extend(surplus.iter().map(|replica| replica.removed(view.now)));
+        writes.extend(surplus.iter().map(|replica| view.dismissal(replica, view.now)));
         let mut next = shard.clone();
         if surplus.iter().any(|replica| replica.node == shard.preferred) {
             (next.preferred, next.give_up) = (best.node, None);

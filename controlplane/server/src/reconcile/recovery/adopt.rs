@@ -222,7 +222,7 @@ impl<'a> Adoption<'a> {
         let (view, mut changes) = (self.view, Vec::new());
         let mut freed = BTreeMap::new();
         let mut holders = Holders::new();
-        for row in &view.replicas {
+        for row in view.replicas.iter().filter(|row| !row.inherits_port) {
             let holder = Holder {
                 is_shared: row.shares_port,
                 rows: Vec::new(),
@@ -370,8 +370,7 @@ impl<'a> Adoption<'a> {
                 .any(|shard| shard.stream == row.stream.to_bits())
         };
         for gone in view.all_shards_of(cluster.id).filter(|row| !has(row)) {
-            let replicas = view.replicas_of(gone.id);
-            writes.extend(replicas.map(|row| Write::DeleteReplica(row.shard, row.node, row.revision)));
+            writes.extend(view.all_replicas_of(gone.id).map(Replica::deleted));
             writes.extend(removal(view, cluster, gone));
             writes.push(Write::DeleteShard(gone.id, gone.revision));
         }
@@ -401,27 +400,33 @@ impl<'a> Adoption<'a> {
                 depth.saturating_sub(1),
             ),
         ];
+        let older = BTreeSet::from_iter(stored.shards.iter().chain(&stored.retired).flat_map(replicas_of));
         for (shards, stage, depth) in stages {
             let lineage = Lineage {
                 stage,
                 depth,
-                began_at: None,
+                ..Lineage::default()
             };
             writes.extend(
                 shards
                     .iter()
-                    .flat_map(|shard| self.shard(cluster, shard, lineage, holders)),
+                    .flat_map(|shard| self.shard(cluster, shard, lineage, &older, holders)),
             );
         }
+        // A row whose port a child has now is deleted for that, and for its own shard.
+        let mut deleted = BTreeSet::new();
+        writes
+            .retain(|write| !matches!(write, Write::DeleteReplica(shard, node, _) if !deleted.insert((*shard, *node))));
         writes
     }
 
-    /// Plans a shard with its replicas.
+    /// Plans a shard with its replicas. `older`: the addresses that a child may have inherited.
     fn shard(
         &self,
         cluster: &Cluster,
         stored: &wire::Shard,
         lineage: Lineage,
+        older: &BTreeSet<(NodeId, Address)>,
         holders: &mut Holders<'a>,
     ) -> Vec<Write> {
         let (view, stream) = (self.view, StreamId::from_bits(stored.stream));
@@ -432,7 +437,7 @@ impl<'a> Adoption<'a> {
                 last: range.last.try_into().ok()?,
             })
         };
-        let row = Shard {
+        let mut row = Shard {
             id: known.map_or_else(|| ShardId::new(new_id()), |known| known.id),
             cluster: cluster.id,
             name: stored.name.clone(),
@@ -453,6 +458,8 @@ impl<'a> Adoption<'a> {
             },
             revision: known.map_or(Revision::FIRST, |known| known.revision),
         };
+        row.lineage.position = stored.position;
+        let has_members = !matches!(lineage.stage, Stage::Retired { .. });
         let (shard, expected) = (row.id, expect(known.map(|known| known.revision)));
         let files = match row.is_retired() {
             true => removal(view, cluster, &row).filter(|_| known.is_none_or(|known| !known.is_retired())),
@@ -461,13 +468,18 @@ impl<'a> Adoption<'a> {
         };
         let mut writes = Vec::from_iter((known != Some(&row)).then_some(Write::PutShard(row, expected)));
         writes.extend(files);
-        let delete = |row: &Replica| Write::DeleteReplica(row.shard, row.node, row.revision);
+        let delete = Replica::deleted;
         let mut wanted = BTreeMap::new();
-        for (node, Address { port, .. }) in replicas_of(stored) {
-            let is_shared = stored
-                .replicas
-                .iter()
-                .any(|one| one.node == node.get() && one.shares_port);
+        for (node, address) in replicas_of(stored) {
+            let (port, member) = (address.port, stored.replicas.iter().find(|one| one.node == node.get()));
+            let is_shared = member.is_some_and(|one| one.shares_port);
+            let state = member
+                .filter(|_| has_members)
+                .map_or(ReplicaState::Retired, |_| ReplicaState::Wanted);
+            if lineage.stage == Stage::Next && older.contains(&(node, address)) {
+                wanted.insert(node, (port, false, true, state));
+                continue;
+            }
             let is_joined = is_shared && holders.get(&(node, port)).is_some_and(|holder| holder.is_shared);
             if !is_joined && let Some(holder) = holders.get_mut(&(node, port)) {
                 if holder.rows.is_empty() {
@@ -478,21 +490,26 @@ impl<'a> Adoption<'a> {
             }
             let rows = Vec::new();
             holders.entry((node, port)).or_insert(Holder { is_shared, rows });
-            wanted.insert(node, (port, is_shared));
+            wanted.insert(node, (port, is_shared, false, state));
         }
-        let mut rows = BTreeMap::from_iter(view.replicas_of(shard).map(|row| (row.node, row)));
-        for (node, (port, shares_port)) in wanted.clone() {
+        let mut rows = BTreeMap::from_iter(view.all_replicas_of(shard).map(|row| (row.node, row)));
+        for (node, (port, shares_port, inherits_port, state)) in wanted.clone() {
             let mut known = rows.remove(&node);
-            writes.extend(known.take_if(|known| known.port != port).map(delete));
+            writes.extend(
+                known
+                    .take_if(|known| (known.port, known.state) != (port, state))
+                    .map(delete),
+            );
             let row = Replica {
                 shard,
                 node,
                 port,
                 shares_port,
-                state: ReplicaState::Wanted,
+                inherits_port,
+                state,
                 replaces: known
                     .and_then(|known| known.replaces)
-                    .filter(|old| wanted.contains_key(&old.node)),
+                    .filter(|old| stored.replicas.iter().any(|one| one.node == old.node.get())),
                 why: known.map_or_else(
                     || "it was there when the control plane was recovered".to_owned(),
                     |known| known.why.clone(),
@@ -505,7 +522,7 @@ impl<'a> Adoption<'a> {
         }
         writes.extend(
             rows.into_values()
-                .filter(|row| row.state == ReplicaState::Wanted)
+                .filter(|row| row.state != ReplicaState::Leaving)
                 .map(delete),
         );
         writes
@@ -619,7 +636,7 @@ fn superseded(view: &View, operation: &Operation, why: &str) -> Write {
 
 fn replicas_of(shard: &wire::Shard) -> impl Iterator<Item = (NodeId, Address)> {
     let replica = |replica: &wire::Replica| Some((NodeId::new(replica.node), replica.address.parse().ok()?));
-    shard.replicas.iter().filter_map(replica)
+    shard.replicas.iter().chain(&shard.retired_replicas).filter_map(replica)
 }
 
 fn expect(known: Option<Revision>) -> Expect {

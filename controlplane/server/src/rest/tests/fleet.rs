@@ -33,12 +33,12 @@ pub(super) struct Fleet {
     pub(super) cut_off: BTreeSet<u64>,
     /// Nodes whose new replicas never finish loading.
     pub(super) slow: BTreeSet<u64>,
+    /// Whether nodes never finish loading plugins.
+    pub(super) lacks_plugins: bool,
     /// Number of clients that each node forwards. A drained node loses one a second.
     pub(super) clients: BTreeMap<u64, u64>,
     /// Memory that the keys of shards take, by name.
     pub(super) used: BTreeMap<String, u64>,
-    /// Nodes whose replicas have a client each.
-    pub(super) in_use: BTreeSet<u64>,
     owners: BTreeMap<ShardId, (Epoch, NodeId)>,
     /// Replicas that nodes host, and whether they have loaded their data.
     hosted: BTreeMap<(ShardId, NodeId), bool>,
@@ -66,9 +66,9 @@ impl Fleet {
             dead: BTreeSet::new(),
             cut_off: BTreeSet::new(),
             slow: BTreeSet::new(),
+            lacks_plugins: false,
             clients: BTreeMap::new(),
             used: BTreeMap::new(),
-            in_use: BTreeSet::new(),
             owners: BTreeMap::new(),
             hosted: BTreeMap::new(),
             handovers: 0,
@@ -243,7 +243,6 @@ impl Fleet {
                     .get(&shard.name)
                     .copied()
                     .unwrap_or(standing_seen.memory_bytes),
-                clients: u64::from(self.in_use.contains(&node.get())),
                 ..standing_seen
             })
         };
@@ -253,7 +252,11 @@ impl Fleet {
             applied_generation: world.generation,
             forwarded_clients: self.clients[&node.get()],
             loads: Vec::new().into(),
-            plugins: self.plugins_seen(world).into(),
+            plugins: self
+                .plugins_seen(world)
+                .into_iter()
+                .filter(|_| !self.lacks_plugins)
+                .collect(),
             ..crate::testing::report(node.get(), world.shards.iter().filter_map(seen).collect())
         }
     }

@@ -248,3 +248,22 @@ async fn ports_keep_their_tenant_when_a_host_gets_another_node_or_a_node_another
             .is_some()
     );
 }
+
+#[tokio::test]
+async fn the_port_of_a_retired_replica_goes_only_to_its_tenant_and_only_in_need() {
+    for (ports, ports_max, retired) in [(3, 800, 3), (2, 800, 0), (3, 8, 0)] {
+        let mut fleet = Fleet::with_ports(ports).await;
+        fleet.patch("/v1/tenants/demo", &json!({"ports_max": ports_max})).await;
+        fleet.create("shop", 2, 2, 1).await;
+        fleet.reshard(1).await;
+        if ports == 2 {
+            assert_eq!(fleet.request("red", "other", everywhere()).await.code(), "no-capacity");
+        }
+        fleet.addresses("demo", "other", everywhere()).await;
+        assert_eq!(
+            fleet.world().await.replicas.len(),
+            6 + retired,
+            "{ports} ports, {ports_max} allowed"
+        );
+    }
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_control_model::{Phase, Shard, SlotRange, Write};
+use tenure_control_model::{Expect, Phase, Shard, SlotRange, Write};
 use tenure_log::{Create, Log};
 use tenure_types::{Clock, StreamId, TenantId, WallTime};
 
@@ -73,10 +73,21 @@ impl Fleet {
     async fn names(&self) -> String {
         let world = self.world().await;
         let name = |shard: &Shard| match shard.is_retired() {
-            true => format!("{}:{}", shard.name, world.members_of(shard.id).count()),
+            true => format!("{}:{}", shard.name, world.retired_of(shard.id).count()),
             false => shard.name.clone(),
         };
         Vec::from_iter(world.shards.iter().map(name)).join(" ")
+    }
+
+    /// Returns the ports of each current shard, that of the primary first.
+    async fn ports(&self) -> Vec<Vec<u16>> {
+        let world = self.world().await;
+        let ports = |shard: &Shard| {
+            let mut members = Vec::from_iter(world.members_of(shard.id));
+            members.sort_by_key(|replica| replica.node != shard.owned.unwrap().1.node);
+            members.iter().map(|replica| replica.port).collect()
+        };
+        world.shards_of(world.clusters[0].id).map(ports).collect()
     }
 
     async fn pass(&mut self, time: Duration) {
@@ -220,6 +231,33 @@ async fn the_switch_waits_for_every_node_and_the_new_shards_get_the_new_settings
 }
 
 #[tokio::test]
+async fn a_switch_waits_for_the_plugins_of_new_replicas_and_a_move_does_for_a_while() {
+    let mut fleet = Fleet::with_two_shards().await;
+    super::plugins::push(&fleet, "ratelimit", "1.0.0").await;
+    let attachment = super::plugins::attach(&fleet, "ratelimit", "1.0.0").await;
+    fleet.finish(&attachment).await;
+    fleet.lacks_plugins = true;
+    let drain = fleet.post("/v1/admin/nodes/data-1/drain", &json!({})).await;
+    assert!(
+        fleet
+            .detail_after(10, &drain)
+            .await
+            .ends_with("is loading plugin ratelimit")
+    );
+    fleet.pass(crate::operations::waits::ROLLOUT_TIMEOUT).await;
+    assert_eq!(fleet.finish(&drain).await["state"], "SUCCEEDED");
+
+    let reply = fleet.begin_resharding(3).await;
+    fleet.pass(Duration::ZERO).await;
+    assert!(
+        fleet
+            .detail_after(3, &reply)
+            .await
+            .ends_with("is loading plugin ratelimit")
+    );
+}
+
+#[tokio::test]
 async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     let mut fleet = Fleet::with_two_shards().await;
     let old = fleet.world().await.shards[0].clone();
@@ -247,8 +285,8 @@ async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     assert_eq!(fleet.post(CLUSTERS, &fork).await.code(), "operation-in-progress");
 
     fleet.step(true).await;
-    fleet.step(false).await;
-    assert_eq!(fleet.names().await, "0001:2 0002:2 0003 0004 0005 0006");
+    fleet.pass(Duration::ZERO).await;
+    assert_eq!(fleet.names().await, "0003 0004 0005 0006");
     assert!(
         fleet
             .log
@@ -260,7 +298,7 @@ async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     let hosted = desired(&fleet.world().await, old.preferred).clusters.remove(0);
     assert_eq!(
         (hosted.shards.len(), hosted.retired.len(), hosted.resharding),
-        (4, 2, None)
+        (4, 0, None)
     );
 }
 
@@ -306,27 +344,72 @@ async fn a_child_whose_keys_do_not_fit_ends_the_resharding() {
 }
 
 #[tokio::test]
-async fn old_replicas_redirect_while_they_have_clients_but_not_for_ever() {
+async fn the_nth_shard_always_has_the_same_addresses() {
     let mut fleet = Fleet::with_two_shards().await;
-    fleet.in_use.insert(1);
-    fleet.reshard(1).await;
-    fleet.pass(Duration::from_secs(9 * 60)).await;
-    assert_eq!(fleet.names().await, "0001:2 0002:2 0003");
-    fleet.pass(Duration::from_secs(60)).await;
+    let two = fleet.ports().await;
+    fleet.reshard(4).await;
+    let four = fleet.ports().await;
+    assert_eq!(four[..2], two);
+    for shards in [1, 3, 4] {
+        fleet.reshard(shards).await;
+        assert_eq!(fleet.ports().await, four[..shards.into()]);
+    }
     let world = fleet.world().await;
-    let retired = world
-        .replicas
-        .iter()
-        .filter(|replica| world.shard(replica.shard).unwrap().is_retired());
-    assert!(retired.clone().count() > 0 && retired.clone().all(|replica| replica.node.get() == 1));
-    fleet.pass(Duration::from_secs(7 * 24 * 3600)).await;
+    assert_eq!((world.replicas.len(), world.resting_ports.len()), (8, 0));
+}
+
+#[tokio::test]
+async fn an_address_on_a_node_without_room_redirects_and_the_tenant_is_told() {
+    let mut fleet = Fleet::with_two_shards().await;
+    let mut node = fleet.world().await.nodes[0].clone();
+    node.memory_bytes = 512 * MIB;
+    fleet
+        .put(Write::PutNode(node.clone(), Expect::Revision(node.revision)))
+        .await;
+    fleet.reshard(3).await;
+    let old = desired(&fleet.world().await, node.id)
+        .clusters
+        .remove(0)
+        .retired
+        .remove(0);
+    assert_eq!((old.position, old.replicas[0].node), (Some(0), 1));
+    assert!(
+        fleet
+            .get("/v1/events")
+            .await
+            .text
+            .contains("data-1 can take no new shard beside demo/shop/0001")
+    );
+}
+
+#[tokio::test]
+async fn a_replica_that_leaves_its_shard_answers_until_the_shard_comes_back_to_its_address() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 2, 2, 256).await;
+    let before = fleet.ports().await;
+    for (replicas, retired) in [(0, 2), (2, 0)] {
+        let change = fleet.patch(SHOP, &json!({"replicas": replicas})).await;
+        fleet.finish(&change).await;
+        let hosted = desired(&fleet.world().await, tenure_types::NodeId::new(3))
+            .clusters
+            .remove(0);
+        assert_eq!(hosted.shards[0].retired_replicas.len(), retired);
+    }
+    assert_eq!(fleet.ports().await, before);
+}
+
+#[tokio::test]
+async fn spare_addresses_answer_for_a_week_without_a_client() {
+    let mut fleet = Fleet::with_two_shards().await;
+    fleet.reshard(1).await;
+    fleet.pass(Duration::from_secs(7 * 24 * 3600 - 60)).await;
+    assert_eq!(fleet.names().await, "0002:2 0003");
+    fleet.pass(Duration::from_secs(60)).await;
     assert_eq!(fleet.names().await, "0003");
 
-    for shards in [2, 1, 2] {
+    for shards in [3, 1] {
         fleet.reshard(shards).await;
     }
-    fleet.pass(Duration::ZERO).await;
-    assert_eq!(fleet.names().await, "0004:2 0005:2 0006:2 0007 0008");
     let drain = fleet.post("/v1/admin/nodes/data-1/drain", &json!({})).await;
     assert_eq!(fleet.finish(&drain).await["state"], "SUCCEEDED");
     let deletion = fleet.delete(&format!("{SHOP}?final_snapshot=false")).await;
@@ -336,14 +419,10 @@ async fn old_replicas_redirect_while_they_have_clients_but_not_for_ever() {
 #[tokio::test]
 async fn a_tenant_keeps_no_more_old_replicas_than_its_quota_except_the_latest() {
     let mut fleet = Fleet::with_two_shards().await;
-    for shards in [1, 2] {
+    for shards in [3, 2, 1] {
         fleet.reshard(shards).await;
     }
-    for (replicas_max, expected) in [
-        (6, "0001:2 0002:2 0003:2 0004 0005"),
-        (3, "0003:2 0004 0005"),
-        (1, "0003:2 0004 0005"),
-    ] {
+    for (replicas_max, expected) in [(4, "0005:2 0007:2 0008"), (2, "0007:2 0008"), (1, "0007:2 0008")] {
         let reply = fleet
             .patch("/v1/tenants/demo", &json!({"replicas_max": replicas_max}))
             .await;

@@ -1,7 +1,8 @@
 //! CLIENT TRACKING and related commands: the settings of client-side caching. Leaves invalidations to [`crate::tracking`].
 
 use tenure_engine::CommandError;
-use tenure_engine::command::specs;
+use tenure_engine::command::{Flags, specs};
+use tenure_ownership::Standing;
 
 use crate::client::{PREFIX_BYTES, Tracker, TrackingMode};
 use crate::commands::argument::{integer, is, one_of, to_text};
@@ -31,6 +32,10 @@ struct Options<'a> {
 fn tracking(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let options = Options::parse(call)?;
     if one_of(&call.args[2], "on", "off")? {
+        if options.bcast && call.turn.standing() == Standing::Sealed {
+            // No write arrives here.
+            call.turn.can_run(Flags::READONLY)?;
+        }
         check_room(call, options.prefixes.len())?;
         let tracker = options.check(call.client.info.borrow().tracker.as_deref())?;
         call.replica.frontend.tracking.enable(call.client, tracker);

@@ -21,6 +21,9 @@ fn slots(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         // Redis omits failed replicas, too.
         let mut members = view.members(shard);
         members.retain(|member| !member.is_silent);
+        if range.first == 0 && call.client.info.borrow().clings_to_primaries() {
+            members.extend(view.spare_members());
+        }
         call.reply.array(2 + members.len());
         call.reply.integer(i64::from(range.first));
         call.reply.integer(i64::from(range.last));
@@ -28,7 +31,7 @@ fn slots(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
             call.reply.array(4);
             call.reply.bulk(member.address.host.to_string().as_bytes());
             call.reply.integer(i64::from(member.address.port));
-            call.reply.bulk(view.id(shard, member.node).as_bytes());
+            call.reply.bulk(view.id(member.shard, member.node).as_bytes());
             // Metadata of the node, such as host names: none.
             call.reply.map(0);
         }

@@ -47,7 +47,7 @@ pub(crate) struct Member<'v> {
 impl View {
     pub(crate) fn of(replica: &Replica) -> Self {
         let (cluster, node) = (replica.cluster(), replica.config.node);
-        let retired = cluster.retired.iter().find(|shard| shard.stream == replica.stream());
+        let retired = cluster.retired_on(replica.stream(), node);
         let alone = |shard: &ShardLayout| ShardLayout {
             slots: Vec::new(),
             primary: node,
@@ -101,6 +101,13 @@ impl View {
         members
     }
 
+    /// Returns the nodes that fewer shards have left without slots.
+    pub(crate) fn spare_members(&self) -> impl Iterator<Item = Member<'_>> {
+        let spare = self.cluster.retired.iter().filter(|shard| shard.slots.is_empty());
+        let members = spare.flat_map(|shard| self.members(shard));
+        members.filter(|member| !self.engines.is_silent(member.node))
+    }
+
     /// Finds a node by its ID.
     pub(crate) fn find(&self, id: &[u8]) -> Option<Member<'_>> {
         let mut members = self.all_members().into_iter();
@@ -142,7 +149,7 @@ impl View {
 
     /// Returns this node's shard. `None` if the layout no longer has it.
     pub(crate) fn own_shard(&self) -> Option<&ShardLayout> {
-        let mut shards = self.cluster.shards.iter().chain(&self.retired);
+        let mut shards = self.retired.iter().chain(&self.cluster.shards);
         shards.find(|shard| shard.name == self.shard)
     }
 

@@ -106,7 +106,7 @@ async fn children_serve_only_after_the_seal_and_have_their_own_keys() {
     parent.order_seal();
     for old in [&parent, &follower] {
         old.until_standing(Standing::Sealed).await;
-        assert_eq!(old.get(LOW), "(error) CLUSTERDOWN");
+        assert_eq!(old.get(LOW), "(error) MOVED");
         assert_eq!((old.replica.cluster().shards.len(), old.replica.report().keys), (2, 0));
     }
     low.until_serving().await;
@@ -266,12 +266,20 @@ async fn a_child_takes_no_more_memory_than_it_has_until_the_order_to_seal() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn a_parent_whose_stream_is_deleted_redirects_once_it_learns_that_it_is_retired() {
+async fn a_parent_whose_stream_is_deleted_redirects_once_it_knows_of_the_resharding() {
     let parent = World::serving_with(setup(&layout(1, 2, 10), STREAM)).await;
     tenure_log::Log::delete(&parent.log, tenure_log::Delete { stream: STREAM })
         .await
         .unwrap();
-    let late = parent.shard_on(2, &layout(1, 2, 10), 1);
+    parent
+        .shard_on(2, &layout(1, 2, 10), 1)
+        .until_standing(Standing::Sealed)
+        .await;
+    let unaware = ClusterLayout {
+        resharding: None,
+        ..layout(1, 2, 10)
+    };
+    let late = parent.shard_on(2, &unaware, 1);
     late.until_standing(Standing::Broken).await;
     late.replica
         .topology()

@@ -1,7 +1,9 @@
 //! Checks of a request: whether its command exists, and whether this client may run it here.
 //! Guarantees the order of Redis, so a request with two errors gets the same reply. Never makes a request wait, and changes no data.
 
-use tenure_engine::command::{BorrowedSpec, Flags};
+use std::num::NonZeroU8;
+
+use tenure_engine::command::{BorrowedSpec, Flags, specs};
 use tenure_engine::{Args, DatabaseNumber};
 use tracing::debug;
 
@@ -100,6 +102,17 @@ impl Dispatch<'_, '_> {
             Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
         }
         Ok(slots)
+    }
+
+    /// Refuses to go on with a scan whose shard the address has lost meanwhile. It would miss keys without a sign.
+    pub(super) fn check_cursor(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) -> Result<(), Rejection> {
+        let seals = NonZeroU8::MIN.saturating_add(self.replica.frontend.seals.get());
+        let is_broken =
+            spec.name == specs::SCAN.name && self.session.scanned_at.replace(seals).is_some_and(|at| at != seals);
+        match is_broken && args.get(1) != Some(b"0") {
+            true => Err(Rejection::ScanEnded),
+            false => Ok(()),
+        }
     }
 
     /// Checks whether the user of a client may run a request in a database, and records a denial.

@@ -18,7 +18,7 @@ impl Dispatch<'_, '_> {
         if has_user && uses_data(command) {
             self.replica.note_use(standing);
         }
-        if self.turn.awaits_owner() && self.needs_owner(command, args) {
+        if self.turn.awaits_owner() && (self.needs_owner(command, args) || self.is_refused_briefly(command)) {
             return Ok(Some(Next::AwaitShard));
         }
         let reads_slots =
@@ -105,6 +105,15 @@ impl Dispatch<'_, '_> {
         let reads_here = self.turn.standing() == Standing::Replica && is_allowed;
         let is_elsewhere = matches!(KeySlots::of(&spec, args), KeySlots::One(slot) if !self.routes.has(slot));
         self.client.has_user() && is_about_data && !reads_here && !is_elsewhere
+    }
+
+    /// Whether a command such as PING would be refused only for the moment of a planned change. Cluster clients stay connected in it.
+    fn is_refused_briefly(&self, command: &Registered) -> bool {
+        let topology = self.replica.topology();
+        let is_planned = topology.layout().resharding.is_some() || topology.is_in_handover(self.replica.stream());
+        let is_refused =
+            matches!(command, Registered::Session(_)) && self.turn.can_answer(command.spec().flags).is_err();
+        is_planned && is_refused && self.client.has_user() && !self.routes.cluster().is_standalone()
     }
 
     /// Whether the replica is asleep, or is still waking.

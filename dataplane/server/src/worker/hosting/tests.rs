@@ -59,7 +59,9 @@ impl World {
             let _open = open;
             connections.await;
         });
-        let life = run_to_end(Rc::clone(&replica), Rc::clone(&replicas), listening, stopped);
+        let address = Rc::<super::AddressTasks>::default();
+        address.listening.set(Some(listening));
+        let life = run_to_end(Rc::clone(&replica), Rc::clone(&replicas), address, stopped);
         let life = tokio::task::spawn_local(async move {
             let stream = life.await;
             assert!(

@@ -1,0 +1,224 @@
+//! Succession: a child in a resharding takes over the address of an older replica on its worker, with all connections.
+//! Guarantees that one replica at a time serves the frontend that the two share, and that the successor neither follows nor owns its shard
+//! before. For clients it is a change of the role: they keep their login, subscriptions, tracking and scripts. Leaves to the control
+//! plane which replicas have the same address, and to `worker/hosting` their order.
+//!
+//! ```text
+//!   predecessor   serves ──────────▶ sealed ─┐ passed on
+//!   successor     loads, without clients ────┴──────────▶ requests wait for an owner ──▶ serves
+//! ```
+
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use tenure_engine::Slot;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+use tracing::info;
+
+use super::Replica;
+use crate::frontend::Offset;
+
+/// Time from the start of a switch for which requests for the successor wait at its address.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Relation of a replica to its address.
+#[derive(Default)]
+pub(super) struct Succession {
+    state: RefCell<State>,
+    changed: Notify,
+    /// Time at which a child has learned that the parents are being sealed.
+    switch_began_at: Cell<Option<Instant>>,
+}
+
+#[derive(Default)]
+enum State {
+    /// The predecessor has the address. Followed by `Holds` or `Withdrawn`.
+    Waits(Weak<Replica>),
+    /// The replica serves the address. Followed by `Expects`.
+    #[default]
+    Holds,
+    /// The same, while this successor waits. Followed by `PassedOn`, or by `Holds` if that one withdraws.
+    Expects(Rc<Replica>),
+    /// This successor has the address. Final.
+    PassedOn(Rc<Replica>),
+    /// The replica has stopped before it got the address. Final.
+    Withdrawn,
+}
+
+/// Replica that serves an address, whichever that is at the moment. For tasks that outlast a succession.
+#[derive(Clone)]
+pub(crate) struct Incumbent(RefCell<Rc<Replica>>);
+
+impl Incumbent {
+    pub(crate) fn new(first: &Rc<Replica>) -> Self {
+        Self(RefCell::new(Rc::clone(first)))
+    }
+
+    /// Returns the replica. A task that keeps it also keeps all of its successors alive.
+    pub(crate) fn get(&self) -> Rc<Replica> {
+        let mut known = self.0.borrow_mut();
+        while let Some(next) = known.successor() {
+            *known = next;
+        }
+        Rc::clone(&known)
+    }
+
+    /// Like [`Replica::metered`]. The tenant isn't billed for the time in which a client `is_stranger`.
+    pub(crate) async fn metered<F: Future>(&self, is_stranger: impl Fn() -> bool, future: F) -> F::Output {
+        let mut future = pin!(future);
+        poll_fn(|cx| self.get().meter(&is_stranger, || future.as_mut().poll(cx))).await
+    }
+}
+
+/// Notes the start of the switch when the layout shows it, and ends the wait of requests at [`SWITCH_TIMEOUT`]. Never returns.
+pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
+    let mut layouts = replica.topology.layout_changes();
+    while !replica.holds_address() {
+        let layout = replica.topology.layout();
+        if layout.resharding.as_ref().is_some_and(|plan| plan.is_sealing) {
+            replica.note_switch();
+        }
+        if let Some(began_at) = replica.succession.switch_began_at.get() {
+            sleep_until(began_at + SWITCH_TIMEOUT).await;
+            replica.frontend.clients.wake_all();
+            break;
+        }
+        tokio::select! {
+            _ = layouts.changed() => {}
+            () = replica.succession.changed.notified() => {}
+        }
+    }
+    pending().await
+}
+
+impl Replica {
+    /// Whether the replica serves its frontend. No other one may touch that.
+    pub(crate) fn holds_address(&self) -> bool {
+        matches!(*self.succession.state.borrow(), State::Holds | State::Expects(_))
+    }
+
+    /// Returns the replica that has taken over the address.
+    #[inline]
+    pub(crate) fn successor(&self) -> Option<Rc<Self>> {
+        match &*self.succession.state.borrow() {
+            State::PassedOn(next) => Some(Rc::clone(next)),
+            State::Waits(_) | State::Holds | State::Expects(_) | State::Withdrawn => None,
+        }
+    }
+
+    /// Returns the replica that waits for the address.
+    pub(super) fn expected_successor(&self) -> Option<Rc<Self>> {
+        match &*self.succession.state.borrow() {
+            State::Expects(next) => Some(Rc::clone(next)),
+            State::Waits(_) | State::Holds | State::PassedOn(_) | State::Withdrawn => None,
+        }
+    }
+
+    fn predecessor(&self) -> Option<Rc<Self>> {
+        match &*self.succession.state.borrow() {
+            State::Waits(before) => before.upgrade(),
+            State::Holds | State::Expects(_) | State::PassedOn(_) | State::Withdrawn => None,
+        }
+    }
+
+    /// Resolves when the replica [holds its address](Self::holds_address).
+    pub(super) async fn got_address(&self) {
+        while !self.holds_address() {
+            self.succession.changed.notified().await;
+        }
+    }
+
+    /// Resolves when the replica has a [successor](Self::successor).
+    pub(crate) async fn passed_on(&self) {
+        while self.successor().is_none() {
+            self.succession.changed.notified().await;
+        }
+    }
+
+    /// Resolves if the log loses records after a parent has passed its address on. The seal may be among them, so it has to start again.
+    pub(crate) async fn lost_seal(&self) {
+        self.passed_on().await;
+        match self.is_retired() {
+            true => pending().await,
+            false => self.signals.further_loss(self.losses()).await,
+        }
+    }
+
+    /// Makes a new replica the successor of the one that holds its address.
+    pub(super) fn line_up_behind(self: &Rc<Self>, before: &Rc<Self>) {
+        self.succession.set(State::Waits(Rc::downgrade(before)));
+        before.succession.set(State::Expects(Rc::clone(self)));
+        before.pass_on_if_due();
+    }
+
+    /// Leaves the address to the predecessor, if that still has it. Returns whether it has.
+    pub(crate) fn withdraw(&self) -> bool {
+        let Some(before) = self.predecessor() else {
+            return false;
+        };
+        before.succession.set(State::Holds);
+        self.succession.set(State::Withdrawn);
+        self.frontend.clients.wake_all();
+        true
+    }
+
+    /// Notes that the parents of this child are being sealed.
+    pub(super) fn note_switch(&self) {
+        let began_at = &self.succession.switch_began_at;
+        began_at.update(|known| known.or_else(|| Some(Instant::now())));
+        self.succession.changed.notify_waiters();
+        self.predecessor().inspect(|before| before.pass_on_if_due());
+    }
+
+    /// Whether a request for this slot waits for the successor. Nodes that have switched send their clients here, and must not get them
+    /// back.
+    pub(crate) fn awaits_successor(&self, slot: Slot) -> bool {
+        self.expected_successor().is_some_and(|next| {
+            let began_at = next.succession.switch_began_at.get();
+            began_at.is_some_and(|at| at.elapsed() < SWITCH_TIMEOUT) && next.has_slot(slot)
+        })
+    }
+
+    /// Whether the shard has a slot, now or after the switch.
+    pub(super) fn has_slot(&self, slot: Slot) -> bool {
+        self.topology
+            .desired_shard(self.stream(), |shard| shard.has(slot.get()))
+            == Some(true)
+    }
+
+    /// Passes the address on if the replica is sealed. One that was retired earlier waits for the switch, which may be cancelled.
+    pub(super) fn pass_on_if_due(&self) {
+        let has_switched = |next: &Rc<Self>| !self.is_retired() || next.succession.switch_began_at.get().is_some();
+        let next = self.expected_successor();
+        let Some(next) = next.filter(|next| self.is_sealed.get() && has_switched(next)) else {
+            return;
+        };
+        info!(replica = ?next, "taking over the address of an old shard");
+        {
+            // Connections still hold replies with the tickets of the predecessor.
+            let (old, new) = (self.state.borrow(), &mut *next.state.borrow_mut());
+            new.role_start = old.role_start.max(new.role_start).next_role();
+            new.released_before = old.released_before;
+        }
+        self.frontend.acks.promised.set(Offset::default());
+        self.scripts.forget_functions();
+        self.scripts.suspend();
+        next.expect_owner_change();
+        next.succession.set(State::Holds);
+        self.succession.set(State::PassedOn(next));
+        self.topology.notify_change();
+        self.frontend.clients.wake_all();
+    }
+}
+
+impl Succession {
+    fn set(&self, state: State) {
+        self.state.replace(state);
+        self.changed.notify_waiters();
+    }
+}
