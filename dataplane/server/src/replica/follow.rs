@@ -21,6 +21,7 @@ use super::initial_data::{DESCRIBE_RETRY_AFTER, SILENCE_MIN, describe, load_init
 use super::invalidate::send_invalidations;
 use super::loss::{discard_lost, note_losses};
 use super::role::{Broken, Halted, Role};
+use super::succession::claim_address;
 
 /// Pause before reading resumes after an interruption.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -78,7 +79,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
     if !replica.has_initial_data() {
         load_initial_data(replica).await?;
     }
-    replica.got_address().await;
+    claim_address(replica).await;
     if !replica.is_resting() {
         replica.scripts.resume(replica.state.borrow().image.scripts());
     }

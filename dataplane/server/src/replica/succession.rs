@@ -21,7 +21,9 @@ use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
 use super::Replica;
+use super::role::Role;
 use crate::frontend::Offset;
+use crate::layout::ShardLayout;
 
 /// Time from the start of a switch for which requests for the successor wait at its address.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -94,6 +96,27 @@ pub(super) async fn watch_switch(replica: &Replica) -> Infallible {
         }
     }
     pending().await
+}
+
+/// Resolves when a replica that has loaded its data holds its address. Takes that from a predecessor which can't reach its seal.
+pub(super) async fn claim_address(replica: &Replica) {
+    while let Some(before) = replica.predecessor() {
+        // The data of a child shows that its own parents are sealed. Another stranded shard may still need this replica for its seal.
+        let slots = |of: &Replica| of.topology.desired_shard(of.stream(), ShardLayout::slot_set);
+        let has_seal = slots(replica)
+            .zip(slots(&before))
+            .is_some_and(|(new, old)| !new.and(&old).is_empty());
+        let mut changes = before.signals.changes();
+        let is_stuck = |role: &Role| matches!(role, Role::Broken) || has_seal && matches!(role, Role::Stranded);
+        if is_stuck(&before.state.borrow().role) {
+            before.redirect_clients();
+        }
+        tokio::select! {
+            () = replica.got_address() => {}
+            _ = changes.changed() => {}
+        }
+    }
+    replica.got_address().await;
 }
 
 impl Replica {

@@ -383,3 +383,21 @@ async fn a_port_that_a_replica_has_got_while_it_was_running_passes_to_its_succes
     nodes.retire().await;
     connect(own.1).await.ask("INCR b", ":9\r\n").await;
 }
+
+#[tokio::test]
+async fn a_child_with_a_snapshot_does_not_wait_for_a_broken_predecessor() {
+    let (world, mut layout) = (World::new(), named("restored", RESTORED));
+    let parents = shards(50, &[(NODE, address(&layout))]);
+    // The stream of another tenant breaks the parent.
+    let foreign = tenure_log::Create::new(parents[0].stream, TenantId::new(9));
+    world.log.create(foreign).await.unwrap();
+    layout.shards[0].begins_with_snapshot = true;
+    layout.resharding = Some(Resharding {
+        children: std::mem::replace(&mut layout.shards, parents),
+        spec: layout.spec,
+        is_sealing: true,
+    });
+    let node = world.start(NODE, vec![layout.clone()]).await;
+    reported(&node, |all| all.iter().any(|one| one.standing == Standing::Primary)).await;
+    connect(address(&layout)).await.ask("GET origin", "$1\r\nv\r\n").await;
+}
