@@ -136,8 +136,8 @@ pub struct ClusterLayout {
     pub shards: Vec<ShardLayout>,
     /// Resharding in progress, which replaces all of `shards`.
     pub resharding: Option<Resharding>,
-    /// Replicas without data, by the shard that they had, which may still exist. Its `slots` are those of the shard that their addresses
-    /// stand for now: the n-th of the old shards stands for the n-th of the present ones, or for none.
+    /// Replicas without data, grouped by their former shard, which may still exist. The n-th old shard has the `slots` of the n-th present
+    /// one, or none if there are fewer shards.
     pub retired: Vec<ShardLayout>,
     /// Plugins that are attached to the cluster.
     pub plugins: Vec<PluginLayout>,
