@@ -243,8 +243,12 @@ pub struct RaftAppendRequest {
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub entries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftAppendResponse {
+    /// With a conflict: some entries of the follower's log in order, ending with its last one. Without them the leader searches for the last
+    /// common entry, at a round trip for each step. Since 0.2.
+    #[prost(message, repeated, tag = "4")]
+    pub conflict_hint: ::prost::alloc::vec::Vec<RaftLogId>,
     #[prost(oneof = "raft_append_response::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<raft_append_response::Outcome>,
 }
@@ -1060,7 +1064,7 @@ pub struct LogAnnouncement {
     pub metrics: ::prost::alloc::string::String,
 }
 /// State of one group.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
     #[prost(uint32, tag = "1")]
     pub group: u32,
@@ -1074,6 +1078,17 @@ pub struct GroupStatus {
     /// Voters that have not answered this node lately. Since 0.1.
     #[prost(uint64, repeated, tag = "5")]
     pub silent: ::prost::alloc::vec::Vec<u64>,
+    /// Other members that answer this node. Since 0.2.
+    #[prost(message, repeated, tag = "6")]
+    pub round_trips: ::prost::alloc::vec::Vec<RoundTrip>,
+}
+/// Time from a small request to a log node until its response.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoundTrip {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(uint64, tag = "2")]
+    pub micros: u64,
 }
 /// Requests a check of all files on the node's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

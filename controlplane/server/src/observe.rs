@@ -10,7 +10,7 @@ use tenure_control_model::{Shard, StreamSeen, World};
 use tenure_log::{DescribeAnswer, Log, LogMember, LogStatus};
 use tenure_types::{StreamId, Timeline, WallTime};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::focus::Focus;
 use crate::observed::{Observed, Unsaved, since};
@@ -25,8 +25,10 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after the moment at which an owner may be fenced at which the log is asked again.
 const DUE_MARGIN: Duration = Duration::from_millis(2);
-/// Timeout of a round. Groups that have answered by then are used.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for the first answer of a round. To give up earlier would help no group, and a slow log would never be observed.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which the first answer waits for those of other groups.
+const OTHER_GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Age from which an answer is discarded.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 
@@ -57,14 +59,18 @@ pub(crate) async fn observe(
             .collect();
         let asked_count = asked.len();
         let timeline = newest.as_ref().map(|world| world.timeline());
-        let (answered, status, superseded) = tokio::join!(
-            describe(&*shared.log, asked, || shared.now()),
-            status(&*shared.log),
-            superseded(&*shared.log, timeline)
-        );
-        if let Some(timeline) = superseded {
+        let (marker, began) = (timeline.map(|timeline| timeline.next().marker()), Instant::now());
+        let asked = asked.into_iter().chain(marker).collect();
+        let (answers, status) = tokio::join!(describe(&shared, asked), status(&*shared.log));
+        let (marked, answers): (Vec<_>, Vec<_>) = answers
+            .into_iter()
+            .partition(|(answer, _)| Some(answer.stream) == marker);
+        if let Some(timeline) = timeline
+            && marked.iter().any(|(answer, _)| matches!(answer.outcome, Ok(Some(_))))
+        {
             return timeline;
         }
+        let answered = Vec::from_iter(answers.iter().filter_map(|(answer, at)| seen(answer, *at)));
         let due_in = answered.iter().filter_map(due_in).min();
         if answered.iter().any(is_suspect) {
             // The choice of the next owner needs the positions of the replicas.
@@ -101,7 +107,7 @@ pub(crate) async fn observe(
         tokio::time::sleep(due_in.map_or(INTERVAL, |due_in| INTERVAL.min(due_in + DUE_MARGIN))).await;
         if is_idle {
             // Ends early when the database is read again: there may be a new operation.
-            let _ = timeout(IDLE_INTERVAL - INTERVAL, world.changed()).await;
+            let _ = timeout_at(began + IDLE_INTERVAL, world.changed()).await;
         }
     }
 }
@@ -126,29 +132,25 @@ fn confirm(seen: &mut StreamSeen, now: WallTime) {
 /// Runs one round.
 #[cfg(test)]
 pub(crate) async fn observe_once(shared: &Shared, streams: &[StreamId]) -> BTreeMap<StreamId, StreamSeen> {
-    let answered = describe(&*shared.log, streams.to_vec(), || shared.now()).await;
-    answered.into_iter().map(|seen| (seen.stream, seen)).collect()
+    let answers = describe(shared, streams.to_vec()).await;
+    let answered = answers.iter().filter_map(|(answer, at)| seen(answer, *at));
+    answered.map(|seen| (seen.stream, seen)).collect()
 }
 
-async fn describe(log: &dyn Log, streams: Vec<StreamId>, now: impl Fn() -> WallTime) -> Vec<StreamSeen> {
+/// Returns the answers that arrive in time, each with the time of its arrival.
+async fn describe(shared: &Shared, streams: Vec<StreamId>) -> Vec<(DescribeAnswer, WallTime)> {
     if streams.is_empty() {
         return Vec::new();
     }
-    let mut answers = log.describe(streams);
-    let mut answered = Vec::new();
-    let all = async {
-        while let Some(answer) = answers.next().await {
-            answered.extend(seen(&answer, now()));
+    let (mut answers, mut answered) = (shared.log.describe(streams), Vec::new());
+    let mut deadline = Instant::now() + ANSWER_TIMEOUT;
+    while let Ok(Some(answer)) = timeout_at(deadline, answers.next()).await {
+        if answered.is_empty() {
+            deadline = Instant::now() + OTHER_GROUPS_TIMEOUT;
         }
-    };
-    // Answers that arrived before the timeout count.
-    let _ = timeout(ANSWER_TIMEOUT, all).await;
+        answered.push((answer, shared.now()));
+    }
     answered
-}
-
-async fn superseded(log: &dyn Log, timeline: Option<Timeline>) -> Option<Timeline> {
-    let answer = timeout(ANSWER_TIMEOUT, crate::timeline::is_superseded(log, timeline?)).await;
-    timeline.filter(|_| answer == Ok(Some(true)))
 }
 
 /// Returns the time until the owner may be fenced if it stays silent. `None` if that time has come.

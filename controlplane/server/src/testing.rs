@@ -250,6 +250,7 @@ pub(crate) fn installed() -> View {
         voters: [1, 2, 3].map(NodeId::new).to_vec(),
         committed: 1,
         silent: Vec::new(),
+        round_trips: [].into(),
     };
     let log = Some(tenure_log::LogStatus {
         groups: vec![group],

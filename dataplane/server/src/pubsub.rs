@@ -10,6 +10,7 @@
 //! ```
 
 mod deadline;
+mod distance;
 mod links;
 mod subscriber;
 
@@ -22,6 +23,7 @@ use tenure_engine::{Message, MessageKind};
 use tenure_ownership::Ticket;
 
 pub(crate) use self::deadline::{Deadline, TooSlow};
+pub(crate) use self::distance::Distance;
 pub(crate) use self::links::Links;
 pub(crate) use self::subscriber::{SUBSCRIPTION_BYTES, Subscriber};
 use crate::client::{Client, Clients, End, Push};

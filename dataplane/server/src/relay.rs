@@ -45,7 +45,7 @@ pub(crate) use self::acks::{ACK_INTERVAL, APPLIED, collect_acks, has_follower};
 use crate::budget::{Budget, Connected, Share};
 use crate::forwarded::Header;
 use crate::layout::{ClusterLayout, ReplicaLayout, ShardLayout, limit};
-use crate::pubsub::{Links, Origin, kind_name};
+use crate::pubsub::{Distance, Links, Origin, kind_name};
 use crate::replica::{Incumbent, Replica, error_chain};
 use crate::tls::{self, TlsError};
 
@@ -58,14 +58,14 @@ pub(crate) const IN_USE: &[u8] = b"in-use";
 /// Last argument of a request that has no effect.
 pub(crate) const PROBE: &[u8] = b"probe";
 
-/// Timeout of those two requests, and the number of them that a replica has in flight.
+/// Timeout of those two requests without the time in the network, and the number of them that a replica has in flight.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const CALLS_MAX: usize = 32;
 
 /// Answer to all of these requests, as an array of one word.
 pub(crate) const CONFIRMATION: &[u8] = b"relay";
 
-/// Maximum time that the first subscriber, or the first `WAIT 0`, waits for the links.
+/// Maximum time that the first subscriber, or the first `WAIT 0`, waits for the links, without the time in the network.
 pub(crate) const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for opening a link, and for an answer on it.
@@ -122,6 +122,7 @@ pub(crate) async fn relay(here: &Incumbent) -> Infallible {
         };
         let links = Box::pin(keep_links(
             here.get().topology().layout_changes(),
+            &frontend.links.distance,
             Duration::ZERO,
             || peers(&here.get()),
             |peer, untried| peer.keep_link(here, &warned_at, untried),
@@ -141,6 +142,7 @@ type Untried = Option<mpsc::Sender<Infallible>>;
 /// links were tried, or after [`SUBSCRIBE_TIMEOUT`].
 async fn keep_links<F: Future<Output = Infallible>>(
     mut changes: watch::Receiver<()>,
+    distance: &Distance,
     linger: Duration,
     wanted: impl Fn() -> BTreeSet<Peer>,
     keep: impl Fn(Peer, Untried) -> F,
@@ -149,7 +151,7 @@ async fn keep_links<F: Future<Output = Infallible>>(
     let (untried, mut tried) = mpsc::channel::<Infallible>(1);
     let mut untried = Some(untried);
     let mut ready = pin!(async {
-        let _ = timeout(SUBSCRIBE_TIMEOUT, tried.recv()).await;
+        let _ = distance.timeout(SUBSCRIBE_TIMEOUT, tried.recv()).await;
         on_tried();
         std::future::pending().await
     });
@@ -191,7 +193,7 @@ async fn keep_links<F: Future<Output = Infallible>>(
 
 /// Tells the other replicas that the cluster is in use. Those that miss it get the next message.
 pub(crate) async fn tell_use(replica: &Replica) {
-    let tell = async |peer: Peer| drop(timeout(CALL_TIMEOUT, peer.open(replica, IN_USE)).await);
+    let tell = async |peer: Peer| drop(peer.call(replica, IN_USE).await);
     futures::stream::iter(peers_in(replica, replica.cluster().live_shards()))
         .for_each_concurrent(CALLS_MAX, tell)
         .await;
@@ -202,11 +204,8 @@ pub(crate) async fn is_unreachable(replica: &Replica, shard: &ShardLayout) -> bo
     let Some(primary) = shard.replica_on(shard.primary) else {
         return true;
     };
-    let answer = timeout(CALL_TIMEOUT, Peer::of(primary).open(replica, PROBE)).await;
-    !matches!(
-        answer,
-        Ok(Ok(_) | Err(LinkError::Refused(_) | LinkError::NoConnections))
-    )
+    let answer = Peer::of(primary).call(replica, PROBE).await;
+    !matches!(answer, Ok(_) | Err(LinkError::Refused(_) | LinkError::NoConnections))
 }
 
 /// Returns the other replicas of the cluster. Clients of old and new shards reach each other during a resharding, and after it.
@@ -319,6 +318,12 @@ impl Peer {
         }
     }
 
+    /// Like [`Peer::open`], but gives up soon on a replica that hangs.
+    async fn call(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
+        let distance = &replica.frontend.links.distance;
+        distance.timeout(CALL_TIMEOUT, self.open(replica, kind)).await?
+    }
+
     /// Sends a request with this last argument, and waits for its confirmation.
     async fn open(&self, replica: &Replica, kind: &[u8]) -> Result<Link, LinkError> {
         let stream = replica
@@ -335,7 +340,9 @@ impl Peer {
     async fn connect(&self, replica: &Replica, stream: StreamId) -> Result<Link, LinkError> {
         let (cluster, budget) = (replica.cluster(), &replica.services.budget);
         let connected = budget.connect().ok_or(LinkError::NoConnections)?;
+        let began = Instant::now();
         let mut socket = TcpStream::connect(self.address.to_string()).await?;
+        replica.frontend.links.distance.note(began.elapsed());
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
         if self.shares_port {

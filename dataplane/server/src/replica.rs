@@ -9,6 +9,7 @@
 //!         └ inherit ◀── parents            └ idle ──▶ sleep ──▶ follow …
 //! ```
 
+mod batches;
 mod commit;
 mod config;
 mod export;

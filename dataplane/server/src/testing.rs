@@ -30,7 +30,7 @@ use crate::layout::{ClusterLayout, GatewayLayout, ReplicaLayout, ShardLayout, Sl
 use crate::leases::{Watcher, Watchers, observe_all};
 use crate::listener::{Listener, TlsSettings};
 use crate::replica::{Replica, ReplicaParts, Replicas, apply_observations, renew_now, run_replica};
-use faulty_log::FaultyLog;
+pub(crate) use faulty_log::FaultyLog;
 
 /// Timeout of each wait.
 const DEADLINE: Duration = Duration::from_secs(20);

@@ -21,24 +21,31 @@ const PAUSE_AFTER_NEWS: Duration = Duration::from_millis(100);
 /// Timeout of an exchange.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Maximum to which that doubles while exchanges time out: the orders for many shards may be too large for a slow link.
+const TIMEOUT_MAX: Duration = Duration::from_secs(40);
+
 /// Maximum size of a message in either direction.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 impl Snapshotter {
     /// Exchanges forever, and switches to the next control plane whenever one does not answer.
     pub(crate) async fn exchange_all(&self, channels: Vec<Channel>) -> Infallible {
-        let mut last_reason = String::new();
+        let (mut last_reason, mut within) = (String::new(), TIMEOUT);
         for channel in channels.into_iter().cycle() {
             let mut client = SnapshottersClient::new(channel)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
             let reason = loop {
                 let (report, began) = (self.report(), Instant::now());
-                let orders = match timeout(TIMEOUT, client.exchange(report.clone())).await {
+                let orders = match timeout(within, client.exchange(report.clone())).await {
                     Ok(Ok(orders)) => orders.into_inner(),
                     Ok(Err(status)) => break crate::error_chain(&status),
-                    Err(late) => break crate::error_chain(&late),
+                    Err(late) => {
+                        within = (within * 2).min(TIMEOUT_MAX);
+                        break crate::error_chain(&late);
+                    }
                 };
+                within = TIMEOUT;
                 if self.outage.is_superseded(&orders) {
                     break "it is from before the recovery of another one".to_owned();
                 }

@@ -16,11 +16,11 @@ use crate::objects::ObjectError;
 use crate::position::LogPosition;
 use crate::store::Store;
 
-/// Maximum time without an answer for records that the log has. After that, another log node is asked.
+/// Maximum time without an answer for records that the log has. After that, another log node is asked, and gets a second more.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of consecutive interruptions and timeouts.
-const INTERRUPTIONS_MAX: usize = 12;
+const INTERRUPTIONS_MAX: u64 = 12;
 
 /// Pause before a retry.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -153,9 +153,9 @@ impl<'a> History<'a> {
 
     /// Reads records from the log. Returns `None` if the log has dropped them.
     async fn logged(&mut self, next: Lsn) -> Result<Option<(Lsn, Vec<Record>)>, HistoryError> {
-        for _ in 0..INTERRUPTIONS_MAX {
+        for attempt in 0..INTERRUPTIONS_MAX {
             let tailing = self.tailing.get_or_insert_with(|| self.log.tail(self.stream, next));
-            match timeout(READ_TIMEOUT, tailing.next()).await {
+            match timeout(READ_TIMEOUT + Duration::from_secs(attempt), tailing.next()).await {
                 Ok(Some(Ok(batch))) => return Ok(Some((batch.first, batch.records))),
                 Ok(Some(Err(TailError::Trimmed { trim }))) => {
                     (self.trim, self.tailing) = (Some(trim), None);

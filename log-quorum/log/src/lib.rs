@@ -18,7 +18,7 @@ pub use error::{CallError, Unknown};
 pub use log::{Appended, DescribeAnswer, Log, RenewAnswer, Renewed, Reply};
 pub use manual_clock::ManualClock;
 pub use memory::{Laggard, MemoryLog, MemoryOptions};
-pub use status::{Announced, DiskReport, GroupStatus, LogMember, LogStatus, StreamStatus};
+pub use status::{Announced, DiskReport, GroupStatus, LogMember, LogStatus, ROUND_TRIP_MAX, StreamStatus};
 pub use tail::{TAIL_BATCH_PAYLOAD_BYTES_MAX, TAIL_BATCH_RECORDS_MAX, TailBatch, TailError, Tailing};
 
 // The protocol defines the calls and verdicts, so they mean the same on both sides of the trait.

@@ -1,12 +1,16 @@
 //! Status of the log itself.
 
 use core::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tenure_log_protocol::Description;
 use tenure_types::{GroupId, NodeId};
 
 use crate::Unknown;
+
+/// Round trip to a log node above which it is reported as too far away: the supported 300 ms, and room for jitter.
+pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 
 /// Status of a stream, as reported by the leader of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +70,8 @@ pub struct GroupStatus {
     pub committed: u64,
     /// Voters that have not answered the reporting node recently.
     pub silent: Vec<NodeId>,
+    /// Round-trip times from the reporting node to the other members that answer it.
+    pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
 /// Progress of a disk check on one log node since its last report.

@@ -33,12 +33,11 @@ use tenure_log_storage::QuorumId;
 use tenure_types::{Incarnation, LeaseLength, NodeId, WallTime};
 use tenure_wire::log_v1::{self as wire, RaftStage};
 use tokio::sync::watch;
+use tonic::transport::Channel;
 
 use crate::generated::raft_client::RaftClient;
-use crate::transport::Transport;
+use crate::transport::{REQUEST_TIMEOUT, Transport};
 
-/// Timeout of one request to a member.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between requests to a member.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -196,8 +195,13 @@ async fn wait_for(
     transport: &Transport,
     wanted: RaftStage,
 ) -> Result<(), JoinRefused> {
+    let client = transport
+        .channel(member.node, &member.address)
+        .ok()
+        .map(RaftClient::new);
     loop {
-        match hello(quorum, member.node, &member.address, transport).await {
+        let asking = async { hello(quorum, client.clone()?).await };
+        match asking.await {
             Some(hello) => {
                 if judge(member, &hello, wanted)? {
                     return Ok(());
@@ -224,17 +228,10 @@ fn judge(member: &Member, hello: &wire::RaftHelloResponse, wanted: RaftStage) ->
 }
 
 /// Asks a node of this quorum for its identity and stage. Returns `None` if no node with the right certificate answers.
-pub(crate) async fn hello(
-    quorum: QuorumId,
-    node: NodeId,
-    address: &str,
-    transport: &Transport,
-) -> Option<wire::RaftHelloResponse> {
-    let channel = transport.channel(node, address).ok()?;
+pub(crate) async fn hello(quorum: QuorumId, mut client: RaftClient<Channel>) -> Option<wire::RaftHelloResponse> {
     let request = wire::RaftHelloRequest {
         quorum: Bytes::copy_from_slice(&quorum.get().to_be_bytes()),
     };
-    let mut client = RaftClient::new(channel);
     let answered = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(request))
         .await
         .ok()?;

@@ -29,6 +29,7 @@ mod confirm;
 mod describe;
 mod discovery;
 mod group;
+mod hedge;
 mod known_leader;
 mod leader_search;
 mod link;
@@ -75,7 +76,7 @@ use self::nodes::{ConnectError, Connections, Nodes};
 use self::reply_sender::{ReplySender, reply, reply_unrefused};
 use self::tail::Tail;
 use crate::convert;
-use crate::transport::{Transport, TransportError};
+use crate::transport::{Traffic, Transport, TransportError};
 
 pub(crate) use self::leader_search::LeaderSearch;
 pub use self::nodes::NodeAddress;
@@ -170,7 +171,10 @@ impl QuorumLog {
     ) -> Result<Self, ClientError> {
         let nodes = Arc::new(Nodes::new(transport, nodes, options.learns_nodes));
         check(&nodes, runtime)?;
-        let (status, status_from) = (Arc::new(Connections::new(Arc::clone(&nodes))), Arc::default());
+        let (status, status_from) = (
+            Arc::new(Connections::new(Arc::clone(&nodes), Traffic::Urgent)),
+            Arc::default(),
+        );
         let learning = discovery::learn_nodes(Arc::clone(&status), options.call_deadline);
         let learning = options.learns_nodes.then(|| runtime.spawn(learning).abort_handle());
         Ok(Self(Arc::new(Inner {
@@ -375,7 +379,7 @@ fn check(nodes: &Nodes, runtime: &Handle) -> Result<(), ClientError> {
         if ids[..index].contains(&node) {
             return Err(ClientError::NamedTwice { node });
         }
-        match nodes.connect(index) {
+        match nodes.connect(index, Traffic::Urgent) {
             Ok(_) => {}
             Err(ConnectError::Transport(source)) => return Err(ClientError::Transport { node, source }),
             Err(ConnectError::NoNode) => return Err(ClientError::NoNodes),

@@ -43,7 +43,7 @@ use crate::members::MissedRequests;
 use crate::metrics::MeasuredGroup;
 use crate::raft::group_snapshot::{GroupSnapshot, SnapshotFiles};
 use crate::raft::log_store::LogStore;
-use crate::raft::network::{Network, Peers};
+use crate::raft::network::Network;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::timing::{LeaderContact, send_heartbeats};
 use crate::raft::types::{LeaderId, LogId, TypeConfig};
@@ -69,11 +69,6 @@ pub(crate) async fn read_state<T: Send + 'static>(
 
 /// Number of election timeouts without a message from the leader after which the group is reported as without a leader.
 const ELECTIONS_WITHOUT_LEADER: u32 = 2;
-
-/// Timeout of a round of requests to the voters.
-///
-/// A lost round must not cost a lease: the shortest lease is 1.2 s, and owners renew it six times in that time.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Maximum number of concurrent appends to streams that are not applied on this node. Such appends are rare; the limit
 /// keeps a flood of them from filling the confirmation rounds.
@@ -160,11 +155,8 @@ impl Group {
             Window { sync, round },
         );
         tasks.spawn(ingress.clone().propose_all(raft.clone(), state.clone(), store.clone()));
-        tasks.spawn(
-            confirmer
-                .clone()
-                .confirm_all(raft.clone(), Peers::new(network.clone()), CONFIRM_TIMEOUT),
-        );
+        tasks.spawn(confirmer.clone().confirm_all(raft.clone(), network.clone()));
+        tasks.spawn(network.peers.clone().probe_all(raft.clone(), network.caller.quorum));
         let leader_changes = Arc::default();
         tasks.spawn(until_stopped(raft.clone(), Arc::clone(&leader_changes)));
         tasks.spawn(send_heartbeats(raft.clone(), network.backoff.clone()));
@@ -362,6 +354,7 @@ impl Group {
             voters: metrics.membership_config.voter_ids().map(NodeId::new).collect(),
             committed: metrics.cluster_committed.map_or(0, |committed| committed.index + 1),
             silent: self.silent_voters(&metrics).collect(),
+            round_trips: self.network.peers.round_trips(),
         }
     }
 
@@ -416,6 +409,7 @@ impl Group {
             silent_voters: self.silent_voters(&metrics).count(),
             term: metrics.current_term,
             timeout_factor: self.network.backoff.factor(),
+            round_trip: self.network.peers.round_trips().into_values().max().unwrap_or_default(),
             committed: metrics.cluster_committed.map_or(0, |committed| committed.index),
             leader_changes: self.leader_changes.load(Ordering::Relaxed),
             purged: self.store.purged().unwrap_or(0),

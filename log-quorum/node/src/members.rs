@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use crate::generated::voters_client::VotersClient;
 use crate::group::Group;
 use crate::identity::Caller;
-use crate::transport::Transport;
+use crate::transport::{REQUEST_TIMEOUT, Transport};
 use crate::zones::Announcements;
 
 /// Number of successive requests without an answer after which a member is reported as silent. One answer may be late
@@ -49,8 +49,6 @@ impl MissedRequests {
 
 /// Interval between requests. A removed node may still serve reads for this long.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maintains the members until this node is removed. Stores the announcements of other nodes in `announcements`. Calls
 /// `journal_filled` once the node may vote in all its groups.

@@ -130,6 +130,11 @@ const GROUP_FAMILIES: &[Family] = &[
         "Factor by which this node has extended its timeouts, because other voters answered late.",
         |group| f64::from(group.timeout_factor),
     ),
+    gauge(
+        "tenure_raft_round_trip_seconds",
+        "Round-trip time from this node to the farthest member that answers.",
+        |group| group.round_trip.as_secs_f64(),
+    ),
     gauge("tenure_log_streams", "Number of streams in the log group.", |group| {
         group.streams as f64
     }),
@@ -250,6 +255,7 @@ pub(crate) struct MeasuredGroup {
     pub(crate) snapshot_age: Duration,
     pub(crate) leader_changes: u64,
     pub(crate) timeout_factor: u32,
+    pub(crate) round_trip: Duration,
     pub(crate) streams: usize,
     pub(crate) tail_readers: usize,
     pub(crate) read_bytes: u64,

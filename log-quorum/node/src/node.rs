@@ -48,6 +48,7 @@ use crate::raft::format::{Format, Formats};
 use crate::raft::group_snapshot::{GroupIdentity, Incoming, SnapshotFiles};
 use crate::raft::log_store::{ColdReads, Flushed, LogStore};
 use crate::raft::network::{Cutoff, Network, RAFT_MESSAGE_BYTES_MAX};
+use crate::raft::peers::Peers;
 use crate::raft::replay::Replay;
 use crate::raft::runtime::with_backoff;
 use crate::raft::state_machine::StateMachine;
@@ -715,7 +716,7 @@ async fn start_group(
     let refused = |why: String| StartError::Group { group: id, why };
     let store = LogStore::new(wal.clone(), flushed.clone(), id, options.cold_reads).in_formats(&snapshots.formats);
     let network = Network {
-        transport: transport.clone(),
+        peers: Peers::new(transport.clone()),
         caller: caller(identity),
         group: id,
         silence_max: options.profile.election_max() * SILENT_ELECTIONS,

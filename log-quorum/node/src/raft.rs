@@ -10,6 +10,7 @@ mod lone_commits;
 pub(crate) mod network;
 #[cfg(test)]
 mod openraft_suite;
+pub(crate) mod peers;
 pub(crate) mod replay;
 pub(crate) mod runtime;
 pub(crate) mod snapshot_parts;

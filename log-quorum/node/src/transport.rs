@@ -1,7 +1,9 @@
 //! Connections between nodes: gRPC over mutual TLS, or over the simulated network of a test.
 //! Both ends authenticate with their credentials, and a log node is found by its number. A call notices a silent peer within the configured time,
-//! even if its machine vanished without closing the connection, and connecting takes no longer than that. `server` and
-//! `client` define the messages. The caller provides the certificates.
+//! even if its machine vanished without closing the connection. Only that closes a connection: a call that times out leaves the
+//! connection, or its handshake, to the next call. `server` and `client` define the messages. The caller provides the certificates.
+
+mod handshakes;
 
 use std::any::Any;
 use std::fmt;
@@ -10,7 +12,6 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -25,17 +26,28 @@ use tokio::net::TcpStream;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server};
 
+use self::handshakes::Handshakes;
+
 /// HTTP/2 flow-control window of a stream. The default of 64 KiB limits bulk transfer.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// HTTP/2 flow-control window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Interval of a server's pings to an idle client, as a multiple of [`Timeouts::silence`]. Long, because no call waits
+/// Interval and timeout of a server's pings to an idle client, as a multiple of [`Timeouts::silence`]. Long, because no call waits
 /// for a client that vanished.
 const SERVER_SILENCES: u32 = 10;
 
-/// Timeout of the TLS handshake of an incoming connection. Far above what a busy machine needs: it only closes
-/// connections that never authenticate.
+/// Timeout of a ping on a connection for bulk writes, in the same unit. The ping waits behind the data, and a new connection would have
+/// to send the same data again.
+const BULK_SILENCES: u32 = 60;
+
+/// Time for which the kernel repeats a packet before it closes the connection. Notices a vanished machine also during bulk writes.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
+
+/// Timeout of a small request, including a handshake. Only for a peer that answers nothing but pings: one that is down is noticed earlier.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout of a handshake, at both ends. Far above what a busy machine needs: it only closes connections that never authenticate.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of incoming connections that have not authenticated. Strangers must not use up the files that the log needs.
@@ -53,6 +65,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + Any> Io for T {}
 pub trait Dial: Send + Sync + 'static {
     /// Connects to `host:port`.
     fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>>;
+
+    /// Whether data delays the data behind it. Only in the simulation it doesn't.
+    fn limits_bandwidth(&self) -> bool {
+        true
+    }
 }
 
 /// TCP connections of this machine.
@@ -65,19 +82,41 @@ impl Dial for TcpDial {
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
+            // After the handshake, which has a timeout of its own.
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
             Ok(Box::new(stream) as Box<dyn Io>)
         })
     }
 }
 
+/// Use of a connection to a log node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    /// Small requests.
+    Urgent,
+    /// Requests with records. The caller has to notice a frozen peer by itself.
+    BulkWrites,
+    /// Reads of old records, which the node serves on a separate thread.
+    CatchingUp,
+}
+
 /// Timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// Timeout for connecting.
+    /// Time for which a call waits for a new TCP connection, and then again for TLS. The handshake goes on after that.
     pub connect: Duration,
     /// Time without data after which a client with a call in flight sends a ping. The response must arrive within the
     /// same time.
     pub silence: Duration,
+}
+
+impl Timeouts {
+    /// Timeouts of all servers. A killed process is noticed at once, and an unreachable machine within two seconds. A peer that is more
+    /// than a second away counts as unreachable.
+    pub const BETWEEN_NODES: Self = Self {
+        connect: Duration::from_secs(1),
+        silence: Duration::from_secs(1),
+    };
 }
 
 /// Creates connections and servers with the same credentials and timeouts.
@@ -123,48 +162,38 @@ impl Transport {
     /// Returns a separate connection to the log node `node`. It connects on first use, and reconnects after a failure: to the address that
     /// the node has announced last and to this one in turn, because either may be outdated.
     pub fn channel(&self, node: NodeId, address: &str) -> Result<Channel, TransportError> {
-        self.open(NodeRole::Log.node(node).into(), address, None)
+        self.channel_for(Traffic::Urgent, node, address)
     }
 
-    /// Returns a connection like [`channel`](Self::channel), for bulk reads of old records that are not urgent.
-    pub(crate) fn channel_for_catching_up(&self, node: NodeId, address: &str) -> Result<Channel, TransportError> {
-        self.open(NodeRole::Log.node(node).into(), address, Some(CATCHING_UP))
+    /// Returns a connection like [`channel`](Self::channel), for any use.
+    pub(crate) fn channel_for(&self, traffic: Traffic, node: NodeId, address: &str) -> Result<Channel, TransportError> {
+        self.open(NodeRole::Log.node(node).into(), address, traffic)
     }
 
     /// Returns a connection to a control plane.
     pub fn channel_to_control(&self, address: &str) -> Result<Channel, TransportError> {
-        self.open(Name::Control, address, None)
+        self.open(Name::Control, address, Traffic::Urgent)
     }
 
-    fn open(&self, name: Name, address: &str, purpose: Option<&'static [u8]>) -> Result<Channel, TransportError> {
+    fn open(&self, name: Name, address: &str, traffic: Traffic) -> Result<Channel, TransportError> {
         let address = address.to_owned();
         // TLS runs below tonic, which sees a plain connection: the certificates of its own TLS could not be replaced.
         let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else {
             return Err(TransportError { address });
         };
+        let pings_wait = traffic == Traffic::BulkWrites && self.dial.limits_bandwidth();
         let endpoint = endpoint
-            .connect_timeout(self.timeouts.connect)
             .http2_keep_alive_interval(self.timeouts.silence)
-            .keep_alive_timeout(self.timeouts.silence)
+            .keep_alive_timeout(self.timeouts.silence * if pings_wait { BULK_SILENCES } else { 1 })
             .keep_alive_while_idle(name == Name::Control)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let (this, has_failed) = (self.clone(), Arc::new(AtomicBool::new(false)));
+        let purpose = (traffic == Traffic::CatchingUp).then_some(CATCHING_UP);
+        let handshakes = Handshakes::new(self.clone(), name, address, purpose);
+        let handshakes = Arc::new(tokio::sync::Mutex::new(handshakes));
         let connector = tower::service_fn(move |_| {
-            // Set in advance, because a timeout drops the future.
-            let announced = this
-                .announced(name)
-                .filter(|_| !has_failed.fetch_not(Ordering::Relaxed));
-            let dialled = this.dial.dial(announced.as_ref().unwrap_or(&address));
-            let (credentials, has_failed) = (this.credentials.clone(), Arc::clone(&has_failed));
-            async move {
-                let mut stream = dialled.await?;
-                if let Some(credentials) = credentials {
-                    stream = Box::new(credentials.connect(name, purpose, stream).await?);
-                }
-                has_failed.store(false, Ordering::Relaxed);
-                io::Result::Ok(TokioIo::new(stream))
-            }
+            let handshakes = Arc::clone(&handshakes);
+            async move { handshakes.lock().await.connect().await.map(TokioIo::new) }
         });
         Ok(endpoint.connect_with_connector_lazy(connector))
     }
@@ -193,7 +222,7 @@ impl Transport {
         Server::builder()
             .tcp_nodelay(true)
             .http2_keepalive_interval(Some(SERVER_SILENCES * self.timeouts.silence))
-            .http2_keepalive_timeout(Some(self.timeouts.silence))
+            .http2_keepalive_timeout(Some(SERVER_SILENCES * self.timeouts.silence))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
     }
@@ -317,8 +346,7 @@ pub(crate) mod tests {
     }
 
     fn transport(dial: Arc<dyn Dial>, credentials: Credentials) -> Transport {
-        let (connect, silence) = (Duration::from_secs(1), Duration::from_secs(1));
-        Transport::new(dial, Some(credentials), Timeouts { connect, silence })
+        Transport::new(dial, Some(credentials), Timeouts::BETWEEN_NODES)
     }
 
     #[tokio::test(start_paused = true)]
@@ -358,6 +386,30 @@ pub(crate) mod tests {
         );
         drop(incoming);
         assert_eq!(accepted.await.unwrap().len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_calls_that_wait_for_an_unreachable_peer_fail_after_one_timeout() {
+        struct Unreachable;
+        impl Dial for Unreachable {
+            fn dial(&self, _: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>> {
+                Box::pin(std::future::pending())
+            }
+        }
+        let client = LogClient::new(
+            transport(Arc::new(Unreachable), credentials())
+                .channel(NODE, "log:1")
+                .unwrap(),
+        );
+        let call = async |_| {
+            client
+                .clone()
+                .status(tenure_wire::log_v1::StatusRequest {})
+                .await
+                .unwrap_err()
+        };
+        let calls = futures::future::join_all((0..9).map(call));
+        timeout(2 * Timeouts::BETWEEN_NODES.connect, calls).await.unwrap();
     }
 
     #[tokio::test]

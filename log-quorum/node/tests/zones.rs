@@ -1,4 +1,4 @@
-//! Test of three nodes in different zones, over in-memory connections and on simulated disks. Nothing waits for the
+//! Tests of three nodes in different zones, over in-memory connections and on simulated disks. Nothing waits for the
 //! real machine, so minutes of simulated time pass at once.
 #![allow(
     clippy::unwrap_used,
@@ -15,17 +15,17 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use tenure_log::{Log, ManualClock, Renew};
+use tenure_log::{Chain, Log, ManualClock, Renew};
 use tenure_log_node::transport::{Accept, Dial, Io, Transport};
 use tenure_log_node::{ClientOptions, ColdReads, Drive, LogNode, Member, NodeOptions, Profile, QuorumLog};
 use tenure_log_storage::fault::SimDisk;
 use tenure_log_storage::{Wal, WalOptions, WalWriter, Wrote};
-use tenure_types::{GroupId, NodeId, StreamId, TenantId};
-use tokio::io::DuplexStream;
+use tenure_types::{GroupId, Lsn, NodeId, StreamId, TenantId};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, split};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::LocalSet;
 
-use self::quorum::owner::Owner;
+use self::quorum::owner::{Owner, answered};
 
 /// Zones of the nodes 1, 2 and 3.
 const ZONES: [&str; 3] = ["a", "b", "c"];
@@ -35,19 +35,42 @@ const RENEW_AFTER: Duration = Duration::from_millis(500);
 /// Timeout in simulated time.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// Ports of the nodes, by address.
-struct Net(BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>);
+struct Net {
+    /// Ports of the nodes, by address.
+    ports: BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>,
+    /// Time that each byte of a request takes, if the links are slow.
+    byte_time: Option<Duration>,
+}
 
 struct Port(mpsc::UnboundedReceiver<DuplexStream>);
 
 impl Dial for Net {
     fn dial(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>> {
-        let (here, there) = tokio::io::duplex(64 << 10);
-        let taken = self.0.get(address).is_some_and(|port| port.send(there).is_ok());
+        let (here, mut there) = tokio::io::duplex(64 << 10);
+        if let Some(byte_time) = self.byte_time {
+            there = throttled(there, byte_time);
+        }
+        let taken = self.ports.get(address).is_some_and(|port| port.send(there).is_ok());
         let here: Box<dyn Io> = Box::new(here);
         let dialled = taken.then_some(here).ok_or(io::ErrorKind::ConnectionRefused);
         std::future::ready(dialled.map_err(io::Error::from)).boxed()
     }
+}
+
+/// Returns the end of a connection at which the client's bytes arrive slowly.
+fn throttled(client: DuplexStream, byte_time: Duration) -> DuplexStream {
+    let (server, end) = tokio::io::duplex(64 << 10);
+    let ((mut requests, mut to_client), (mut responses, mut to_server)) = (split(client), split(server));
+    tokio::spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await });
+    tokio::spawn(async move {
+        let mut packet = [0; 1500];
+        while let length @ 1.. = requests.read(&mut packet).await? {
+            tokio::time::sleep(byte_time * u32::try_from(length).unwrap()).await;
+            to_server.write_all(&packet[..length]).await?;
+        }
+        to_server.shutdown().await
+    });
+    end
 }
 
 impl Accept for Port {
@@ -67,7 +90,7 @@ struct Quorum {
 
 impl Quorum {
     /// Starts the nodes, which run as long as the surrounding local tasks.
-    async fn start() -> Self {
+    async fn start(byte_time: Option<Duration>) -> Self {
         let (mut addresses, mut senders, mut ports) = (Vec::new(), BTreeMap::new(), Vec::new());
         for number in 1..=3 {
             let address = format!("log-{number}:1");
@@ -77,7 +100,13 @@ impl Quorum {
             addresses.push(address);
         }
         let bootstrap = quorum::bootstrap(GROUPS, addresses);
-        let transport = quorum::transport(Net(senders), Duration::from_secs(1));
+        let transport = quorum::transport(
+            Net {
+                ports: senders,
+                byte_time,
+            },
+            Duration::from_secs(1),
+        );
         for ((member, zone), port) in bootstrap.members.iter().zip(ZONES).zip(ports) {
             let mut options = NodeOptions::new(member.node);
             options.bootstrap = Some(bootstrap.clone());
@@ -172,7 +201,7 @@ async fn run(test: impl Future<Output = ()>) {
 #[tokio::test(start_paused = true)]
 async fn all_groups_move_to_the_zone_of_most_primaries_and_stay_there() {
     run(async {
-        let quorum = Quorum::start().await;
+        let quorum = Quorum::start(None).await;
         let most = Owning::begin(quorum.client("c"), &[1, 2]).await;
         let other = Owning::begin(quorum.client("a"), &[3]).await;
         let renew = async || {
@@ -188,6 +217,22 @@ async fn all_groups_move_to_the_zone_of_most_primaries_and_stay_there() {
         for _ in 0..200 {
             renew().await;
             assert_eq!(most.leaders().await, near);
+        }
+    })
+    .await;
+}
+
+/// Each of the two hops takes 6.5 s: longer than the timeouts of a ping, of a replication request and of a call.
+#[tokio::test(start_paused = true)]
+async fn a_large_record_is_committed_over_links_that_are_too_slow_for_every_timeout() {
+    run(async {
+        let quorum = Quorum::start(Some(Duration::from_micros(25))).await;
+        let log = quorum::client(&quorum.members, quorum.transport, ClientOptions::default());
+        let owner = Owner::take(&log, StreamId::new(GroupId::new(0), 1), TenantId::new(1)).await;
+        let record = owner.seal(Lsn::FIRST, Chain::start_of(owner.stream), vec![7; 256 << 10].into());
+        let mut appended = std::pin::pin!(answered(|| log.append(owner.appending(None, vec![record.clone()]))));
+        while tokio::time::timeout(RENEW_AFTER, &mut appended).await.is_err() {
+            log.renew(vec![owner.renewing()]).next().await;
         }
     })
     .await;

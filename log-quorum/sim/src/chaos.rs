@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
 use crate::operator::{Change, VoterChanges};
+use crate::plan::World;
 
 /// Interval between two faults.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -54,6 +55,8 @@ const VOTERS: usize = 3;
 pub struct Chaos {
     rng: SmallRng,
     kinds: Vec<Fault>,
+    /// Factor for the time between two faults.
+    slowness: u32,
     next: Duration,
     active: Vec<ActiveFault>,
     /// Number of injected faults by kind.
@@ -145,12 +148,13 @@ enum Action {
 }
 
 impl Chaos {
-    /// Creates an injector for these kinds of faults.
-    pub(crate) fn new(rng: SmallRng, kinds: Vec<Fault>, voter_changes: VoterChanges) -> Self {
+    /// Creates an injector for the faults of a world.
+    pub(crate) fn new(rng: SmallRng, world: World, voter_changes: VoterChanges) -> Self {
         Self {
             rng,
-            kinds,
-            next: Duration::from_millis(500),
+            kinds: world.faults(),
+            slowness: world.slowness(),
+            next: Duration::from_millis(500) * world.slowness(),
             active: Vec::new(),
             counts: BTreeMap::new(),
             voter_changes,
@@ -163,7 +167,7 @@ impl Chaos {
         self.restart_failed(sim, hosts, now);
         self.repair(sim, hosts, |active| active.until <= now);
         if now >= self.next {
-            self.next = now + self.rng.random_range(INTERVAL_MIN..INTERVAL_MAX);
+            self.next = now + self.rng.random_range(INTERVAL_MIN..INTERVAL_MAX) * self.slowness;
             let kind = self.kinds.choose(&mut self.rng).copied();
             if let Some(kind) = kind {
                 self.inject(kind, sim, hosts, callers, now);

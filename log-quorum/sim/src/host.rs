@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::clock::SimClock;
 use crate::disk::{Sabotage, SabotagedDisk};
 use crate::net::{SimDial, SimPort};
-use crate::plan::Plan;
+use crate::plan::{Plan, World};
 
 /// Port of all log nodes.
 pub(crate) const PORT: u16 = 7411;
@@ -64,7 +64,7 @@ impl Host {
         clock: SimClock,
         plan: &Plan,
     ) -> Self {
-        let (seed, sabotage) = (plan.seed, plan.sabotage);
+        let (seed, world, sabotage) = (plan.seed, plan.world, plan.sabotage);
         let name = format!("log-{}", node.get());
         let disk = SimDisk::new();
         let shared = Arc::<SharedState>::default();
@@ -81,6 +81,7 @@ impl Host {
                 shared: Arc::clone(&of_processes),
                 clock,
                 seed: seed ^ (node.get() << 32) ^ starts,
+                world,
                 sabotage,
             };
             process.run()
@@ -211,6 +212,7 @@ struct Process {
     shared: Arc<SharedState>,
     clock: SimClock,
     seed: u64,
+    world: World,
     sabotage: Sabotage,
 }
 
@@ -230,7 +232,9 @@ impl Process {
         let mut options = NodeOptions::new(self.node);
         options.join = self.join();
         options.bootstrap = options.join.is_none().then_some(self.bootstrap);
-        options.profile = Profile::Fast;
+        if !self.world.is_production() {
+            options.profile = Profile::Fast;
+        }
         options.cold_reads = ColdReads::Inline;
         // Small sizes, so that segments are rotated, files are created and removed, and reads access the disk.
         options.wal = WalOptions {
@@ -246,7 +250,7 @@ impl Process {
         let failures = of_process.counts().failures;
         let disk = SabotagedDisk::new(self.disk, self.sabotage);
         let drive = drive(self.seed, Arc::clone(&self.shared));
-        let transport = transport();
+        let transport = transport(self.world);
         // The process died during a write, or a disk operation failed.
         let disk_failed = || of_process.list().is_err() || of_process.counts().failures > failures;
         let is_damaged = self.shared.damaged.load(Ordering::SeqCst);
@@ -301,11 +305,16 @@ fn is_disk_error(error: &StartError, disk_failed: bool) -> bool {
     refused_journal || disk_failed && refused_other
 }
 
-/// Connections without TLS, with the timeouts of a real node.
-pub(crate) fn transport() -> Transport {
-    let timeouts = Timeouts {
+/// Connections without TLS.
+pub(crate) fn transport(world: World) -> Transport {
+    let short = Timeouts {
         connect: Duration::from_millis(300),
         silence: Duration::from_millis(500),
+    };
+    let timeouts = if world.is_production() {
+        Timeouts::BETWEEN_NODES
+    } else {
+        short
     };
     Transport::new(Arc::new(SimDial), None, timeouts)
 }

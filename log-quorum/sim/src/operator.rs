@@ -11,6 +11,7 @@ use tenure_types::NodeId;
 
 use crate::host::{PORT, transport};
 use crate::phase::Phase;
+use crate::plan::World;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -63,7 +64,12 @@ pub(crate) fn address(number: u64) -> NodeAddress {
 }
 
 /// Waits until changes are requested or the run ends, and then executes them. The initial voters are the nodes 1 to `first`.
-pub(crate) async fn change_voters(voter_changes: VoterChanges, first: u64, phase: Phase) -> turmoil::Result {
+pub(crate) async fn change_voters(
+    world: World,
+    voter_changes: VoterChanges,
+    first: u64,
+    phase: Phase,
+) -> turmoil::Result {
     let changes = loop {
         let changes = voter_changes.changes();
         if !changes.is_empty() {
@@ -77,7 +83,7 @@ pub(crate) async fn change_voters(voter_changes: VoterChanges, first: u64, phase
     // Asks only nodes that stay: a removed node soon stops answering, and reports outdated members.
     let stay = voter_changes.voters(first);
     let change = ChangeVoters {
-        transport: transport(),
+        transport: transport(world),
         caller: *stay.first().expect("some stay"),
         ways_in: stay.iter().map(|node| address(node.get())).collect(),
     };

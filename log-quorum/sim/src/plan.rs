@@ -16,13 +16,18 @@ pub struct Plan {
     pub seed: u64,
     /// World, which selects the faults.
     pub world: World,
-    /// Simulated time with faults.
+    /// Simulated time with faults. A world with a slow network takes a multiple of it.
     pub chaos_for: Duration,
     /// Guarantee that is broken on purpose.
     pub sabotage: Sabotage,
 }
 
 impl Plan {
+    /// Simulated time at which all faults are repaired.
+    pub(crate) fn repaired_at(&self) -> Duration {
+        self.chaos_for * self.world.slowness()
+    }
+
     /// Maximum clock error in thousandths, too fast or too slow. Equals the allowance of leases.
     pub(crate) fn clock_error(&self) -> i64 {
         if self.sabotage == Sabotage::WildClocks {
@@ -54,6 +59,10 @@ pub enum World {
     ChangingVoters,
     /// A round trip between nodes takes longer than an election timeout, up to the end of the run, while nodes die.
     Overloaded,
+    /// The voters are 300 ms apart and have the timers of production, while nodes die and links fail.
+    DistantVoters,
+    /// The same, and the clients are as far from all voters.
+    DistantClients,
 }
 
 impl World {
@@ -85,6 +94,13 @@ impl World {
             ],
             Self::PowerCuts => vec![Fault::QuorumPowerCut],
             Self::Overloaded => vec![Fault::Kill],
+            Self::DistantVoters | Self::DistantClients => vec![
+                Fault::Kill,
+                Fault::Kill,
+                Fault::PowerCut,
+                Fault::Partition,
+                Fault::CutOff,
+            ],
             Self::FullDisks => vec![
                 Fault::FillDisk,
                 Fault::FillDisk,
@@ -154,7 +170,9 @@ impl World {
             | Self::FullDisks
             | Self::DamagedEnd
             | Self::FailingDisks
-            | Self::Overloaded => 0,
+            | Self::Overloaded
+            | Self::DistantVoters
+            | Self::DistantClients => 0,
             Self::LostDisk | Self::FlippedBit => 1,
             Self::ChangingVoters => 2,
         }
@@ -162,7 +180,18 @@ impl World {
 
     /// Time that a message between two nodes takes, if it is longer than usual.
     pub(crate) fn node_latency(self) -> Option<Duration> {
-        (self == Self::Overloaded).then_some(Duration::from_millis(120))
+        let overloaded = (self == Self::Overloaded).then_some(Duration::from_millis(200));
+        overloaded.or(self.is_production().then_some(Duration::from_millis(150)))
+    }
+
+    /// Whether nodes and clients have the timers of production. In other worlds they are shorter, so that more happens in a run.
+    pub(crate) fn is_production(self) -> bool {
+        matches!(self, Self::DistantVoters | Self::DistantClients)
+    }
+
+    /// Factor for the length of a run, and for the time between its faults. A slow quorum must get to commit between two of them.
+    pub(crate) fn slowness(self) -> u32 {
+        if self.node_latency().is_some() { 8 } else { 1 }
     }
 
     /// Number of competing writers.

@@ -24,7 +24,7 @@ use crate::host::{Host, PORT, transport};
 use crate::operator::{self, VoterChanges, address};
 use crate::oracle::Oracle;
 use crate::phase::Phase;
-use crate::plan::Plan;
+use crate::plan::{Plan, World};
 use crate::writer::{Writer, settled};
 
 /// Streams with writers. Their groups share the journal of each node.
@@ -87,7 +87,7 @@ pub fn run(plan: &Plan) -> Result<Report> {
     let mut rng = SmallRng::seed_from_u64(plan.seed);
     let mut sim = turmoil::Builder::new()
         .rng_seed(plan.seed)
-        .simulation_duration(plan.chaos_for + Duration::from_secs(120))
+        .simulation_duration(plan.repaired_at() + Duration::from_secs(120))
         .tick_duration(Duration::from_millis(1))
         .min_message_latency(Duration::from_micros(100))
         .max_message_latency(Duration::from_millis(3))
@@ -102,13 +102,6 @@ pub fn run(plan: &Plan) -> Result<Report> {
             Host::start(&mut sim, node, &bootstrap, clock, plan)
         })
         .collect();
-    if let Some(latency) = plan.world.node_latency() {
-        for (index, one) in hosts.iter().enumerate() {
-            for other in &hosts[..index] {
-                sim.set_link_latency(one.name.as_str(), other.name.as_str(), latency);
-            }
-        }
-    }
     let (oracles, phase) = (STREAMS.map(Oracle::of), Phase::default());
     let mut callers: Vec<String> = Vec::new();
     for number in 1..=plan.world.writers() {
@@ -118,32 +111,37 @@ pub fn run(plan: &Plan) -> Result<Report> {
         // one, whose wait-outs are too short.
         let is_fast = number.is_multiple_of(2);
         let clock = SimClock::off_by(if is_fast { clock_error } else { -clock_error });
-        let writing = write(number, clock, records_per_epoch, oracles.clone(), phase.clone());
+        let writing = write(
+            plan.world,
+            number,
+            clock,
+            records_per_epoch,
+            oracles.clone(),
+            phase.clone(),
+        );
         sim.client(name.as_str(), writing);
         callers.push(name);
     }
-    sim.client("reader", read_all(oracles.clone(), phase.clone()));
+    sim.client("reader", read_all(plan.world, oracles.clone(), phase.clone()));
     callers.push("reader".to_owned());
     let voter_changes = VoterChanges::default();
     if newcomers > 0 {
-        let changing = operator::change_voters(voter_changes.clone(), NODES, phase.clone());
+        let changing = operator::change_voters(plan.world, voter_changes.clone(), NODES, phase.clone());
         sim.client("operator", changing);
         callers.push("operator".to_owned());
     }
     let total = Arc::new(Mutex::new(None));
     let checking = check(
+        plan.world,
         oracles.clone(),
         phase.clone(),
         voter_changes.clone(),
         Arc::clone(&total),
     );
     sim.client("judge", checking);
+    set_latencies(&sim, plan.world, &hosts, &callers);
 
-    let mut chaos = Chaos::new(
-        SmallRng::seed_from_u64(rng.random()),
-        plan.world.faults(),
-        voter_changes,
-    );
+    let mut chaos = Chaos::new(SmallRng::seed_from_u64(rng.random()), plan.world, voter_changes);
     step_through(&mut sim, plan, &hosts, &callers, &mut chaos, &phase, &oracles)
         .with_context(|| format!("seed {} did not come to an end", plan.seed))?;
     let total = total.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -174,6 +172,20 @@ pub fn run(plan: &Plan) -> Result<Report> {
     })
 }
 
+fn set_latencies(sim: &Sim<'_>, world: World, hosts: &[Host], callers: &[String]) {
+    let Some(latency) = world.node_latency() else { return };
+    let mut distant = Vec::new();
+    if world == World::DistantClients {
+        distant.extend(callers.iter().map(String::as_str).chain(["judge"]));
+    }
+    for host in hosts {
+        for other in &distant {
+            sim.set_link_latency(host.name.as_str(), *other, latency);
+        }
+        distant.push(&host.name);
+    }
+}
+
 fn step_through(
     sim: &mut Sim<'_>,
     plan: &Plan,
@@ -189,7 +201,7 @@ fn step_through(
         if is_over || oracles.iter().any(Oracle::has_lost) {
             return Ok(());
         }
-        if sim.elapsed() < plan.chaos_for {
+        if sim.elapsed() < plan.repaired_at() {
             chaos.step(sim, hosts, callers);
         } else {
             chaos.end(sim, hosts);
@@ -214,38 +226,44 @@ fn bootstrap(rng: &mut SmallRng) -> Bootstrap {
 }
 
 /// Creates a client that initially knows these nodes.
-fn client(nodes: impl Iterator<Item = u64>) -> Arc<dyn Log> {
-    client_with(nodes, true)
+fn client(world: World, nodes: impl Iterator<Item = u64>) -> Arc<dyn Log> {
+    client_with(world, nodes, true)
 }
 
-fn client_with(nodes: impl Iterator<Item = u64>, learns_nodes: bool) -> Arc<dyn Log> {
+fn client_with(world: World, nodes: impl Iterator<Item = u64>, learns_nodes: bool) -> Arc<dyn Log> {
     let nodes = nodes.map(address).collect();
     let runtime = tokio::runtime::Handle::current();
-    // Short, so that clients leave a former leader before the fault ends.
+    // Otherwise short, so that clients leave a former leader before the fault ends.
+    let call_deadline = if world.is_production() {
+        ClientOptions::default().call_deadline
+    } else {
+        Duration::from_secs(1)
+    };
     let options = ClientOptions {
-        call_deadline: Duration::from_secs(1),
+        call_deadline,
         learns_nodes,
         ..ClientOptions::default()
     };
-    let client = QuorumLog::new(transport(), nodes, options, &runtime);
+    let client = QuorumLog::new(transport(world), nodes, options, &runtime);
     Arc::new(client.expect("a client"))
 }
 
 async fn write(
+    world: World,
     number: u64,
     clock: SimClock,
     records_per_epoch: u64,
     oracles: [Oracle; 2],
     phase: Phase,
 ) -> turmoil::Result {
-    let log = client(1..=NODES);
+    let log = client(world, 1..=NODES);
     for oracle in &oracles {
         let create = Create::new(oracle.stream(), TenantId::new(1));
         settled(|| log.create(create)).await?;
     }
     let writer = Writer {
         log,
-        renewing: client(1..=NODES),
+        renewing: client(world, 1..=NODES),
         oracle: oracles[0].clone(),
         node: NodeId::new(100 + number),
         clock,
@@ -258,8 +276,8 @@ async fn write(
 }
 
 /// Reads the streams continuously, from any node.
-async fn read_all(oracles: [Oracle; 2], phase: Phase) -> turmoil::Result {
-    let log = client(1..=NODES);
+async fn read_all(world: World, oracles: [Oracle; 2], phase: Phase) -> turmoil::Result {
+    let log = client(world, 1..=NODES);
     join_all(oracles.iter().map(|oracle| read(log.as_ref(), oracle, &phase))).await;
     Ok(())
 }
@@ -298,6 +316,7 @@ struct Total {
 
 /// Waits for the end of the faults, then checks each stream.
 async fn check(
+    world: World,
     oracles: [Oracle; 2],
     phase: Phase,
     voter_changes: VoterChanges,
@@ -308,7 +327,7 @@ async fn check(
     }
     let (mut all, voters) = (Total::default(), voter_changes.voters(NODES));
     for oracle in &oracles {
-        all.check(oracle, &voters).await;
+        all.check(world, oracle, &voters).await;
     }
     *total.lock().unwrap_or_else(PoisonError::into_inner) = Some(all);
     Ok(())
@@ -316,11 +335,11 @@ async fn check(
 
 impl Total {
     /// Reads a stream to its end from each of these nodes, and checks it.
-    async fn check(&mut self, oracle: &Oracle, voters: &BTreeSet<NodeId>) {
+    async fn check(&mut self, world: World, oracle: &Oracle, voters: &BTreeSet<NodeId>) {
         // This fence and append complete everything pending, and prove that the stream still accepts writes.
         let last = Writer {
-            log: client(1..=NODES),
-            renewing: client(1..=NODES),
+            log: client(world, 1..=NODES),
+            renewing: client(world, 1..=NODES),
             oracle: oracle.clone(),
             node: NodeId::new(200),
             clock: SimClock::off_by(0),
@@ -332,7 +351,7 @@ impl Total {
         let (mut looked_for, mut compared, mut records, mut trimmed) = (usize::MAX, usize::MAX, 0, 0);
         // New voters must have everything too.
         for number in voters.iter().copied().map(NodeId::get) {
-            let (trim, retained) = read_whole(number, oracle.stream(), tail).await;
+            let (trim, retained) = read_whole(world, number, oracle.stream(), tail).await;
             records = records.max(Lsn::count(trim) + retained.len() as u64);
             trimmed = trimmed.max(Lsn::count(trim));
             let result = oracle.check_node(&format!("log-{number}"), trim, &retained);
@@ -348,8 +367,8 @@ impl Total {
 }
 
 /// Reads the stream up to `tail` from one node. Returns the last trimmed position and the records after it.
-async fn read_whole(number: u64, stream: StreamId, tail: Lsn) -> (Option<Lsn>, Vec<Record>) {
-    let log = client_with(std::iter::once(number), false);
+async fn read_whole(world: World, number: u64, stream: StreamId, tail: Lsn) -> (Option<Lsn>, Vec<Record>) {
+    let log = client_with(world, std::iter::once(number), false);
     let mut trimmed = None;
     let mut records: Vec<Record> = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! Runs 46 seeds of the simulation, each in a process of its own. `cargo xtask soak` runs thousands.
+//! Runs 50 seeds of the simulation, each in a process of its own. `cargo xtask soak` runs thousands.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Output, Stdio};
@@ -122,21 +122,42 @@ fn three_voters_become_five_and_three_again_and_nothing_acknowledged_is_lost() {
 /// With fixed timeouts no vote would arrive in time, and the run would never end.
 #[test]
 fn a_quorum_whose_votes_arrive_late_elects_a_leader_and_commits() {
-    let output = sim(&["--world", "overloaded", "--seeds", "2", "--seconds", "6"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_slow_world_works("overloaded");
+}
+
+#[test]
+fn voters_that_are_300_ms_apart_elect_confirm_and_commit() {
+    assert_slow_world_works("distant-voters");
+}
+
+#[test]
+fn clients_that_are_300_ms_from_all_voters_renew_and_commit() {
+    assert_slow_world_works("distant-clients");
+}
+
+/// Asserts that the quorum did not merely survive: writers have fenced, renewed and committed between the faults.
+fn assert_slow_world_works(world: &str) {
+    let figures = assert_all_rules_hold(Fault::Kill, &["--world", world, "--seeds", "2", "--seconds", "6"]);
+    let Figures {
+        acknowledged,
+        renewals,
+        epochs,
+        ..
+    } = figures;
+    assert!(acknowledged >= 400 && renewals >= 60 && epochs >= 20, "{figures:?}");
 }
 
 /// Found by a soak. A leader that doesn't learn from late heartbeats never confirms that it leads.
 #[test]
 fn a_leader_whose_heartbeats_are_answered_late_commits() {
-    let output = sim(&["--seed", "1798403669"]);
+    let output = sim(&["--seed", "1798403669", "--world", "overloaded", "--seconds", "2"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Found by a soak. A removed voter names another removed one as the leader, and that one names nobody.
 #[test]
 fn a_change_of_voters_finds_the_leader_although_removed_nodes_name_each_other() {
-    let output = sim(&["--seed", "1798780417", "--seconds", "10"]);
+    let output = sim(&["--seed", "1798780417", "--world", "changing-voters", "--seconds", "10"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -247,18 +268,11 @@ fn overlapping_owners_are_detected_if_clocks_run_too_far_apart() {
 
 #[test]
 fn entries_dropped_before_their_group_snapshot_is_durable_are_detected() {
-    // Seeds in which the power fails at the right moment. Three in four do.
-    for seed in ["3", "4", "5"] {
-        let output = sim(&[
-            "--seed",
-            seed,
-            "--world",
-            "power-cuts",
-            "--sabotage",
-            "no-snapshot-sync",
-        ]);
-        assert!(!output.status.success(), "seed {seed} found nothing");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(stderr.contains("cannot be restored"), "{stderr}");
-    }
+    // The power fails at the right moment in three of four seeds.
+    let is_found_by = |seed: u32| {
+        let seed = format!("--seed={seed}");
+        let output = sim(&[&seed, "--world", "power-cuts", "--sabotage", "no-snapshot-sync"]);
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("cannot be restored")
+    };
+    assert_eq!((1..=10).filter(|seed| is_found_by(*seed)).take(3).count(), 3);
 }

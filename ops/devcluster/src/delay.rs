@@ -1,6 +1,6 @@
 //! TCP relay on loopback that delays all data, as a network between zones does.
-//! Guarantees that no byte arrives early, and that the delay doesn't limit the throughput. Uses threads, because the timers of tokio
-//! have steps of a millisecond. The kernel's `netem` would need root, and many kernels lack it.
+//! Guarantees that no byte arrives early, also after the handshake of TCP, and that the delay doesn't limit the throughput. Uses threads,
+//! because the timers of tokio have steps of a millisecond. The kernel's `netem` would need root, and many kernels lack it.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,14 +14,14 @@ const CHUNKS_MAX: usize = 1024;
 
 /// Relay for one address. Stops listening when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Delay {
+pub struct Delay {
     listener: Arc<TcpListener>,
     address: SocketAddr,
 }
 
 impl Delay {
     /// Starts a relay that adds this time to each round trip to `target`.
-    pub(crate) fn start(target: SocketAddr, round_trip: Duration) -> io::Result<Self> {
+    pub fn start(target: SocketAddr, round_trip: Duration) -> io::Result<Self> {
         let listener = Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?);
         let (address, accepting) = (listener.local_addr()?, Arc::clone(&listener));
         thread::spawn(move || {
@@ -37,7 +37,7 @@ impl Delay {
     }
 
     /// Address to use instead of the target.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
@@ -54,6 +54,8 @@ fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration) -> io::Result<
     to.set_nodelay(true)?;
     let (sender, chunks) = mpsc::sync_channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     thread::spawn(move || {
+        // The handshake was answered by this machine, without a delay.
+        thread::sleep(2 * delay);
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(length @ 1..) = from.read(&mut chunk)
             && sender.send((Instant::now() + delay, chunk[..length].to_vec())).is_ok()

@@ -23,6 +23,7 @@ mod snapshot_node;
 pub use atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
 pub use control_node::{CLIENT_PORTS, ControlNode, ControlNodeOptions};
 pub use data_nodes::{DataNodes, DataNodesOptions};
+pub use delay::Delay;
 pub use fixed_clusters::ClusterOptions;
 pub use fleet::Fleet;
 pub use links::Links;

@@ -276,6 +276,7 @@ mod tests {
                 voters: nodes.to_vec(),
                 committed: 1,
                 silent: Vec::new(),
+                round_trips: [].into(),
             };
             let groups: Vec<_> = (0..).zip(leaders).map(group).collect();
             settled_leader(&groups, &nodes).map(NodeId::get)

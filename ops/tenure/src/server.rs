@@ -33,7 +33,6 @@ pub(crate) use self::data::LEASE_FAST;
 pub(crate) use self::data::health::check as check_health;
 use self::data::{fault_handler, script_compiler};
 use self::identity::Member;
-pub(crate) use self::log_client::TIMEOUTS;
 use crate::failure::{Failure, OrHint};
 use crate::parent::DieWithParent;
 

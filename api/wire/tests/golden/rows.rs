@@ -393,7 +393,10 @@ pub(super) fn raft() -> Vec<Row> {
         node: 1,
         index: 1000,
     };
-    let response = |outcome| RaftAppendResponse { outcome: Some(outcome) };
+    let response = |outcome| RaftAppendResponse {
+        outcome: Some(outcome),
+        conflict_hint: Vec::new(),
+    };
     let part = |part| RaftSnapshotPart { part: Some(part) };
     vec![
         Row::of(
@@ -409,6 +412,13 @@ pub(super) fn raft() -> Vec<Row> {
         ),
         Row::of(vote, "08 05  10 01  18 01"),
         Row::of(log_id, "08 05  10 01  18 e807"),
+        Row::of(
+            RaftAppendResponse {
+                outcome: None,
+                conflict_hint: vec![log_id],
+            },
+            "22 07 0805100118e807",
+        ),
         Row::of(
             RaftAppendRequest {
                 caller: Some(caller.clone()),

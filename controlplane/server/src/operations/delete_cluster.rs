@@ -29,8 +29,10 @@ use crate::timeline::is_superseded;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
-/// Timeout for deleting streams, and pause before the next attempt.
-const DELETE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for deleting streams, which takes two calls to the log.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Pause before the next attempt.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Minimum time for which the files of a deleted cluster are retained, for the case that it was deleted by mistake.
 const RETAIN_SECONDS_MIN: u64 = 3600;
@@ -194,7 +196,7 @@ impl Workflow for DeleteCluster {
             async move {
                 while !delete_streams(&*log, timeline, &streams).await {
                     progress.send_replace(Progress::At(DELETE, "the log does not answer".to_owned()));
-                    sleep(DELETE_TIMEOUT).await;
+                    sleep(RETRY_PAUSE).await;
                 }
                 done
             }

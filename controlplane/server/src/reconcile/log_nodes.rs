@@ -103,6 +103,7 @@ mod tests {
                 voters: [1, 2, 3].map(NodeId::new).to_vec(),
                 committed: 1,
                 silent: silent.iter().copied().map(NodeId::new).collect(),
+                round_trips: [].into(),
             };
             observed.log = Some(LogStatus {
                 groups: vec![group],

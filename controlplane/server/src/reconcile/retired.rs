@@ -3,10 +3,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_control_model::{Change, ClusterState, Replica, ReplicaState, Shard, Write};
 use tenure_types::{Quota, StreamId};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::observed::since;
 use crate::operations::delete_cluster::delete_streams;
@@ -16,27 +19,40 @@ use crate::view::View;
 /// Time for which a retired replica answers.
 const ANSWERS_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Streams of retired shards that this process has deleted.
+/// Time for which a pass waits for a deletion. A later pass takes the result of a slower one.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// Deletion of the streams of retired shards.
 #[derive(Debug, Default)]
-pub(super) struct Retired(BTreeSet<StreamId>);
+pub(super) struct Retired {
+    /// Streams that this process has deleted.
+    deleted: BTreeSet<StreamId>,
+    /// Deletion in progress, if any. Returns its streams on success.
+    deleting: JoinSet<Option<Vec<StreamId>>>,
+}
 
 impl Retired {
-    /// Deletes the streams that may still exist. If the log does not answer, the next pass tries again.
+    /// Deletes the streams that may still exist. If the log does not answer, a later pass tries again.
     pub(super) async fn act(&mut self, shared: &Shared, view: &View) {
-        self.0.retain(|stream| view.shard_of(*stream).is_some());
+        self.deleted.retain(|stream| view.shard_of(*stream).is_some());
         let retired = view.shards_in_focus().filter(|shard| shard.is_retired());
         let streams = Vec::from_iter(
             retired
                 .map(|shard| shard.stream)
-                .filter(|stream| !self.0.contains(stream)),
+                .filter(|stream| !self.deleted.contains(stream)),
         );
-        if !streams.is_empty() && delete_streams(&*shared.log, view.timeline(), &streams).await {
-            self.0.extend(streams);
+        if !streams.is_empty() && self.deleting.is_empty() {
+            let (log, timeline) = (Arc::clone(&shared.log), view.timeline());
+            self.deleting
+                .spawn(async move { delete_streams(&*log, timeline, &streams).await.then_some(streams) });
+        }
+        if let Ok(Some(Ok(Some(streams)))) = timeout(WAIT_MAX, self.deleting.join_next()).await {
+            self.deleted.extend(streams);
         }
     }
 
     pub(super) fn plan(&self, view: &View) -> Vec<Change> {
-        let shards = self.0.iter().filter_map(|stream| view.shard_of(*stream));
+        let shards = self.deleted.iter().filter_map(|stream| view.shard_of(*stream));
         let writes = shards.filter_map(|shard| writes(view, shard)).chain([expired(view)]);
         writes
             .filter(|writes| !writes.is_empty())

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
 use tenure_control_model::{Cluster, ClusterState, Node, NodePolicy, Role, Shard, Standing, TenantKey, size};
+use tenure_log::{LogStatus, ROUND_TRIP_MAX};
 use tenure_types::{ClusterMode, TenantCode};
 
 use super::discovery::UNLIST_AFTER;
@@ -165,7 +166,7 @@ fn control_plane(view: &View, backup_problem: Option<String>) -> Component {
 
 fn log(view: &View) -> Component {
     let mut found = Findings::default();
-    let start = "start the log nodes that are down; tenure top shows which";
+    let start = "start the log nodes that are down; tenure top shows which. If all run, check the network";
     let Some(log) = &view.observed.log else {
         // Primaries lose their leases without a log. If they have not, only this process is cut off.
         let health = if has_primary(view, &view.shards) {
@@ -207,12 +208,29 @@ fn log(view: &View) -> Component {
         voters.difference(&silent).count(),
         log.groups.len() - without_leader.len(),
     );
+    let distance = distance(log, &mut found).unwrap_or_default();
     let summary = format!(
-        "{answering} of {} nodes answer; {led} of {} groups have a leader",
+        "{answering} of {} nodes answer; {led} of {} groups have a leader{distance}",
         voters.len(),
         log.groups.len()
     );
     found.into_component("log", summary)
+}
+
+/// Adds a finding if the log nodes are far apart. Returns the end of the summary, if a round trip was measured.
+fn distance(log: &LogStatus, found: &mut Findings) -> Option<String> {
+    let measured = || log.groups.iter().flat_map(|group| &group.round_trips);
+    // Each group measures for itself, and a busy one measures too much.
+    let shortest_to = |node| measured().filter(|(to, _)| *to == node).map(|(_, time)| *time).min();
+    let longest = measured().filter_map(|(node, _)| shortest_to(node)).max()?;
+    let millis = longest.as_micros().div_ceil(1000);
+    if longest > ROUND_TRIP_MAX {
+        let message =
+            format!("a round trip between its nodes takes {millis} ms, so writes are slow and leases may expire");
+        let hint = "check the network and the load of the machines: see operate/log.md#distance in the book";
+        found.add(Degraded, "LogNodesFarApart", "log", message, hint);
+    }
+    Some(format!("; round trips up to {millis} ms"))
 }
 
 fn data_nodes(view: &View) -> Component {

@@ -25,8 +25,8 @@ const PARTS_MAX: usize = 4;
 const TRANSFERS_MAX: usize = 8;
 /// Timeout for a permit while all transfers are in use.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a transfer.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for each part. A slow transfer goes on, because the next one would be as slow.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Permits for concurrent transfers.
 #[derive(Debug, Clone)]
@@ -66,18 +66,12 @@ async fn send(
     parts: mpsc::Sender<Result<ModulePart, Status>>,
     _permit: OwnedSemaphorePermit,
 ) {
-    let sending = async {
-        for part in module.chunks(PART_BYTES_MAX) {
-            let bytes = part.to_vec().into();
-            if parts.send(Ok(ModulePart { bytes })).await.is_err() {
-                return;
-            }
+    for part in module.chunks(PART_BYTES_MAX) {
+        let bytes = part.to_vec().into();
+        if let Err(error) = parts.send_timeout(Ok(ModulePart { bytes }), PART_TIMEOUT).await {
+            // The stream ends early, which the hash reveals.
+            return info!(%plugin, %error, "the transfer of a module has failed");
         }
-    };
-    if tokio::time::timeout(TRANSFER_TIMEOUT, sending).await.is_err() {
-        info!(%plugin, "the transfer of a module timed out");
-        // If the queue is full, the stream ends early instead, which the hash reveals.
-        let _ = parts.try_send(Err(Status::deadline_exceeded("the transfer timed out")));
     }
 }
 

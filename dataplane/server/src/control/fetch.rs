@@ -1,5 +1,5 @@
 //! Download of plugin modules from the control plane.
-//! Guarantees that a module has the requested SHA-256, and that its size and the duration of the download are limited.
+//! Guarantees that a module has the requested SHA-256, and that its size and the wait for each part are limited.
 
 #[cfg(test)]
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::modules::{ModuleId, id_of};
 use crate::generated::nodes_client::NodesClient;
 use crate::replica::error_chain;
 
-/// Timeout for the download of a module.
+/// Timeout for each part of a module. A slow download goes on, because the next one would be as slow.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Reason for a failed download.
@@ -27,7 +27,7 @@ pub(super) enum FetchError {
     TooLarge,
     #[error("the control plane sent something else: the SHA-256 differs")]
     WrongHash,
-    #[error("the control plane did not send it within {} s", FETCH_TIMEOUT.as_secs())]
+    #[error("the control plane sent nothing for {} s", FETCH_TIMEOUT.as_secs())]
     TimedOut,
 }
 
@@ -49,12 +49,7 @@ impl std::fmt::Debug for Source {
 impl Source {
     pub(super) async fn fetch(&self, id: ModuleId) -> Result<Vec<u8>, FetchError> {
         match self {
-            Self::ControlPlane(channel) => {
-                let fetching = fetch(channel.clone(), id);
-                timeout(FETCH_TIMEOUT, fetching)
-                    .await
-                    .unwrap_or(Err(FetchError::TimedOut))
-            }
+            Self::ControlPlane(channel) => fetch(channel.clone(), id).await,
             #[cfg(test)]
             Self::Test(fetch) => fetch(id),
         }
@@ -65,7 +60,7 @@ async fn fetch(channel: Channel, id: ModuleId) -> Result<Vec<u8>, FetchError> {
     let request = ModuleRequest {
         sha256: id.to_vec().into(),
     };
-    let answer = NodesClient::new(channel).module(request).await;
+    let answer = in_time(NodesClient::new(channel).module(request)).await?;
     let parts = answer.map_err(|status| FetchError::Refused {
         reason: error_chain(&status),
     })?;
@@ -79,7 +74,7 @@ pub(super) async fn collect<E: std::error::Error>(
 ) -> Result<Vec<u8>, FetchError> {
     let mut parts = std::pin::pin!(parts);
     let mut bytes = Vec::new();
-    while let Some(part) = parts.next().await {
+    while let Some(part) = in_time(parts.next()).await? {
         let part = part.map_err(|error| FetchError::Refused {
             reason: error_chain(&error),
         })?;
@@ -92,4 +87,8 @@ pub(super) async fn collect<E: std::error::Error>(
         return Err(FetchError::WrongHash);
     }
     Ok(bytes)
+}
+
+async fn in_time<T>(answer: impl Future<Output = T>) -> Result<T, FetchError> {
+    timeout(FETCH_TIMEOUT, answer).await.map_err(|_| FetchError::TimedOut)
 }

@@ -117,11 +117,10 @@ impl Arrived {
                     true => known.candidates_for_reader(may_guess, rotation),
                     false => known.candidates(may_guess),
                 };
-                // Later rounds give a reader more time, in case all replicas are slow.
-                let within = match (is_reader, known.sleeps) {
-                    (true, _) => ATTEMPT_TIMEOUT + began.elapsed() / 2,
-                    (false, true) => ATTEMPT_TIMEOUT,
-                    (false, false) => PRIMARY_TIMEOUT,
+                // Later rounds get more time, in case all replicas are slow.
+                let within = match is_reader || known.sleeps {
+                    true => ATTEMPT_TIMEOUT + began.elapsed() / 2,
+                    false => PRIMARY_TIMEOUT,
                 };
                 for replica in candidates {
                     let attempt = rotation.attempt(replica.node);

@@ -2,12 +2,12 @@
 //! concern it. Guarantees that a new owner is reported within one interval after its fence, and that replicas that may
 //! take over from a silent owner get each new status. Other replicas get one every few seconds. Log groups are queried independently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use tenure_log::{DescribeAnswer, Log, StreamStatus};
 use tenure_types::{BootTime, GroupId, StreamId};
 use tokio::sync::{Notify, watch};
@@ -27,7 +27,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct Watchers {
     all: Mutex<Vec<Weak<Watcher>>>,
     /// Notified when a watcher changes its streams.
-    changed: Notify,
+    changed: watch::Sender<()>,
     /// Notified when a watcher needs a status earlier.
     due_changed: watch::Sender<()>,
 }
@@ -114,7 +114,7 @@ impl Watcher {
             .into_iter()
             .map(|(stream, is_hosted)| (stream, interest(is_hosted)))
             .collect();
-        self.watchers.changed.notify_one();
+        self.watchers.changed.send_replace(());
     }
 
     /// Requests the status of a stream within this time, even if nothing changes.
@@ -203,41 +203,46 @@ struct Group {
 }
 
 /// Queries the status of all watched streams, and never returns. Queries are sent at this interval, earlier if an owner's lease may have
-/// expired or a watcher needs a status, and at once if the watched streams change.
+/// expired or a watcher needs a status, and soon after the watched streams change. That cancels no query: with a slow log and many changes,
+/// none would ever be answered.
 pub(crate) async fn observe_all(
     log: Arc<dyn Log>,
     watchers: Arc<Watchers>,
     now: impl Fn() -> BootTime,
     every: Duration,
 ) {
+    let (mut changed, mut running, mut observed) =
+        (watchers.changed.subscribe(), FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let groups = watchers.groups();
-        let observing = join_all(groups.iter().map(|(id, group)| {
-            let due_changed = watchers.due_changed.subscribe();
-            observe(&*log, *id, group, due_changed, &now, every.min(INTERVAL_MAX))
-        }));
+        changed.mark_unchanged();
+        for (id, group) in watchers.groups().into_iter().filter(|(id, _)| observed.insert(*id)) {
+            let changes = (changed.clone(), watchers.due_changed.subscribe());
+            running.push(observe(&*log, id, group, changes, &now, every.min(INTERVAL_MAX)).map(move |()| id));
+        }
         tokio::select! {
-            // Without groups there is nothing to query.
-            _ = observing, if !groups.is_empty() => {}
-            () = watchers.changed.notified() => {
-                // More changes may follow soon, and each of them causes a query to all groups.
-                tokio::time::sleep(PAUSE_MIN).await;
-            }
+            Some(id) = running.next() => drop(observed.remove(&id)),
+            _ = changed.changed() => {}
+        }
+        // More changes may follow soon, and each of them causes a query to all groups.
+        tokio::time::sleep(PAUSE_MIN).await;
+        while let Some(Some(id)) = running.next().now_or_never() {
+            observed.remove(&id);
         }
     }
 }
 
+/// Queries one group again and again. Returns between two queries if the watched streams have changed.
 async fn observe(
     log: &dyn Log,
     id: GroupId,
-    group: &Group,
-    mut due_changed: watch::Receiver<()>,
+    group: Group,
+    (mut changed, mut due_changed): (watch::Receiver<()>, watch::Receiver<()>),
     now: impl Fn() -> BootTime,
     every: Duration,
 ) {
     loop {
         let polled_at = Instant::now();
-        let lease_left = poll(log, group, now()).await;
+        let lease_left = poll(log, &group, now()).await;
         let earliest = Instant::now() + PAUSE_MIN;
         loop {
             due_changed.mark_unchanged();
@@ -245,8 +250,11 @@ async fn observe(
             let regular = polled_at + lease_left.unwrap_or(every).min(every);
             let next = due.unwrap_or(regular).min(regular).max(earliest);
             tokio::select! {
+                // Both senders outlive this task.
+                biased;
+                _ = changed.changed() => return,
                 () = tokio::time::sleep_until(next) => break,
-                changed = due_changed.changed() => if changed.is_err() { return },
+                _ = due_changed.changed() => {}
             }
         }
     }

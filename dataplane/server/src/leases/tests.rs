@@ -107,3 +107,17 @@ fn an_owner_whose_thread_is_busy_keeps_its_lease_until_the_thread_counts_as_stuc
     world.renew();
     assert_eq!(world.owned.lease_start(), last, "a replica may take over");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_status_arrives_although_the_watched_streams_change_faster_than_the_log_answers() {
+    let (World { log, clock, .. }, watchers) = (World::new(), Arc::default());
+    let (watcher, other) = (Watcher::new(&watchers), Watcher::new(&watchers));
+    watcher.watch([(STREAM, true)].into());
+    let log = Arc::new(crate::testing::FaultyLog::distant(log, Duration::from_millis(600)));
+    tokio::spawn(observe_all(log, watchers, move || clock.boot(), LENGTH.as_duration()));
+    for _ in 0..20 {
+        other.watch(BTreeMap::new());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(watcher.news().now_or_never().is_some());
+}

@@ -29,8 +29,9 @@ use crate::replica::ReplicaReport;
 /// Pause before another attempt to start a replica, or to ask the log.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Timeout of a question to the log. Answers that have arrived by then count.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of a question to the log. Answers that have arrived by then count. Doubles while none does.
+const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// Task that starts one replica whenever it is dormant and needed.
 pub(super) struct Keeper {
@@ -110,6 +111,7 @@ pub(super) async fn check_all(inventory: Weak<Mutex<Inventory>>) -> Option<Infal
             Arc::clone(&inventory.unchecked_added),
         )
     };
+    let mut within = ANSWER_TIMEOUT_MIN;
     loop {
         let streams = Vec::from_iter(inventory.upgrade()?.lock().await.unchecked.iter().copied());
         if streams.is_empty() {
@@ -117,10 +119,11 @@ pub(super) async fn check_all(inventory: Weak<Mutex<Inventory>>) -> Option<Infal
             continue;
         }
         let mut unanswered = streams.len();
-        let mut answers = std::pin::pin!(log.describe(streams).take_until(sleep(ANSWER_TIMEOUT)));
+        let mut answers = std::pin::pin!(log.describe(streams).take_until(sleep(within)));
+        within = (within * 2).min(ANSWER_TIMEOUT_MAX);
         while let Some(answer) = answers.next().await {
             if let Ok(status) = answer.outcome {
-                unanswered = unanswered.saturating_sub(1);
+                (unanswered, within) = (unanswered.saturating_sub(1), ANSWER_TIMEOUT_MIN);
                 let ownership = status.and_then(|status| status.description.ownership);
                 inventory.upgrade()?.lock().await.note_checked(answer.stream, ownership);
             }

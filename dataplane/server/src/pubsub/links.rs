@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 
+use super::distance::Distance;
 use crate::client::Client;
 
 /// State of the links of a replica.
@@ -20,6 +21,7 @@ pub(crate) struct Links {
     waiting: RefCell<BTreeMap<u64, Rc<Client>>>,
     /// Number of replicas whose messages don't arrive here, although there are subscribers.
     pub(crate) broken: Cell<usize>,
+    pub(crate) distance: Distance,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -74,6 +74,7 @@ pub(crate) async fn collect_acks(replica: &Replica) -> Infallible {
         // Boxed, so that the task of every replica stays small.
         let links = Box::pin(keep_links(
             replica.topology().layout_changes(),
+            &replica.frontend.links.distance,
             REMOVED_LINGER,
             || followers(replica),
             |peer, untried| peer.keep_asking(replica, &warned_at, untried),

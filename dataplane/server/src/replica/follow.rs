@@ -8,7 +8,6 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures::StreamExt;
 use tenure_engine::EffectError;
 use tenure_log::{Description, Record, TailBatch, TailError};
 use tenure_ownership::LogPosition;
@@ -17,7 +16,8 @@ use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
 use super::Replica;
-use super::initial_data::{DESCRIBE_RETRY_AFTER, SILENCE_MIN, describe, load_initial_data};
+use super::batches::Batches;
+use super::initial_data::{DESCRIBE_RETRY_AFTER, describe, load_initial_data};
 use super::invalidate::send_invalidations;
 use super::loss::{discard_lost, note_losses};
 use super::role::{Broken, Halted, Role};
@@ -26,9 +26,6 @@ use super::succession::claim_address;
 /// Pause before reading resumes after an interruption.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-
-/// Maximum of [`SILENCE_MIN`], which doubles after each attempt without success.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Applies the records of other owners, and never returns. Makes the image visible once it holds everything that was in the stream
 /// at the beginning. Replaces an image that needs trimmed records or holds lost ones.
@@ -136,46 +133,37 @@ async fn describe_up_to_date(replica: &Replica) -> Description {
 /// Reads and applies records until `more` returns false. Checks it after each record.
 async fn read_while(replica: &Replica, more: impl Fn(LogPosition) -> bool) -> Result<(), Halted> {
     let mut pause = PAUSE_MIN;
-    let mut silence = SILENCE_MIN;
+    let mut batches = Batches::of(replica.stream());
     loop {
         let Some(from) = Lsn::after(replica.position().tail) else {
             return Err(Broken::NoPositionsLeft.into());
         };
-        let mut batches = replica.services.log.tail(replica.stream(), from);
-        loop {
-            let batch = tokio::select! {
-                biased;
-                batch = batches.next() => batch,
-                () = replica.lags_behind_leader(silence) => {
-                    warn!(
-                        ?replica,
-                        ?from,
-                        "a log node lacks records that its leader reports, reading from another one"
-                    );
-                    silence = (silence * 2).min(SILENCE_MAX);
-                    None
+        let late = replica.lags_behind_leader(batches.late_after());
+        let batch = tokio::select! {
+            biased;
+            batch = batches.next(&*replica.services.log, from) => batch,
+            () = late => {
+                warn!(?replica, ?from, "a log node is late with records that its leader reports, asking another one, too");
+                batches.note_late();
+                continue;
+            }
+        };
+        match batch {
+            Ok(batch) => {
+                replica.apply(&batch, &more).await?;
+                pause = PAUSE_MIN;
+                if !more(replica.position()) {
+                    return Ok(());
                 }
-            };
-            let Some(batch) = batch else {
-                break;
-            };
-            match batch {
-                Ok(batch) => {
-                    replica.apply(&batch, &more).await?;
-                    (pause, silence) = (PAUSE_MIN, SILENCE_MIN);
-                    if !more(replica.position()) {
-                        return Ok(());
-                    }
-                    tokio::task::yield_now().await;
-                }
-                Err(TailError::Trimmed { trim }) => return Err(Halted::Trimmed { trim }),
-                Err(error @ (TailError::NoStream | TailError::Interrupted(_))) => {
-                    debug!(?replica, %error, "reading the log was interrupted");
-                }
+                tokio::task::yield_now().await;
+            }
+            Err(TailError::Trimmed { trim }) => return Err(Halted::Trimmed { trim }),
+            Err(error @ (TailError::NoStream | TailError::Interrupted(_))) => {
+                debug!(?replica, %error, "reading the log was interrupted");
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(PAUSE_MAX);
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use tenure_engine::{InheritError, Parent};
-use tenure_log::{EngineVersion, Record, TailError, Tailing};
+use tenure_log::{EngineVersion, Record, TailError};
 use tenure_ownership::LogPosition;
 use tenure_types::Lsn;
 use tokio::task::spawn_blocking;
@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::info;
 
 use super::Replica;
-use super::initial_data::{DESCRIBE_RETRY_AFTER, NoSnapshot, SILENCE_MIN, Source, describe, load};
+use super::batches::Batches;
+use super::initial_data::{DESCRIBE_RETRY_AFTER, NoSnapshot, Source, describe, load};
 use super::state::empty_image;
 use crate::background::drop_in_background;
 use crate::layout::ShardLayout;
@@ -27,6 +28,10 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time within which a child must reach the tail of a parent to be close behind it. Clients wait about as long after the seal.
 const CLOSE_WITHIN: Duration = Duration::from_millis(150);
+
+/// Number of batches within which a child is close in any case. With a distant log it never is closer: each takes a round trip, and the
+/// first may be older than the tail.
+const CLOSE_BATCHES: u32 = 2;
 
 /// Interval between checks whether the streams of the parents still exist.
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +73,7 @@ struct Followed<'h> {
     parent: Parent,
     position: LogPosition,
     /// Open request for the next records.
-    batches: Option<Tailing>,
+    batches: Batches,
     is_close: bool,
 }
 
@@ -189,7 +194,7 @@ impl<'h> Followed<'h> {
             source,
             parent,
             position,
-            batches: None,
+            batches: Batches::of(source.stream),
             is_close: false,
         })
     }
@@ -201,16 +206,20 @@ impl<'h> Followed<'h> {
             if tail < self.position.tail {
                 return Err(self.discontinued());
             }
+            let (mut batches, mut is_close) = (0, true);
             while self.parent.seal().is_none() && self.position.tail < tail {
-                // A log node that is cut off from the others has nothing new. The next request reaches another one.
-                if !self.read(replica, Instant::now() + SILENCE_MIN).await? {
-                    self.batches = None;
+                let deadline = Instant::now() + self.batches.late_after();
+                let has_read = self.read(replica, deadline).await?;
+                if !has_read && Instant::now() >= deadline {
+                    self.batches.note_late();
                 }
-                if began.elapsed() > CLOSE_WITHIN {
+                batches += 1;
+                is_close &= began.elapsed() <= CLOSE_WITHIN || has_read && batches <= CLOSE_BATCHES;
+                if !is_close {
                     self.set_close(false, replica, behind);
                 }
             }
-            self.set_close(began.elapsed() <= CLOSE_WITHIN, replica, behind);
+            self.set_close(is_close, replica, behind);
             let until = Instant::now() + MEASURE_INTERVAL;
             while self.is_close && self.parent.seal().is_none() && Instant::now() < until {
                 self.read(replica, until).await?;
@@ -232,12 +241,10 @@ impl<'h> Followed<'h> {
     /// Applies the next batch of records. Returns whether one has arrived by the deadline.
     async fn read(&mut self, replica: &Replica, deadline: Instant) -> Result<bool, Interrupted> {
         let from = Lsn::after(self.position.tail).ok_or_else(|| self.discontinued())?;
-        let open = || replica.services.log.tail(self.source.stream, from);
-        let batch = match timeout_at(deadline, self.batches.get_or_insert_with(open).next()).await {
-            Ok(Some(Ok(batch))) => batch,
-            Ok(Some(Err(TailError::Trimmed { .. }))) => return Err(self.discontinued()),
-            Ok(Some(Err(TailError::NoStream | TailError::Interrupted(_))) | None) => {
-                self.batches = None;
+        let batch = match timeout_at(deadline, self.batches.next(&*replica.services.log, from)).await {
+            Ok(Ok(batch)) => batch,
+            Ok(Err(TailError::Trimmed { .. })) => return Err(self.discontinued()),
+            Ok(Err(TailError::NoStream | TailError::Interrupted(_))) => {
                 sleep(DESCRIBE_RETRY_AFTER).await;
                 return Ok(false);
             }

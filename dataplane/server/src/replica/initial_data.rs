@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Replica;
+use super::batches::Batches;
 use super::inherit::{Heritage, inherit, room_bytes};
 use super::loss::note_losses;
 use super::report::error_chain;
@@ -31,10 +32,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Timeout for the snapshot store if the log has all records, so that no snapshot is needed.
 const OPTIONAL_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Time after which reading moves to another log node because no records arrive although the leader reports some. A log node that
-/// is cut off from the others answers, but has nothing new. Doubles after each attempt without success.
-pub(super) const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// Pause before the status of the stream is requested again. The client of the log already retries until its own deadline, so this
 /// is for longer outages, and for streams that don't exist yet.
@@ -293,18 +290,15 @@ async fn is_followed(replica: &Replica, stream: StreamId, position: LogPosition)
     let Some(next) = Lsn::after(position.tail) else {
         return Ok(false);
     };
+    let mut batches = Batches::of(stream);
     loop {
-        let mut batches = replica.services.log.tail(stream, next);
-        // A log node that is cut off from the others has nothing new. The next attempt reaches another one.
-        match timeout(SILENCE_MIN, batches.next()).await {
-            Ok(Some(Ok(batch))) => {
+        match batches.reported(&*replica.services.log, next).await {
+            Ok(batch) => {
                 let first = batch.numbered().next();
                 return Ok(first.is_some_and(|(lsn, record)| lsn == next && record.fits(lsn, position.chain)));
             }
-            Ok(Some(Err(TailError::Trimmed { .. }))) => return Err(NoSnapshot::Overtaken),
-            Ok(Some(Err(TailError::NoStream | TailError::Interrupted(_))) | None) | Err(_) => {
-                sleep(DESCRIBE_RETRY_AFTER).await;
-            }
+            Err(TailError::Trimmed { .. }) => return Err(NoSnapshot::Overtaken),
+            Err(TailError::NoStream | TailError::Interrupted(_)) => sleep(DESCRIBE_RETRY_AFTER).await,
         }
     }
 }

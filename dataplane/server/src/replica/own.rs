@@ -34,8 +34,10 @@ use crate::layout::ShardLayout;
 /// Maximum time that a stopping owner waits for verdicts. After that it stops without a release.
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum time that a handover waits for verdicts. Nobody is served meanwhile, so the owner continues after that.
-pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time that a handover or seal waits for verdicts: two commits of a distant log. Nobody is served meanwhile, so the owner
+/// continues after that. Doubles with each attempt, because the next one finds as many writes in flight.
+pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
 /// Pause before an owner retries a failed handover.
 pub(super) const HANDOVER_RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -77,7 +79,10 @@ pub(super) async fn own(
     // The lease is renewed from here on, even while the owner is loading.
     replica.begin_epoch(&granted, granted_at);
     let (mut handover_from, mut seal_from) = (Instant::now(), Instant::now());
+    let mut next_within = HANDOVER_TIMEOUT;
     loop {
+        let within = next_within;
+        next_within = (within * 2).min(HANDOVER_TIMEOUT_MAX);
         let planned = async {
             let change = tokio::select! {
                 () = stopped(&mut stop) => Change::Stop,
@@ -97,7 +102,7 @@ pub(super) async fn own(
         // `next` lives on, so no client comes to a vacated replica meanwhile.
         let end = match next {
             Next::End(end) => end,
-            Next::Seal(plan) => match seal(replica, plan, &mut stop).await {
+            Next::Seal(plan) => match seal(replica, plan, within, &mut stop).await {
                 Some(end) => end,
                 None if *stop.borrow() => return Ok(stop_owning(replica, granted.epoch).await),
                 None => {
@@ -106,15 +111,16 @@ pub(super) async fn own(
                 }
             },
             Next::Change(Change::Stop, _vacated) => return Ok(stop_owning(replica, granted.epoch).await),
-            Next::Change(Change::Handover, _) | Next::Sleep => match hand_over(replica, granted.epoch, &mut stop).await
-            {
-                HandoverResult::Done => return Ok(Ended::HandedOver),
-                HandoverResult::EpochEnded(end) => end,
-                HandoverResult::Aborted => {
-                    handover_from = Instant::now() + HANDOVER_RETRY_AFTER;
-                    continue;
+            Next::Change(Change::Handover, _) | Next::Sleep => {
+                match hand_over(replica, granted.epoch, within, &mut stop).await {
+                    HandoverResult::Done => return Ok(Ended::HandedOver),
+                    HandoverResult::EpochEnded(end) => end,
+                    HandoverResult::Aborted => {
+                        handover_from = Instant::now() + HANDOVER_RETRY_AFTER;
+                        continue;
+                    }
                 }
-            },
+            }
         };
         return match end {
             EpochEnd::Fenced(fenced) => {
@@ -219,14 +225,19 @@ enum HandoverResult {
 }
 
 /// Hands the epoch over to another node, which is known to be able to take the shard, or to whichever wakes first.
-async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<bool>) -> HandoverResult {
+async fn hand_over(
+    replica: &Replica,
+    epoch: Epoch,
+    within: Duration,
+    stop: &mut watch::Receiver<bool>,
+) -> HandoverResult {
     info!(?replica, %epoch, is_idle = replica.is_resting(), "handing the shard over");
     // 1. Stop executing: requests wait for the next owner. 2. Wait for all verdicts. 3. Release the epoch. 4. Follow with a new
     // incarnation. After a crash before 3 the next owner waits for the lease to expire.
     replica.expect_owner_change();
     replica.end_epoch();
     let drained = tokio::select! {
-        drained = drain(replica, HANDOVER_TIMEOUT) => drained,
+        drained = drain(replica, within) => drained,
         // Abort the handover. The caller then handles the stop.
         () = stopped(stop) => Drained::TimedOut,
     };
@@ -251,13 +262,13 @@ async fn hand_over(replica: &Replica, epoch: Epoch, stop: &mut watch::Receiver<b
 }
 
 /// Ends the stream with a seal. Returns `None` if the replica stops, or if the owner continues because nothing was sent.
-async fn seal(replica: &Replica, plan: u64, stop: &mut watch::Receiver<bool>) -> Option<EpochEnd> {
+async fn seal(replica: &Replica, plan: u64, within: Duration, stop: &mut watch::Receiver<bool>) -> Option<EpochEnd> {
     info!(?replica, plan, "sealing the shard");
     // 1. Stop executing: requests wait. 2. Wait for all verdicts. 3. Append the seal, and never serve again whatever the log answers.
     // After a crash the next owner either reads the seal, or seals itself.
     replica.expect_owner_change();
     replica.end_epoch();
-    match drain(replica, HANDOVER_TIMEOUT).await {
+    match drain(replica, within).await {
         Drained::EpochEnded(end) => return Some(end),
         Drained::Complete if replica.may_release() => {}
         Drained::Complete | Drained::TimedOut => {

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use futures::StreamExt;
 use tenure_engine::slices::seal_in;
 use tenure_engine::{EventClasses, Slot};
 use tenure_ownership::Standing;
 use tenure_types::StreamId;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
-use super::initial_data::{SILENCE_MIN, describe};
+use super::batches::Batches;
+use super::initial_data::describe;
 use super::role::Role;
 use super::{Refusal, Replica};
 use crate::session::{Rejection, moved};
@@ -59,8 +59,7 @@ pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
 /// Returns the plan of a stream's seal, if its last record is one and the log returns it.
 async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
     let last = describe(replica, stream).await.tail?;
-    let mut batches = replica.services.log.tail(stream, last);
-    let batch = timeout(SILENCE_MIN, batches.next()).await.ok()??.ok()?;
+    let batch = Batches::of(stream).reported(&*replica.services.log, last).await.ok()?;
     seal_in(&batch.records.last()?.payload)
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -74,6 +75,8 @@ pub(crate) struct FaultyLog {
     /// Whether appends and releases are answered.
     is_answering: watch::Sender<bool>,
     never: watch::Sender<bool>,
+    /// Time that each status and each batch of records takes.
+    read_time: Option<Duration>,
 }
 
 impl FaultyLog {
@@ -93,6 +96,7 @@ impl FaultyLog {
             is_full: Arc::default(),
             fence_gate: Arc::default(),
             mute: Arc::default(),
+            read_time: None,
             loses_appends: Arc::default(),
             is_answering: watch::Sender::new(true),
             never: watch::Sender::new(false),
@@ -168,6 +172,20 @@ impl FaultyLog {
     /// Returns the number of status queries.
     pub(crate) fn describe_calls(&self) -> u64 {
         self.asked.load(Ordering::Relaxed)
+    }
+
+    /// Returns a log whose statuses and batches of records each take this time.
+    pub(crate) fn distant(inner: MemoryLog, read_time: Duration) -> Self {
+        let read_time = Some(read_time);
+        Self {
+            read_time,
+            ..Self::new(inner)
+        }
+    }
+
+    fn delayed<T: Send + 'static>(&self, items: BoxStream<'static, T>) -> BoxStream<'static, T> {
+        let Some(time) = self.read_time else { return items };
+        items.then(move |item| tokio::time::sleep(time).map(|()| item)).boxed()
     }
 
     /// Loses the answer to the next fence. The fence takes effect.
@@ -322,7 +340,7 @@ impl Log for FaultyLog {
             };
             return self.inner.describe(streams).map(other).boxed();
         }
-        self.inner.describe(streams)
+        self.delayed(self.inner.describe(streams))
     }
 
     fn status(&self) -> BoxFuture<'static, Result<LogStatus, Unknown>> {
@@ -361,6 +379,6 @@ impl Log for FaultyLog {
                 }
             }
         });
-        observers.take_until(cut).boxed()
+        self.delayed(observers.take_until(cut).boxed())
     }
 }

@@ -196,6 +196,7 @@ impl State {
             voters: VOTERS.to_vec(),
             committed: self.committed,
             silent: Vec::new(),
+            round_trips: [].into(),
         };
         LogStatus {
             groups: vec![group],

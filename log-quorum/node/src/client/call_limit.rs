@@ -82,6 +82,11 @@ impl CallLimit {
         self.fits(&self.lock().all, &Amount::default(), bytes)
     }
 
+    /// Whether the calls with a permit are together larger than a small one.
+    pub(super) fn has_bulk(&self) -> bool {
+        self.lock().all.bytes > SMALL_BYTES
+    }
+
     fn fits(&self, all: &Amount, own: &Amount, bytes: usize) -> bool {
         // Small calls still get a permit while large ones take all capacity as soon as it is free.
         let more = if bytes <= SMALL_BYTES { self.bytes_max / 4 } else { 0 };

@@ -4,7 +4,8 @@
 //! is judged or its deadline passes. Each call gets one answer, and later ones are ignored. Handles no connection, and
 //! gets the time as an argument.
 //!
-//! All calls have the same timeout, so the oldest one always expires first.
+//! All calls have the same timeout, so the oldest one always expires first. It begins anew while large appends are on their way to a
+//! node that still leads: over a slow link their copies would take as long, and wait behind them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,6 +35,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// others wait here, where a small append can still overtake them.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
+/// Maximum age of a call whose timeout has begun anew, in timeouts.
+const TIMEOUTS_MAX: u32 = 12;
+
 /// Id of a call, in the order of submission. 2^48 calls last for centuries.
 type CallId = u64;
 
@@ -43,6 +47,8 @@ type Appends = FairScheduler<Option<TenantId>, FairScheduler<u64, Fifo<CallId>>>
 /// Pending calls of a group.
 pub(super) struct Calls {
     call_deadline: Duration,
+    /// Time at which all timeouts have begun anew.
+    extended_at: Option<Instant>,
     lease_claim_max: Duration,
     next_id: CallId,
     open: BTreeMap<CallId, OpenCall>,
@@ -96,6 +102,7 @@ impl Calls {
     pub(super) fn new(options: &ClientOptions) -> Self {
         Self {
             call_deadline: options.call_deadline,
+            extended_at: None,
             lease_claim_max: options.lease_claim_max,
             next_id: 0,
             open: BTreeMap::new(),
@@ -144,24 +151,35 @@ impl Calls {
         !self.others.is_empty() || next.is_some_and(|bytes| self.in_flight.has_capacity(bytes))
     }
 
+    /// Lets all timeouts begin anew if large appends are in flight. `led_at`: the last time at which their node was the leader.
+    pub(super) fn extend(&mut self, led_at: impl FnOnce() -> Option<Instant>) {
+        if self.in_flight.has_bulk() {
+            self.extended_at = self.extended_at.max(led_at());
+        }
+    }
+
+    /// Returns the end of a timeout that began at this time.
+    pub(super) fn deadline(&self, began: Instant) -> Instant {
+        let extended = later(self.extended_at.map_or(began, |at| at.max(began)), self.call_deadline);
+        extended.min(later(began, self.call_deadline.saturating_mul(TIMEOUTS_MAX)))
+    }
+
     /// Returns the time of the next call of [`expire`](Self::expire).
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let over = self
-            .open
-            .values()
-            .next()
-            .map(|call| later(call.submitted_at, self.call_deadline));
+        let over = self.open.values().next().map(|call| self.deadline(call.submitted_at));
         let due = self.paused.front().map(|(due, _)| *due);
         over.into_iter().chain(due).min()
     }
 
     /// Answers expired calls, and ends the pauses that are over.
     pub(super) fn expire(&mut self, now: Instant) {
-        while let Some(oldest) = self.open.first_entry() {
-            if later(oldest.get().submitted_at, self.call_deadline) > now {
-                break;
-            }
-            let call = oldest.remove();
+        while self
+            .open
+            .values()
+            .next()
+            .is_some_and(|oldest| self.deadline(oldest.submitted_at) <= now)
+            && let Some((_, call)) = self.open.pop_first()
+        {
             let timed_out = Unknown::TimedOut {
                 after: self.call_deadline,
             };

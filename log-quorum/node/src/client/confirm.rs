@@ -1,28 +1,28 @@
 //! Queries that a group's leader answers after a confirmation round: renewals and descriptions.
 //! Every query gets exactly one answer. Queries that a node did not judge are repeated until the deadline: at another
 //! node if this one is not the leader, is unreachable or timed out, and at the same node if it was busy or discarded
-//! the query. Groups never wait for each other.
+//! the query. If a node is late the others are asked, too, but its answer still counts. Groups never wait for each other.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::stream::{FuturesUnordered, StreamExt};
 use tenure_log::Unknown;
 use tenure_types::GroupId;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::group::Group;
+use super::hedge::HEDGE_AFTER;
 use super::later;
 use super::leader_search::LeaderSearch;
 use super::options::ClientOptions;
 use crate::convert::BadMessage;
-
-/// Timeout of one request. Slightly longer than the longest confirmation round of a node (`CONFIRM_TIMEOUT` in
-/// `group.rs`), so that the node itself can report that the round timed out.
-const ATTEMPT_MAX: Duration = Duration::from_millis(500);
 
 /// Query about one stream, sent to its group together with others.
 pub(super) trait Query: Copy + Send + Sync + 'static {
@@ -118,94 +118,92 @@ impl<Q: Query> QueryTask<Q> {
     /// Sends requests until every query is answered or the deadline passes.
     pub(super) async fn ask(mut self) {
         let deadline = later(self.submitted_at, self.within);
-        let mut search = self.search();
-        let mut why = Unknown::TimedOut { after: self.within };
-        while !self.pending.queries.is_empty() && Instant::now() < deadline {
-            let pause = match self.ask_once(&mut search, deadline).await {
-                Ok(pause) => pause,
-                Err((unknown, pause)) => {
-                    why = unknown;
-                    pause
-                }
-            };
-            if !pause.is_zero() {
-                tokio::time::sleep_until(later(Instant::now(), pause).min(deadline)).await;
+        let leader = Arc::clone(&self.group.leader);
+        let mut search = LeaderSearch::new(self.group.confirming.nodes().entries(), leader.first());
+        // At most one request per node is in flight. `sent` has their times.
+        let (mut requests, mut sent) = (FuturesUnordered::new(), BTreeMap::new());
+        let (mut why, mut next_at) = (Unknown::TimedOut { after: self.within }, Instant::now());
+        while Instant::now() < deadline {
+            while next_at <= Instant::now() {
+                let (at, now) = (search.at(), Instant::now());
+                next_at = match sent.entry(at) {
+                    Entry::Occupied(_) => later(now, search.failed()),
+                    Entry::Vacant(unasked) => {
+                        requests.push(self.request(at).map(move |outcomes| (at, now, outcomes)));
+                        later(*unasked.insert(now), HEDGE_AFTER)
+                    }
+                };
             }
+            let (at, sent_at, outcomes) = tokio::select! {
+                biased;
+                Some(response) = requests.next() => response,
+                () = sleep_until(next_at.min(deadline)) => continue,
+            };
+            sent.remove(&at);
+            let Settled { judged, unknown } = self.settle(at, outcomes);
+            if judged {
+                leader.found(at, sent_at);
+                // The other requests contain queries that are answered now.
+                requests.clear();
+                sent.clear();
+                search.restart_at(at);
+            }
+            let Some(unknown) = unknown else { break };
+            why = unknown;
+            // The search has left a late node already.
+            if at == search.at() {
+                next_at = later(Instant::now(), self.search_on(&mut search, unknown));
+            }
+            leader.demote(at, sent_at, search.at());
+        }
+        for (silent, sent_at) in sent {
+            search.restart_at(silent);
+            search.failed();
+            leader.demote(silent, sent_at, search.at());
         }
         self.pending.answer(why);
     }
 
-    fn search(&self) -> LeaderSearch {
-        let first = self.group.leader.first();
-        LeaderSearch::new(self.group.confirming.nodes().entries(), first)
-    }
-
-    /// Sends one request. Returns the pause before the next one, and on an error the reason for it.
-    async fn ask_once(
-        &mut self,
-        search: &mut LeaderSearch,
-        deadline: Instant,
-    ) -> Result<Duration, (Unknown, Duration)> {
-        let (at, sent_at) = (search.at(), Instant::now());
-        let leader = Arc::clone(&self.group.leader);
-        let outcomes = match self.outcomes(at, sent_at, deadline).await {
-            Ok(outcomes) => outcomes,
-            Err(failed) => {
-                let nodes = self.group.confirming.nodes();
-                let node = nodes.id(at);
-                tracing::debug!(group = %self.group.id, ?node, %failed, "a log node did not respond");
-                nodes.suspect_change(None);
-                search.update_nodes(nodes.entries());
-                let pause = search.failed();
-                leader.demote(at, sent_at, search.at());
-                return Err((self.unknown_of(&failed), pause));
-            }
-        };
-        let Settled { judged, unknown } = self.pending.settle(outcomes);
-        if judged {
-            leader.found(at, sent_at);
-        }
-        let Some(unknown) = unknown else {
-            return Ok(Duration::ZERO);
-        };
-        let nodes = self.group.confirming.nodes();
-        search.update_nodes(nodes.entries());
-        let pause = match unknown {
-            Unknown::NoLeader { hint } => {
-                nodes.suspect_change(hint);
-                search.refused(hint)
-            }
-            // The node may be cut off from the others.
-            Unknown::TimedOut { .. } | Unknown::Disconnected => search.failed(),
-            Unknown::Busy | Unknown::Discarded => search.stay(),
-        };
-        leader.demote(at, sent_at, search.at());
-        Err((unknown, pause))
-    }
-
-    async fn outcomes(&self, at: usize, sent_at: Instant, deadline: Instant) -> Result<Vec<Q::Outcome>, Failed> {
+    /// Sends the pending queries to one node.
+    fn request(&self, at: usize) -> impl Future<Output = Result<Vec<Q::Outcome>, Failed>> + use<Q> {
         let claim = LeaseClaim {
             submitted_at: self.submitted_at,
             lasts: self.options.lease_claim_max,
         };
-        let queries = self.pending.queries.clone();
-        let count = queries.len();
-        let connections = &self.group.confirming;
-        let channel = connections.channel(at);
-        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        // Leaves time to ask another node if this one is silent.
-        let until = later(sent_at, ATTEMPT_MAX).min(deadline);
-        let asking = Q::ask(channel, self.group.id, queries, claim, Arc::clone(&self.options.zone));
-        let Ok(answered) = tokio::time::timeout_at(until, asking).await else {
-            connections.forget(at);
-            return Err(Status::deadline_exceeded("the node did not respond").into());
-        };
-        let outcomes = answered?;
-        if outcomes.len() == count {
-            Ok(outcomes)
-        } else {
-            Err(Failed::Miscounted)
+        let (channel, queries) = (self.group.confirming.channel(at), self.pending.queries.clone());
+        let (group, zone, count) = (self.group.id, Arc::clone(&self.options.zone), queries.len());
+        async move {
+            let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+            let outcomes = Q::ask(channel, group, queries, claim, zone).await?;
+            (outcomes.len() == count).then_some(outcomes).ok_or(Failed::Miscounted)
         }
+    }
+
+    /// Stores the answers of one node.
+    fn settle(&mut self, at: usize, outcomes: Result<Vec<Q::Outcome>, Failed>) -> Settled {
+        match outcomes {
+            Ok(outcomes) => self.pending.settle(outcomes),
+            Err(failed) => {
+                let node = self.group.confirming.nodes().id(at);
+                tracing::debug!(group = %self.group.id, ?node, %failed, "a log node did not respond");
+                let (judged, unknown) = (false, Some(self.unknown_of(&failed)));
+                Settled { judged, unknown }
+            }
+        }
+    }
+
+    /// Selects the node to ask after the current one has not judged. Returns the pause before that.
+    fn search_on(&self, search: &mut LeaderSearch, unknown: Unknown) -> Duration {
+        let nodes = self.group.confirming.nodes();
+        search.update_nodes(nodes.entries());
+        let hint = match unknown {
+            Unknown::Busy | Unknown::Discarded => return search.stay(),
+            Unknown::NoLeader { hint } => hint,
+            // The node may be cut off from the others.
+            Unknown::TimedOut { .. } | Unknown::Disconnected => None,
+        };
+        nodes.suspect_change(hint);
+        search.refused(hint)
     }
 
     fn unknown_of(&self, failed: &Failed) -> Unknown {

@@ -12,6 +12,7 @@ use super::nodes::{Connections, Nodes};
 use super::options::ClientOptions;
 use super::queue::Queue;
 use super::submitter::Submitter;
+use crate::transport::Traffic;
 
 /// Maximum number of concurrent requests for renewals and descriptions of one group. A node sends one every sixth of a
 /// lease, and each has a deadline, so more are pending only while no node responds.
@@ -39,23 +40,24 @@ impl Group {
     /// Starts the task of a group on `runtime`.
     pub(super) fn start(id: GroupId, nodes: &Arc<Nodes>, options: &ClientOptions, runtime: &Handle) -> Self {
         nodes.suspect_change(None);
-        let connections = || Connections::new(Arc::clone(nodes));
+        let connections = |traffic| Connections::new(Arc::clone(nodes), traffic);
         let queue = Arc::new(Queue::new(options));
         // Groups start with different nodes, because leaders are distributed.
         let number = usize::try_from(id.get()).unwrap_or(0);
         let leader = Arc::new(KnownLeader::guess(
             number.checked_rem(nodes.entries().len()).unwrap_or(0),
         ));
-        let submitter = Submitter::new(id, Arc::clone(&queue), Arc::clone(&leader), connections(), options);
+        let submitting = connections(Traffic::BulkWrites);
+        let submitter = Submitter::new(id, Arc::clone(&queue), Arc::clone(&leader), submitting, options);
         runtime.spawn(submitter.run());
         Self {
             id,
             queue,
             leader,
-            confirming: connections(),
+            confirming: connections(Traffic::Urgent),
             asking: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            tailing: connections(),
-            catching_up: Connections::for_catching_up(Arc::clone(nodes)),
+            tailing: connections(Traffic::Urgent),
+            catching_up: connections(Traffic::CatchingUp),
         }
     }
 }

@@ -41,6 +41,12 @@ impl KnownLeader {
         known.as_of.filter(|as_of| *as_of > instant).map(|_| known.at)
     }
 
+    /// Returns the last time at which this node was the leader, unless there is newer information.
+    pub(super) fn last_led(&self, at: usize) -> Option<Instant> {
+        let known = *self.lock();
+        known.as_of.filter(|_| known.at == at)
+    }
+
     /// Records a verdict that the submitter received.
     pub(super) fn led(&self, at: usize, received_at: Instant) {
         self.learn(at, received_at);

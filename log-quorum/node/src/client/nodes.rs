@@ -1,7 +1,7 @@
 //! List of the log nodes, and the connections to them.
-//! A connection is opened on first use and again after a failure. Nodes that joined after the configuration was written
-//! are learned from the others and from the credentials, and removed nodes are tried last. The callers select a node; `learn` asks for the
-//! current members.
+//! A connection is opened on first use, and again after the transport has found it broken. Nodes that joined after the configuration was
+//! written are learned from the others and from the credentials, and removed nodes are tried last. The callers select a node; `learn` asks
+//! for the current members.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tonic::transport::Channel;
 
 use crate::generated::log_client::LogClient;
-use crate::transport::{Transport, TransportError};
+use crate::transport::{Traffic, Transport, TransportError};
 
 /// Maximum size of a message from a node: the largest record, or the answers to many calls.
 pub(super) const MESSAGE_BYTES_MAX: usize = 32 << 20;
@@ -124,20 +124,10 @@ impl Nodes {
     }
 
     /// Opens a separate connection to a node. Must be called on a runtime.
-    pub(super) fn connect(&self, index: usize) -> Result<Channel, ConnectError> {
-        let node = self.node(index)?;
-        Ok(self.transport.channel(node.id, &node.address)?)
-    }
-
-    /// Same as `connect`, for a reader that is far behind.
-    fn connect_for_catching_up(&self, index: usize) -> Result<Channel, ConnectError> {
-        let node = self.node(index)?;
-        Ok(self.transport.channel_for_catching_up(node.id, &node.address)?)
-    }
-
-    fn node(&self, index: usize) -> Result<NodeAddress, ConnectError> {
+    pub(super) fn connect(&self, index: usize, traffic: Traffic) -> Result<Channel, ConnectError> {
         let node = self.read(|known| known.get(index).map(|known| known.node.clone()));
-        node.ok_or(ConnectError::NoNode)
+        let node = node.ok_or(ConnectError::NoNode)?;
+        Ok(self.transport.channel_for(traffic, node.id, &node.address)?)
     }
 
     /// Updates the list from a response about the members. A node that lags behind does no harm: newer members have
@@ -194,24 +184,15 @@ pub(super) enum ConnectError {
 pub(super) struct Connections {
     nodes: Arc<Nodes>,
     channels: Mutex<Vec<Option<Channel>>>,
-    connect: fn(&Nodes, usize) -> Result<Channel, ConnectError>,
+    traffic: Traffic,
 }
 
 impl Connections {
-    pub(super) fn new(nodes: Arc<Nodes>) -> Self {
-        Self::made_by(Nodes::connect, nodes)
-    }
-
-    /// Creates connections for readers that are far behind, which the nodes serve on separate threads.
-    pub(super) fn for_catching_up(nodes: Arc<Nodes>) -> Self {
-        Self::made_by(Nodes::connect_for_catching_up, nodes)
-    }
-
-    fn made_by(connect: fn(&Nodes, usize) -> Result<Channel, ConnectError>, nodes: Arc<Nodes>) -> Self {
+    pub(super) fn new(nodes: Arc<Nodes>, traffic: Traffic) -> Self {
         Self {
             nodes,
             channels: Mutex::default(),
-            connect,
+            traffic,
         }
     }
 
@@ -226,20 +207,12 @@ impl Connections {
         if let Some(Some(channel)) = channels.get(index) {
             return Ok(channel.clone());
         }
-        let channel = (self.connect)(&self.nodes, index)?;
+        let channel = self.nodes.connect(index, self.traffic)?;
         if channels.len() <= index {
             channels.resize(index + 1, None);
         }
         channels[index] = Some(channel.clone());
         Ok(channel)
-    }
-
-    /// Drops a connection that is open but unresponsive. The next call to the node opens a new one.
-    pub(super) fn forget(&self, index: usize) {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = channels.get_mut(index) {
-            *channel = None;
-        }
     }
 
     pub(super) fn nodes(&self) -> &Nodes {

@@ -8,7 +8,8 @@ use std::time::Duration;
 pub struct ClientOptions {
     /// Timeout of a call, after which its outcome is unknown. Until then every call except an append is repeated
     /// unchanged if a node could not judge it, and appends wait for a connection. A node that leaves any call
-    /// unanswered for this time is abandoned. Default 5 s: longer than an election plus a round trip. Since 0.1.
+    /// unanswered for this time is abandoned. Up to 12 times longer while large appends are in flight to a node that still leads.
+    /// Default 5 s: longer than an election plus a round trip. Since 0.1.
     pub call_deadline: Duration,
     /// Timeout of a renewal. Default 1 s: an owner renews several times in that time, and a lease of the fast profile
     /// is nearly over. Since 0.1.

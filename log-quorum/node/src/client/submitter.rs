@@ -74,6 +74,7 @@ impl Submitter {
             let (submitted, more) = self.queue.0.take();
             let now = Instant::now();
             self.calls.add(submitted);
+            self.calls.extend(|| self.leader.last_led(self.search.at()));
             self.calls.expire(now);
             if !more && self.calls.is_empty() {
                 return;
@@ -123,9 +124,6 @@ impl Submitter {
         };
         let hint = self.connections.nodes().id(found);
         tracing::info!(group = %self.group, node = ?self.node(), leader = ?hint, "another log node is the leader");
-        if !self.link.is_down() {
-            self.connections.forget(self.search.at());
-        }
         self.lose(Unknown::NoLeader { hint });
         self.searching(hint).restart_at(found);
         self.switched(Duration::ZERO, now);
@@ -135,11 +133,10 @@ impl Submitter {
     /// node may be refusing all of them.
     fn leave_silent_node(&mut self, now: Instant) {
         let oldest_unanswered = self.link.oldest_unanswered();
-        if oldest_unanswered.is_none_or(|since| later(since, self.call_deadline) > now) {
+        if oldest_unanswered.is_none_or(|since| self.calls.deadline(since) > now) {
             return;
         }
         tracing::warn!(group = %self.group, node = ?self.node(), "a log node did not answer a call in time; trying another one");
-        self.connections.forget(self.search.at());
         self.lose(Unknown::Disconnected);
         let pause = self.searching(None).failed();
         self.switched(pause, now);
@@ -198,8 +195,6 @@ impl Submitter {
         } else {
             tracing::debug!(group = %self.group, node = ?self.node(), ?code, message, "a log node could not be reached");
         }
-        // The old connection may hang; the next stream gets a new one.
-        self.connections.forget(self.search.at());
         self.lose(Unknown::Disconnected);
         let pause = self.searching(None).failed();
         self.switched(pause, Instant::now());
@@ -230,10 +225,7 @@ impl Submitter {
         let resumes = self
             .paused_until
             .filter(|_| self.link.is_down() && self.calls.wants_to_send());
-        let silent = self
-            .link
-            .oldest_unanswered()
-            .map(|since| later(since, self.call_deadline));
+        let silent = self.link.oldest_unanswered().map(|since| self.calls.deadline(since));
         let calls = self.calls.next_deadline();
         calls.into_iter().chain(resumes).chain(silent).min()
     }

@@ -5,7 +5,7 @@
 //! that is far behind uses separate connections until it has caught up, so that it does not delay others. After an
 //! error the caller can start a new reader from its position, possibly at another node.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use tenure_log::{TailBatch, TailError, Tailing, Unknown};
 use tenure_types::{Lsn, StreamId};
 use tenure_wire::log_v1 as wire;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::confirm::unknown_of;
 use super::group::Group;
+use super::hedge::hedged;
 use super::nodes::Connections;
 use crate::convert;
 
@@ -124,22 +125,18 @@ impl Tail {
 
     /// Connects to the first node that responds.
     async fn connect(&self, pace: Pace) -> Result<Connected, Unknown> {
-        let connections = self.connections(pace);
-        let nodes = connections.nodes();
-        let rotation = nodes.in_rotation(self.first_node);
-        let each = self.within / u32::try_from(rotation.len()).unwrap_or(u32::MAX).max(1);
-        let mut unknown = Unknown::Disconnected;
-        for index in rotation {
-            match tokio::time::timeout(each, self.connect_to(index, pace)).await {
-                Ok(Ok(connected)) => return Ok(connected),
-                Ok(Err(status)) => {
+        let nodes = self.connections(pace).nodes();
+        let connect = |index| async move { (index, self.connect_to(index, pace).await) };
+        let requests = nodes.in_rotation(self.first_node).into_iter().map(connect).collect();
+        let mut outcomes = pin!(hedged(requests).take_until(sleep(self.within)));
+        let mut unknown = Unknown::TimedOut { after: self.within };
+        while let Some((index, outcome)) = outcomes.next().await {
+            match outcome {
+                Ok(connected) => return Ok(connected),
+                Err(status) => {
                     let (node, code) = (nodes.id(index), status.code());
                     tracing::debug!(stream = %self.stream, ?node, ?code, message = status.message(), "could not read from a log node");
                     unknown = unknown_of(&status, self.within);
-                }
-                Err(_) => {
-                    connections.forget(index);
-                    unknown = Unknown::TimedOut { after: self.within };
                 }
             }
         }

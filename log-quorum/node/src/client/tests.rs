@@ -477,6 +477,26 @@ async fn a_renewal_that_waited_for_its_connection_does_not_claim_a_lease() {
 }
 
 #[tokio::test]
+async fn a_handshake_that_takes_longer_than_every_timeout_is_finished_for_a_later_call() {
+    let options = ClientOptions {
+        call_deadline: CALL_DEADLINE / 4,
+        ..ClientOptions::default()
+    };
+    let world = ClientWorld::over(fake::slow_transport(Duration::from_millis(1200)), options).await;
+    let is_interrupted = async || {
+        let read = world.log.tail(world.fresh_stream_id(), Lsn::FIRST).next().await;
+        matches!(read, Some(Err(tenure_log::TailError::Interrupted(_))))
+    };
+    let all_kinds = futures::future::join4(
+        async { while world.describe().await.is_err() {} },
+        async { while world.log.status().await.is_err() {} },
+        async { while world.create(world.fresh_stream_id()).await.is_err() {} },
+        async { while is_interrupted().await {} },
+    );
+    tokio::time::timeout(patient().call_deadline, all_kinds).await.unwrap();
+}
+
+#[tokio::test]
 async fn submitted_calls_are_answered_after_the_last_handle_is_dropped() {
     let world = ClientWorld::new().await;
     let (stream, _) = world.owned_stream().await;

@@ -1,5 +1,7 @@
 //! Status of the log groups, for operators.
 
+use std::time::Duration;
+
 use tenure_log::{Announced, GroupStatus, LogMember, LogStatus};
 use tenure_types::{GroupId, NodeId};
 use tenure_wire::log_v1 as wire;
@@ -32,23 +34,30 @@ fn members_from_wire(response: &wire::StatusResponse) -> Vec<LogMember> {
 
 /// Decodes the status of a group.
 fn group_status_from_wire(status: &wire::GroupStatus) -> GroupStatus {
+    let round_trip = |trip: &wire::RoundTrip| (NodeId::new(trip.node), Duration::from_micros(trip.micros));
     GroupStatus {
         group: GroupId::new(status.group),
         leader: status.leader.map(NodeId::new),
         voters: status.voters.iter().copied().map(NodeId::new).collect(),
         committed: status.committed,
         silent: status.silent.iter().copied().map(NodeId::new).collect(),
+        round_trips: status.round_trips.iter().map(round_trip).collect(),
     }
 }
 
 /// Encodes the status of a group.
 pub(crate) fn group_status_to_wire(status: &GroupStatus) -> wire::GroupStatus {
+    let round_trip = |(node, time): (&NodeId, &Duration)| wire::RoundTrip {
+        node: node.get(),
+        micros: u64::try_from(time.as_micros()).unwrap_or(u64::MAX),
+    };
     wire::GroupStatus {
         group: status.group.get(),
         leader: status.leader.map(NodeId::get),
         voters: status.voters.iter().copied().map(NodeId::get).collect(),
         committed: status.committed,
         silent: status.silent.iter().copied().map(NodeId::get).collect(),
+        round_trips: status.round_trips.iter().map(round_trip).collect(),
     }
 }
 
@@ -64,6 +73,7 @@ mod tests {
             voters: [1, 2, 3].map(NodeId::new).to_vec(),
             committed: 99,
             silent: vec![NodeId::new(3)],
+            round_trips: [(NodeId::new(1), Duration::from_micros(300_001))].into(),
         };
         let alone = GroupStatus {
             group: GroupId::new(0),
@@ -71,6 +81,7 @@ mod tests {
             voters: Vec::new(),
             committed: 0,
             silent: Vec::new(),
+            round_trips: [].into(),
         };
         let groups = vec![led, alone];
         let response = wire::StatusResponse {

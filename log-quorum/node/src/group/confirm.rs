@@ -1,12 +1,12 @@
 //! Confirmation that this node is still the leader (ReadIndex). One round of requests to the voters serves all callers
-//! that asked before it began.
+//! that asked before it began. A slow round is not given up: the next one begins beside it.
 //! A caller gets the confirmed term only from a round that began after its request. By then this node has applied
 //! everything that was committed before the request. No clock is involved: neither a lease nor the age of a response.
 //!
 //! Each voter is asked for its newest vote. If a majority, asked after the request, has given no later vote than that of this leader's
 //! term, no other node has led until then. openraft's own round is not used: it asks all voters, and orders responses by a clock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use openraft::Raft;
 use tenure_log::Unknown;
 use tenure_types::{Clock, NodeId};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::ingress::window::RecentMinimum;
 use super::read_state;
-use crate::raft::network::Peers;
+use crate::raft::network::Network;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Membership, TypeConfig, Vote, Voter};
 
@@ -27,6 +28,12 @@ const WAITING_MAX: usize = 4096;
 
 /// Time for the voters of the last majority to respond before the others are asked, too. Longer than most rounds take.
 const MAJORITY_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// Age of the newest round from which another one may begin. Between distant voters, a request then waits for one round trip, not two.
+const OVERLAP_AFTER: Duration = Duration::from_millis(50);
+
+/// Timeout of a round: the time in which the transport notices a silent voter. Clients ask another node much earlier.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queue of confirmation requests. Clones are handles to the same queue.
 #[derive(Clone)]
@@ -65,23 +72,41 @@ impl Confirmer {
         receiver.await.unwrap_or(Err(Unknown::Discarded))
     }
 
-    /// Runs rounds as long as the group exists. One at a time: requests that arrive during a round share the next one.
-    pub(crate) async fn confirm_all(self, raft: Raft<TypeConfig, StateMachine>, mut peers: Peers, within: Duration) {
-        let mut last = BTreeSet::new();
+    /// Runs rounds as long as the group exists.
+    pub(crate) async fn confirm_all(self, raft: Raft<TypeConfig, StateMachine>, network: Network) {
+        let last = Mutex::default();
+        self.run(|| round(&self.0, &raft, &network, &last)).await;
+    }
+
+    /// Answers each request with the outcome of the first round that begins after it and ends. Never returns.
+    async fn run<R: Future<Output = Result<LeaderId, Unknown>>>(&self, mut begin: impl FnMut() -> R) {
+        // Requests of each round without an outcome, after its number and start.
+        let mut unanswered = VecDeque::<(u64, Instant, Vec<_>)>::new();
+        let (mut rounds, mut begun) = (FuturesUnordered::new(), 0);
         loop {
-            self.0.requested.notified().await;
-            let waiting = std::mem::take(&mut *self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner));
-            if waiting.is_empty() {
-                continue;
-            }
-            let confirmed = tokio::time::timeout(within, round(&self.0, &raft, &mut peers, &mut last)).await;
-            let confirmed = confirmed.unwrap_or_else(|_| {
-                peers.disconnect();
-                Err(Unknown::TimedOut { after: within })
-            });
-            for sender in waiting {
-                // Fails if the caller has given up.
-                let _ = sender.send(confirmed);
+            let newest_at = unanswered.back().map(|(_, began_at, _)| *began_at);
+            let due = async {
+                if let Some(began_at) = newest_at {
+                    sleep_until(began_at + OVERLAP_AFTER).await;
+                }
+                self.0.requested.notified().await;
+                std::mem::take(&mut *self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner))
+            };
+            tokio::select! {
+                biased;
+                Some((ended, outcome)) = rounds.next() => {
+                    let served = std::iter::from_fn(|| unanswered.pop_front_if(|(round, ..)| *round <= ended));
+                    for sender in served.flat_map(|(_, _, requests)| requests) {
+                        // Fails if the caller has given up.
+                        let _ = oneshot::Sender::send(sender, outcome);
+                    }
+                }
+                requests = due => if !requests.is_empty() {
+                    begun += 1;
+                    unanswered.push_back((begun, Instant::now(), requests));
+                    let (round, timed_out) = (timeout(ROUND_TIMEOUT, begin()), Unknown::TimedOut { after: ROUND_TIMEOUT });
+                    rounds.push(async move { (begun, round.await.unwrap_or(Err(timed_out))) });
+                },
             }
         }
     }
@@ -97,8 +122,8 @@ struct OwnState {
 async fn round(
     confirmer: &Inner,
     raft: &Raft<TypeConfig, StateMachine>,
-    peers: &mut Peers,
-    last: &mut BTreeSet<u64>,
+    network: &Network,
+    last: &Mutex<BTreeSet<u64>>,
 ) -> Result<LeaderId, Unknown> {
     // 1. Read this node's own vote and committed index, after the request arrived.
     let own = read_state(raft, |state| OwnState {
@@ -110,7 +135,7 @@ async fn round(
     let leadership = led_by(*raft.node_id(), &own)?;
     // 2. Check that a majority of the voters, asked now, has given no later vote.
     let begun = confirmer.clock.boot();
-    let ask = |voter, at: &Voter| peers.newest_vote(voter, at);
+    let ask = |voter, at: &Voter| network.newest_vote(voter, at);
     confirm_by_majority(*raft.node_id(), &own, last, ask).await?;
     confirmer.took.note(begun, confirmer.clock.boot());
     // 3. Wait until everything committed at step 1 is applied. That entry is of this node's own term, so it covers
@@ -142,14 +167,15 @@ fn led_by(node: u64, own: &OwnState) -> Result<LeaderId, Unknown> {
 async fn confirm_by_majority<A: Future<Output = Option<Vote>>>(
     node: u64,
     own: &OwnState,
-    last: &mut BTreeSet<u64>,
+    last: &Mutex<BTreeSet<u64>>,
     mut ask: impl FnMut(u64, &Voter) -> A,
 ) -> Result<(), Unknown> {
     let mut votes = BTreeMap::from([(node, own.vote)]);
     let voters = own.voters.voter_ids().filter(|voter| *voter != node);
-    let (first, others): (Vec<_>, Vec<_>) = voters.partition(|voter| last.contains(voter));
+    let last = || last.lock().unwrap_or_else(PoisonError::into_inner);
+    let (first, others): (Vec<_>, Vec<_>) = voters.partition(|voter| last().contains(voter));
     let mut requested = FuturesUnordered::new();
-    for (voters, timeout) in [(first, MAJORITY_TIMEOUT), (others, Duration::MAX)] {
+    for (voters, within) in [(first, MAJORITY_TIMEOUT), (others, Duration::MAX)] {
         requested.extend(voters.into_iter().filter_map(|voter| {
             let asking = ask(voter, own.voters.get_node(&voter)?);
             Some(async move { (voter, asking.await) })
@@ -163,8 +189,8 @@ async fn confirm_by_majority<A: Future<Output = Option<Vote>>>(
             }
             true
         };
-        if tokio::time::timeout(timeout, majority).await == Ok(true) {
-            *last = votes.into_keys().collect();
+        if timeout(within, majority).await == Ok(true) {
+            *last() = votes.into_keys().collect();
             return Ok(());
         }
     }
@@ -247,9 +273,31 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_request_is_answered_by_the_first_round_that_begins_after_it_and_ends() {
+        let confirmer = Confirmer::new(Arc::new(tenure_log::ManualClock::new()), Arc::default());
+        let pause = |millis| tokio::time::sleep(Duration::from_millis(millis));
+        // Each round confirms its number as the term. The third is lost.
+        let mut rounds = (1..).zip([900, 900, 60_000, 900]).map(|(term, millis)| async move {
+            pause(millis).await;
+            Ok(LeaderId { term, node_id: NODE })
+        });
+        let began = Instant::now();
+        let requests = [0, 10, 20, 300, 400].map(async |millis| {
+            pause(millis).await;
+            (confirmer.confirm().await.unwrap().term, began.elapsed().as_millis())
+        });
+        tokio::select! {
+            () = confirmer.run(|| rounds.next().unwrap()) => unreachable!(),
+            answers = futures::future::join_all(requests) => {
+                assert_eq!(answers, [(1, 900), (2, 950), (2, 950), (4, 1300), (4, 1300)]);
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn other_voters_are_asked_only_if_the_last_majority_does_not_respond() {
         let own = own(Vote::new_committed(5, NODE), None, &[&[1, 2, 3]]);
-        let mut last = BTreeSet::new();
+        let last = Mutex::default();
         // Voter that does not respond, and the voters that are asked in that round.
         for (hangs, expected) in [(3, &[2, 3][..]), (3, &[2]), (2, &[2, 3]), (2, &[3]), (9, &[3])] {
             let mut requested = Vec::new();
@@ -262,7 +310,7 @@ mod tests {
                     Some(own.vote)
                 }
             };
-            assert_eq!(confirm_by_majority(NODE, &own, &mut last, ask).await, Ok(()));
+            assert_eq!(confirm_by_majority(NODE, &own, &last, ask).await, Ok(()));
             assert_eq!(requested, expected, "{hangs} hangs");
         }
     }

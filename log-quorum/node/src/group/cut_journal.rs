@@ -20,7 +20,7 @@ use tenure_wire::log_v1 as wire;
 use tokio::time::{sleep, timeout};
 
 use super::{Group, read_state};
-use crate::raft::network::{Peers, log_id_from_wire, raft_vote_from_wire};
+use crate::raft::network::{Network, log_id_from_wire, raft_vote_from_wire};
 use crate::raft::types::{LogId, StoredMembership, TypeConfig, Vote};
 
 /// Timeout of one request to the other voters.
@@ -72,10 +72,9 @@ impl Group {
             return;
         }
         tracing::warn!(group = %self.id, "truncated the damaged end of the journal; the node votes again once it has the missing entries");
-        let mut peers = Peers::new(self.network.clone());
         // If openraft has stopped, this returns only when the node stops. The error is reported elsewhere.
         while let Ok(own) = read_state(&self.raft, OwnState::read).await {
-            if let Some(newest) = ask(*self.raft.node_id(), &own, &mut peers).await {
+            if let Some(newest) = ask(*self.raft.node_id(), &own, &self.network).await {
                 self.set_missing_entries(self.missing_entries().known(newest));
             }
             if self.missing_entries().is_in(own.last) {
@@ -117,10 +116,10 @@ impl OwnState {
 }
 
 /// Asks the other voters for the last entry of a log that has everything this node may have acknowledged.
-async fn ask(node: u64, own: &OwnState, peers: &mut Peers) -> Option<Option<LogId>> {
+async fn ask(node: u64, own: &OwnState, network: &Network) -> Option<Option<LogId>> {
     let voters = own.members.voter_ids().filter(|voter| *voter != node);
     let asked = voters.map(|voter| {
-        let asking = own.members.get_node(&voter).map(|at| peers.ask(voter, at));
+        let asking = own.members.get_node(&voter).map(|at| network.ask(voter, at));
         async { timeout(REQUEST_TIMEOUT, asking?).await.ok()? }
     });
     newest(own, &join_all(asked.collect::<Vec<_>>()).await)

@@ -6,10 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_types::NodeId;
-
 use super::Group;
-use crate::bootstrap::hello;
 use crate::raft::format::Format;
 use crate::raft::stored;
 use crate::raft::types::Voter;
@@ -61,8 +58,7 @@ impl Group {
 
     /// Asks another member for the newest format that it reads. One that does not respond counts as old.
     async fn format_of(&self, node: u64, member: &Voter) -> Format {
-        let (quorum, transport) = (self.network.caller.quorum, &self.network.transport);
-        let responses = hello(quorum, NodeId::new(node), &member.address, transport).await;
+        let responses = self.network.hello(node, &member.address).await;
         Format::from_wire(
             responses
                 .filter(|responses| responses.node == node)

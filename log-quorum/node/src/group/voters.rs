@@ -22,16 +22,13 @@ use openraft::{ChangeMembers, Precondition};
 use tenure_types::{GroupId, Incarnation, NodeId};
 
 use super::Group;
-use crate::bootstrap::hello;
 use crate::hand_over::hand_over_to;
 use crate::raft::format::Format;
-use crate::raft::network::Peers;
 use crate::raft::types::{StoredMembership, TypeConfig, Voter};
+use crate::transport::REQUEST_TIMEOUT;
 
 /// Time to wait for a new node in one request. Then the caller gets its progress and asks again.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout of a request to a voter.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for committing a membership entry. Longer than an election.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -330,7 +327,7 @@ impl Group {
                 let (group, known) = (self.id, member.address.clone());
                 return Err(ChangeError::OtherAddress { node, group, known });
             }
-            let hello = hello(self.network.caller.quorum, node, address, &self.network.transport).await;
+            let hello = self.network.hello(*number, address).await;
             let hello = hello.filter(|hello| hello.node == *number);
             let reported =
                 hello.and_then(|hello| Some((Incarnation::new(hello.incarnation)?, Format::from_wire(hello.format))));
@@ -375,12 +372,11 @@ impl Group {
         present: &StoredMembership,
         new_nodes: &BTreeMap<u64, Voter>,
     ) -> Result<(), ChangeError> {
-        let mut peers = Peers::new(self.network.clone());
         let here = *self.raft.node_id();
         let known = |node: &&u64| **node == here || new_nodes.contains_key(node);
         let others = wanted.iter().filter(|node| !known(node));
         let asked: Vec<_> = others
-            .filter_map(|node| Some(peers.newest_vote(*node, present.get_node(node)?)))
+            .filter_map(|node| Some(self.network.newest_vote(*node, present.get_node(node)?)))
             .map(|answer| tokio::time::timeout(REQUEST_TIMEOUT, answer))
             .collect();
         let answers = futures::future::join_all(asked).await;

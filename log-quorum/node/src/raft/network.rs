@@ -1,10 +1,8 @@
 //! openraft's network: messages between the voters of a group, over gRPC.
-//! Requests are pipelined and answered in order. A connection is closed when the peer does not respond within the
+//! Requests are pipelined and answered in order. A stream is closed when the peer does not respond within the
 //! configured time, or is too slow for the journal to retain its entries. Every call contains the sender's quorum and
-//! incarnation, so a voter that lost its disk is not mistaken for its earlier self. Replication, heartbeats and votes
-//! use separate connections, so that bulk data does not delay heartbeats.
+//! incarnation, so a voter that lost its disk is not mistaken for its earlier self. `peers` keeps the connections.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -19,25 +17,26 @@ use openraft::network::{
     NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use tenure_types::{GroupId, NodeId};
 use tenure_wire::log_v1 as wire;
 use tokio::sync::oneshot;
-use tonic::transport::Channel;
+use tokio::time::Instant;
 
 use super::backoff::Backoff;
 use super::format::Formats;
 use super::log_store::ColdReads;
+use super::peers::{Clients, Peers};
+use super::runtime::stream_with_backoff;
 use super::snapshot_parts::{SILENCE_MAX, Sending};
 use super::state_machine::SnapshotData;
 use super::types::{LeaderId, LogId, Membership, TypeConfig, Vote, Voter};
 use super::{lone_commits, stored};
-use crate::generated::raft_client::RaftClient;
+use crate::bootstrap::hello;
 use crate::identity::Caller;
-use crate::transport::Transport;
 
 /// Maximum size of a message between voters. An entry contains at most an append of 16 MiB and the calls batched with
 /// it.
@@ -52,15 +51,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const SNAPSHOT_RETRY_DOUBLINGS: u32 = 6;
 
+/// Maximum time for the first response on a replication stream. Until then, each stream gets twice the time that the one before has failed
+/// in, because it begins with the same entries.
+const FIRST_RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
 const NO_ADDRESS: &str = "the voter's address is invalid";
 const NO_ANSWER: &str = "the voter ended the stream without a response";
 const TOO_SLOW: &str = "the voter is too far behind for the journal to retain its entries";
 
-/// Creates the connections of one group to its other voters.
+/// Network of one group.
 #[derive(Clone)]
 pub(crate) struct Network {
-    /// Creates connections.
-    pub transport: Transport,
+    /// Connections to the other members.
+    pub peers: Peers,
     /// Identity of this node.
     pub caller: Caller,
     /// Id of the group.
@@ -103,16 +106,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &Voter) -> Peer {
-        let target = NodeId::new(target);
         Peer {
-            client: connect(&self.transport, target, node),
-            caller: self.caller.to(self.group, target, node.incarnation),
+            clients: self.peers.clients(target, &node.address),
+            caller: self.caller.to(self.group, NodeId::new(target), node.incarnation),
             silence_max: self.silence_max,
             backoff: self.backoff.clone(),
             cold_reads: self.cold_reads,
             cutoff: self.cutoff.clone(),
             formats: self.formats.clone(),
             heartbeats: None,
+            failed_after: Duration::ZERO,
             refusals: 0,
         }
     }
@@ -125,106 +128,70 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Connections to the other voters for confirmation rounds, opened on first use. Separate from openraft's, so that bulk
-/// data does not delay the requests.
-pub(crate) struct Peers {
-    network: Network,
-    clients: BTreeMap<u64, (Voter, Option<RaftClient<Channel>>)>,
-}
-
-impl Peers {
-    /// Creates the set without connections.
-    pub(crate) fn new(network: Network) -> Self {
-        Self {
-            network,
-            clients: BTreeMap::new(),
-        }
-    }
-
-    /// Drops all connections. Idle ones are not pinged, so a connection may lead to a machine that is down.
-    pub(crate) fn disconnect(&mut self) {
-        self.clients.clear();
-    }
-
+impl Network {
     /// Returns the newest vote of a voter, or `None` if it does not respond. The caller sets the timeout.
-    pub(crate) fn newest_vote(&mut self, voter: u64, at: &Voter) -> impl Future<Output = Option<Vote>> + use<> {
+    pub(crate) fn newest_vote(&self, voter: u64, at: &Voter) -> impl Future<Output = Option<Vote>> + use<> {
         let asking = self.ask(voter, at);
         async { asking.await?.vote.as_ref().map(raft_vote_from_wire) }
     }
 
     /// Asks a voter for its newest vote and the end of its log.
     pub(crate) fn ask(
-        &mut self,
+        &self,
         voter: u64,
         at: &Voter,
     ) -> impl Future<Output = Option<wire::RaftConfirmResponse>> + use<> {
-        let target = NodeId::new(voter);
-        let known = self.clients.get(&voter).filter(|(known, _)| known == at);
-        let client = match known {
-            Some((_, client)) => client.clone(),
-            None => {
-                let client = connect(&self.network.transport, target, at);
-                self.clients.insert(voter, (at.clone(), client.clone()));
-                client
-            }
-        };
-        let caller = Some(self.network.caller.to(self.network.group, target, at.incarnation));
+        let clients = self.peers.clients(voter, &at.address);
+        let caller = Some(self.caller.to(self.group, NodeId::new(voter), at.incarnation));
         async move {
-            let answered = client?.confirm(wire::RaftConfirmRequest { caller }).await;
+            let answered = clients?.urgent.confirm(wire::RaftConfirmRequest { caller }).await;
             Some(answered.ok()?.into_inner())
         }
     }
-}
 
-/// Creates a client, or returns `None` if the address is invalid.
-fn connect(transport: &Transport, target: NodeId, node: &Voter) -> Option<RaftClient<Channel>> {
-    match transport.channel(target, &node.address) {
-        Ok(channel) => Some(
-            RaftClient::new(channel)
-                .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX),
-        ),
-        Err(error) => {
-            tracing::error!(%target, address = node.address, %error, "the voter has an invalid address");
-            None
-        }
+    /// Asks a node for its identity and format. It need not be a member.
+    pub(crate) async fn hello(&self, node: u64, address: &str) -> Option<wire::RaftHelloResponse> {
+        hello(self.caller.quorum, self.peers.clients(node, address)?.urgent).await
     }
 }
 
-/// Connection to one other voter.
+/// Client of one other voter. openraft creates one for each vote, and for the heartbeats and the entries of each term.
 pub(crate) struct Peer {
     /// `None` if the address is invalid.
-    client: Option<RaftClient<Channel>>,
+    clients: Option<Clients>,
     caller: wire::RaftCaller,
     silence_max: Duration,
     backoff: Backoff,
     cold_reads: ColdReads,
     cutoff: Cutoff,
     formats: Formats,
-    /// `None` for a replication connection.
+    /// `None` unless this is the client for heartbeats.
     heartbeats: Option<Heartbeats>,
+    /// Time for which the last replication stream has waited in vain to be opened.
+    failed_after: Duration,
     /// Number of successive attempts in which the voter rejected the group snapshot.
     refusals: u32,
 }
 
 impl Peer {
-    fn client(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
+    fn clients(&self) -> Result<Clients, RPCError<TypeConfig>> {
         let unreachable = || Unreachable::from_string(NO_ADDRESS);
-        self.client.clone().ok_or_else(|| RPCError::Unreachable(unreachable()))
+        self.clients.clone().ok_or_else(|| RPCError::Unreachable(unreachable()))
     }
 
-    /// Waits for the single response of a call.
-    async fn ask<T: Send + 'static>(
+    /// Waits for the single response of a call, also beyond its timeout: a late vote counts as long as its election lasts.
+    async fn ask<T>(
         &self,
         option: &RPCOption,
-        call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
+        call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, RPCError<TypeConfig>> {
-        let call = async { call.await.map(tonic::Response::into_inner).map_err(unreachable) };
-        measured(&self.backoff, option, call).await
+        let answered = self.backoff.measure(option.hard_ttl(), call).await;
+        let answered = answered.ok_or_else(|| silent(option.hard_ttl()))?;
+        answered.map(tonic::Response::into_inner).map_err(unreachable)
     }
 }
 
-/// Runs a call to a voter, with a timeout. The call goes on after that, so that the backoff learns whether the voter is slow or down.
+/// Sends a heartbeat, with a timeout. The call goes on after that, so that the backoff learns whether the voter is slow or down.
 async fn measured<T: Send + 'static>(
     backoff: &Backoff,
     option: &RPCOption,
@@ -254,7 +221,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let mut client = self.client()?;
+            let Clients { mut urgent, mut bulk } = self.clients()?;
             if let Some(heartbeats) = &mut self.heartbeats {
                 // openraft sends one heartbeat per call.
                 let Some(heartbeat) = input.next().await else {
@@ -263,7 +230,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 let heartbeat = append_to_wire(heartbeat, Some(self.caller.clone()), &self.formats);
                 let mut stream = Heartbeats(heartbeats.0.take());
                 let sending = async move {
-                    let open = async move |requests| Ok(client.append(requests).await?.into_inner());
+                    let open = async move |requests| Ok(urgent.append(requests).await?.into_inner());
                     Ok((stream.send(heartbeat, open).await?, stream))
                 };
                 let (answer, stream) = measured(&self.backoff, &option, sending).await?;
@@ -273,23 +240,28 @@ impl NetStreamAppend<TypeConfig> for Peer {
             let unanswered = Arc::new(AtomicUsize::new(0));
             let sent = Arc::clone(&unanswered);
             let (mut caller, formats) = (Some(self.caller.clone()), self.formats.clone());
-            let (open, input) = until_dropped(input);
+            let (open, input) = until_dropped(stream_with_backoff(self.backoff.clone(), input));
             let requests = lone_commits::merged(input).map(move |request| {
                 sent.fetch_add(1, Ordering::Relaxed);
                 append_to_wire(request, caller.take(), &formats)
             });
+            let (began, retry_within) = (Instant::now(), 2 * std::mem::take(&mut self.failed_after));
             let answers = Answers {
                 unanswered,
-                silence_max: self.backoff.extend(self.silence_max),
+                silence_max: self
+                    .backoff
+                    .extend(self.silence_max)
+                    .max(retry_within.min(FIRST_RESPONSE_TIMEOUT_MAX)),
                 cutoff: self.cutoff.clone(),
                 any: false,
                 _open: Box::new(open),
             };
-            let opened = answers.in_time(client.append(requests)).await;
+            let opened = answers.in_time(bulk.append(requests)).await;
             match opened.and_then(|opened| opened.map_err(unreachable)) {
                 Ok(opened) => Ok(answers.stream(opened.into_inner()).boxed()),
                 Err(failed) => {
                     drop(answers);
+                    self.failed_after = began.elapsed();
                     // openraft limits the rate of requests, but a refused connection never gets to one.
                     tokio::time::sleep(RETRY_PAUSE).await;
                     Err(failed)
@@ -426,9 +398,9 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut client = self.client()?;
+        let mut client = self.clients()?.urgent;
         let request = vote_to_wire(&rpc, self.caller.clone());
-        let response = self.ask(&option, async move { client.vote(request).await }).await?;
+        let response = self.ask(&option, client.vote(request)).await?;
         vote_response_from_wire(&response)
     }
 
@@ -437,9 +409,9 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut client = self.client()?;
+        let mut client = self.clients()?.urgent;
         let request = vote_to_wire(&rpc, self.caller.clone());
-        let response = self.ask(&option, async move { client.pre_vote(request).await }).await?;
+        let response = self.ask(&option, client.pre_vote(request)).await?;
         vote_response_from_wire(&response)
     }
 }
@@ -450,16 +422,14 @@ impl NetTransferLeader<TypeConfig> for Peer {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut client = self.client()?;
+        let mut client = self.clients()?.urgent;
         let request = wire::RaftTransferLeaderRequest {
             caller: Some(self.caller.clone()),
             from_leader: Some(raft_vote_to_wire(req.from_leader())),
             to_node: *req.to_node_id(),
             last_log_id: req.last_log_id().map(log_id_to_wire),
         };
-        let response = self
-            .ask(&option, async move { client.transfer_leader(request).await })
-            .await?;
+        let response = self.ask(&option, client.transfer_leader(request)).await?;
         if response.accepted {
             Ok(Ok(()))
         } else {
@@ -484,7 +454,7 @@ impl NetSnapshot<TypeConfig> for Peer {
         let SnapshotData::Current(current) = snapshot.snapshot else {
             return Err(failed("only the current group snapshot can be sent".to_owned()));
         };
-        let mut client = self.client.clone().ok_or_else(|| failed(NO_ADDRESS.to_owned()))?;
+        let mut client = self.clients.clone().ok_or_else(|| failed(NO_ADDRESS.to_owned()))?.bulk;
         let sending = Sending::new(current, self.cold_reads);
         let mut cancel = std::pin::pin!(cancel);
         let parts = sending.parts(self.caller.clone(), raft_vote_to_wire(&vote));
@@ -508,7 +478,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 Ok(SnapshotResponse::new(raft_vote_from_wire(&vote)))
             }
             Err(status) => {
-                tracing::warn!(target = self.caller.target, %status, "a voter rejected the group snapshot");
+                tracing::warn!(target = self.caller.target, %status, "a voter did not take the group snapshot");
                 // Released first, so that a newer snapshot can replace it during the pause.
                 drop(sending);
                 let pause = pause_after(self.refusals);
@@ -596,11 +566,13 @@ fn append_to_wire(
 
 fn append_from_wire(response: wire::RaftAppendResponse) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
     use wire::raft_append_response::Outcome;
+    let hint = Vec::from_iter(response.conflict_hint.iter().map(log_id_from_wire));
     match response.outcome.ok_or_else(|| missing("outcome"))? {
         Outcome::Matching(matching) => Ok(Ok(matching.log_id.as_ref().map(log_id_from_wire))),
         Outcome::Conflict(log_id) => Ok(Err(AppendError::Conflict {
             log_id: log_id_from_wire(&log_id),
-            hint: None,
+            // To openraft an empty hint means an empty log, but version 0.1 sends none.
+            hint: (!hint.is_empty()).then(|| ConflictHint::new(hint)),
         })),
         Outcome::HigherVote(vote) => Ok(Err(AppendError::HigherVote(raft_vote_from_wire(&vote)))),
     }
@@ -651,7 +623,10 @@ mod tests {
                     }
                     let matching = wire::RaftMatching { log_id: request.commit };
                     let outcome = Some(wire::raft_append_response::Outcome::Matching(matching));
-                    Ok(wire::RaftAppendResponse { outcome })
+                    Ok(wire::RaftAppendResponse {
+                        outcome,
+                        ..Default::default()
+                    })
                 });
                 std::future::ready(Ok(answers.boxed_local()))
             };
@@ -659,6 +634,21 @@ mod tests {
             let matching = answer.map(|answer| answer.unwrap().unwrap());
             assert_eq!(matching, is_answered.then_some(Some(at(index))));
             assert_eq!(opened, streams, "after heartbeat {index}");
+        }
+    }
+
+    #[test]
+    fn a_conflict_without_a_hint_is_not_taken_for_an_empty_log() {
+        let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 7);
+        for (sent, hint) in [(vec![], None), (vec![log_id], Some(ConflictHint::new(vec![log_id])))] {
+            let response = wire::RaftAppendResponse {
+                outcome: Some(wire::raft_append_response::Outcome::Conflict(log_id_to_wire(&log_id))),
+                conflict_hint: sent.iter().map(log_id_to_wire).collect(),
+            };
+            assert_eq!(
+                append_from_wire(response).unwrap(),
+                Err(AppendError::Conflict { log_id, hint })
+            );
         }
     }
 

@@ -6,6 +6,7 @@
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
 
+use futures::{Stream, StreamExt};
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 
@@ -18,6 +19,15 @@ tokio::task_local! {
 /// Runs `start` so that all tasks that openraft spawns from it, directly or not, use `backoff`.
 pub(crate) async fn with_backoff<T>(backoff: Backoff, start: impl Future<Output = T>) -> T {
     BACKOFF.scope(backoff, start).await
+}
+
+/// Returns a stream of openraft that uses `backoff` in any task. A connection polls the requests to a voter in a task of its own, where
+/// the leader's lease would seem to have expired, and nothing would be sent.
+pub(crate) fn stream_with_backoff<S: Stream + Unpin>(
+    backoff: Backoff,
+    mut stream: S,
+) -> impl Stream<Item = S::Item> + Unpin {
+    futures::stream::poll_fn(move |context| BACKOFF.sync_scope(backoff.clone(), || stream.poll_next_unpin(context)))
 }
 
 fn factor() -> u32 {

@@ -317,14 +317,21 @@ fn append_from_wire(
 
 fn append_to_wire(result: AppendResult<TypeConfig>) -> wire::RaftAppendResponse {
     use wire::raft_append_response::Outcome;
+    let mut conflict_hint = Vec::new();
     let outcome = match result {
         Ok(matching) => Outcome::Matching(wire::RaftMatching {
             log_id: matching.as_ref().map(log_id_to_wire),
         }),
-        Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id_to_wire(&log_id)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            conflict_hint.extend(hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to_wire));
+            Outcome::Conflict(log_id_to_wire(&log_id))
+        }
         Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(raft_vote_to_wire(&vote)),
     };
-    wire::RaftAppendResponse { outcome: Some(outcome) }
+    wire::RaftAppendResponse {
+        outcome: Some(outcome),
+        conflict_hint,
+    }
 }
 
 fn vote_from_wire(request: &wire::RaftVoteRequest, raft: &GroupRaft) -> Result<VoteRequest<TypeConfig>, Status> {

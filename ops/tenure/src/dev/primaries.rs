@@ -13,7 +13,7 @@ use futures::StreamExt;
 use tenure_devcluster::credentials_file;
 use tenure_identity::Credentials;
 use tenure_log::{DescribeAnswer, Log};
-use tenure_log_node::transport::{TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_server::{ClusterLayout, Layout, ShardLayout};
 use tenure_types::{Epoch, NodeId, StreamId};
@@ -25,7 +25,6 @@ use super::platform::{Platform, client};
 use super::saved_settings::SavedSettings;
 use crate::cli::api_client::ApiClient;
 use crate::failure::{DEFECT, Failure, OrHint};
-use crate::server::TIMEOUTS;
 
 /// Timeout of a query. Short, because the query is soon repeated, and a call in flight must not delay the shutdown of log nodes.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -101,7 +100,7 @@ impl StatusQuery {
     pub(super) fn new(platform: &Platform, saved: &SavedSettings) -> Result<Self, Failure> {
         let file = credentials_file(platform.snapshot.folder(platform.snapshot.id()).or_hint(DEFECT)?);
         let credentials = Credentials::from_pem(&fs::read_to_string(&file).or_hint(DEFECT)?).or_hint(DEFECT)?;
-        let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
+        let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), Timeouts::BETWEEN_NODES);
         let nodes = platform.log.addresses().into_iter().map(|(id, address)| NodeAddress {
             id,
             address: address.to_string(),
@@ -279,7 +278,7 @@ mod tests {
             address: closed.local_addr().unwrap().to_string(),
         };
         drop(closed);
-        let transport = Transport::new(Arc::new(TcpDial), None, TIMEOUTS);
+        let transport = Transport::new(Arc::new(TcpDial), None, Timeouts::BETWEEN_NODES);
         let options = ClientOptions {
             call_deadline: Duration::from_millis(50),
             ..ClientOptions::default()

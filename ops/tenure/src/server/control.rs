@@ -29,7 +29,7 @@ use tenure_control_server::{
 use tenure_control_store::{OpenError, PostgresStore, SqliteStore, Store};
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
-use tenure_log_node::transport::{TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_plugin_builtin::BuiltIn;
 use tenure_types::{Clock, ProcessReport};
@@ -44,7 +44,7 @@ use self::config::Config;
 use crate::failure::{DEFECT, Exit, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::server::log_client::{TIMEOUTS, addresses, no_client};
+use crate::server::log_client::{addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::private_folder::close_to_others;
 use crate::server::process::Process;
@@ -222,7 +222,7 @@ fn identity(config: &Config, world: &World) -> Result<OwnIdentity, Failure> {
 
 fn log_client(config: &Config, credentials: Credentials) -> Result<QuorumLog, Failure> {
     let nodes = addresses(&config.log);
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), TIMEOUTS);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials), Timeouts::BETWEEN_NODES);
     let options = ClientOptions {
         call_deadline: LOG_TIMEOUT,
         ..ClientOptions::default()

@@ -11,14 +11,13 @@ use futures::future::{BoxFuture, select_ok};
 use futures::{FutureExt, TryFutureExt};
 use serde::Deserialize;
 use tenure_identity::Credentials;
-use tenure_log_node::transport::{Dial, Io, Transport};
+use tenure_log_node::transport::{Dial, Io, Timeouts, Transport};
 use tenure_types::Address;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
 use crate::failure::{Failure, OrHint};
-use crate::server::TIMEOUTS;
 
 /// Time for which only the configured address is tried.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -36,7 +35,7 @@ pub(crate) fn open(addresses: &[Address], credentials: &Credentials) -> Result<V
     let transport = Transport::new(
         Arc::new(Search(credentials.clone())),
         Some(credentials.clone()),
-        TIMEOUTS,
+        Timeouts::BETWEEN_NODES,
     );
     let channels = addresses
         .iter()

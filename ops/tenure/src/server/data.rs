@@ -24,7 +24,7 @@ use futures::FutureExt;
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
 use tenure_log::Log;
-use tenure_log_node::transport::{TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
 use tenure_types::{LeaseLength, NodeId};
@@ -39,7 +39,7 @@ use self::surroundings::{LogContact, follow_settings};
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::server::log_client::{TIMEOUTS, addresses, no_client};
+use crate::server::log_client::{addresses, no_client};
 use crate::server::metrics_port::{MetricsPort, Problem};
 use crate::server::platform_settings::PlatformSettings;
 use crate::server::process::Process;
@@ -210,7 +210,7 @@ type MadeLog = Arc<OnceLock<Arc<dyn Log>>>;
 /// Returns a factory for the client of the log. Another client is created at once, so that an invalid configuration is
 /// reported before anything is started.
 fn log_factory(config: &Config, credentials: &Credentials) -> Result<(LogFactory, MadeLog), Failure> {
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), Timeouts::BETWEEN_NODES);
     let nodes = addresses(&config.log);
     let options = ClientOptions {
         zone: Arc::from(config.control.zone.as_str()),

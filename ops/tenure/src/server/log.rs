@@ -13,7 +13,6 @@ pub(crate) mod reroute;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -40,13 +39,6 @@ use crate::server::private_folder::close_to_others;
 use crate::server::process::Process;
 use crate::server::{logging, open_files};
 use crate::stop_signals::StopSignals;
-
-/// Timeouts of connections to other log nodes. Elections wait for less than a second, so a peer that needs longer to
-/// respond is of no use. A connection to an unreachable machine is detected within two seconds.
-const TIMEOUTS: Timeouts = Timeouts {
-    connect: Duration::from_secs(1),
-    silence: Duration::from_secs(1),
-};
 
 /// Hint for an intact folder of a newer version.
 const TOO_OLD: &str = "start the release that wrote it, or a newer one";
@@ -102,7 +94,7 @@ async fn run_node(
         &credentials,
     )?;
     let dial = Reroute(config.dial);
-    let transport = Transport::new(Arc::new(dial), Some(credentials.clone()), TIMEOUTS);
+    let transport = Transport::new(Arc::new(dial), Some(credentials.clone()), Timeouts::BETWEEN_NODES);
     let bootstrap_file = match &auto_join {
         Some(auto_join) => {
             auto_join.check_is_alone(node, &credentials).await?;

@@ -1,24 +1,15 @@
-//! Connections to the log of data nodes, control planes and snapshotters: their section `[log]`, timeouts and errors.
+//! Connections to the log of data nodes, control planes and snapshotters: their section `[log]`, and errors.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
-use tenure_log_node::transport::Timeouts;
 use tenure_log_node::{ClientError, NodeAddress};
 use tenure_types::NodeId;
 
 use crate::failure::Failure;
-
-/// Timeouts of connections to the log, the same as between log nodes. A connection to a killed process is detected at
-/// once, and one to an unreachable machine within two seconds. `tenure dev` uses them, too.
-pub(crate) const TIMEOUTS: Timeouts = Timeouts {
-    connect: Duration::from_secs(1),
-    silence: Duration::from_secs(1),
-};
 
 /// Number of a log node, as the key of its address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,7 +14,7 @@ use clap::Args;
 use futures::FutureExt;
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
-use tenure_log_node::transport::{TcpDial, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_snapshots::{Snapshotter, Store};
 use tenure_types::{NodeId, NodeRole, StoreSeen};
@@ -26,7 +26,7 @@ use self::config::Config;
 use crate::failure::{DEFECT, Failure, OrHint};
 use crate::machine_clock::MachineClock;
 use crate::parent::DieWithParent;
-use crate::server::log_client::{TIMEOUTS, addresses, no_client};
+use crate::server::log_client::{addresses, no_client};
 use crate::server::metrics_port::MetricsPort;
 use crate::server::platform_settings::{NO_STORE, PlatformSettings, watch_store};
 use crate::server::process::Process;
@@ -134,7 +134,7 @@ async fn run_snapshotter(
 fn snapshotter(config: &Config, node: NodeId, credentials: &Credentials, store: Store) -> Result<Snapshotter, Failure> {
     let mut options = config.options(node);
     options.platform = credentials.grant().platform.to_string();
-    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), TIMEOUTS);
+    let transport = Transport::new(Arc::new(TcpDial), Some(credentials.clone()), Timeouts::BETWEEN_NODES);
     let log = QuorumLog::new(
         transport,
         addresses(&config.log),

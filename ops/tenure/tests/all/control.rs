@@ -132,6 +132,7 @@ async fn a_node_restarts_with_its_stored_desired_state_without_a_control_plane()
 }
 
 const SHORT_RESCUE: Shape = Shape {
+    log_round_trip: None,
     ports_per_node: 6,
     first_port: None,
     log_nodes: 1,

@@ -29,6 +29,7 @@ mod data_node_desired_state;
 mod demo;
 mod dev;
 mod disk_cap;
+mod distance;
 mod durability;
 mod everyday;
 mod eviction;

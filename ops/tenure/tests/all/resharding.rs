@@ -165,7 +165,7 @@ async fn shop(name: &'static str, log_nodes: u64) -> (Plane, Cluster) {
     (plane, cluster)
 }
 
-fn reshard(plane: &Plane, shards: usize) {
+pub(crate) fn reshard(plane: &Plane, shards: usize) {
     let arguments = ["cluster", "update", "shop", "--shards", &shards.to_string(), "--wait"];
     assert_eq!(plane.shell.json::<ClusterChange>(&arguments).shards.len(), shards);
 }
@@ -287,7 +287,7 @@ async fn survives_kills(name: &'static str, victim: Victim) {
 }
 
 /// Returns the log node that leads the group of the cluster's first shard.
-async fn log_leader(plane: &Plane) -> NodeId {
+pub(crate) async fn log_leader(plane: &Plane) -> NodeId {
     let group = plane.show("shop").shards[0]
         .stream
         .parse::<tenure_types::StreamId>()

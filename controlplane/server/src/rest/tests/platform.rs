@@ -423,6 +423,7 @@ pub(super) fn log_status(leader: Option<NodeId>) -> LogStatus {
         voters: [1, 2, 3].map(NodeId::new).to_vec(),
         committed: 42,
         silent: Vec::new(),
+        round_trips: [].into(),
     }];
     LogStatus {
         groups,

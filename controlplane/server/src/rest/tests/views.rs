@@ -141,6 +141,25 @@ async fn silence_grows_between_answers_of_the_log() {
 }
 
 #[tokio::test]
+async fn the_status_has_the_longest_round_trip_of_the_log_and_warns_of_an_unsupported_one() {
+    let (platform, _) = shop().await;
+    for (millis, reason) in [(305, json!(null)), (600, json!("LogNodesFarApart"))] {
+        let mut log = log_status(Some(NodeId::new(1)));
+        let round_trip = |(node, millis)| (NodeId::new(node), std::time::Duration::from_millis(millis));
+        log.groups[0].round_trips = [(2, 1), (3, millis)].map(round_trip).into();
+        platform.change_log_state(|observed| observed.log = Some(log)).await;
+        let log = &platform.get("/v1/status").await.body["components"][1];
+        assert!(
+            log["summary"]
+                .as_str()
+                .unwrap()
+                .ends_with(&format!("round trips up to {millis} ms"))
+        );
+        assert_eq!(log["findings"][0]["reason"], reason);
+    }
+}
+
+#[tokio::test]
 async fn a_cluster_is_durable_while_its_log_group_has_a_leader() {
     let (platform, _) = shop().await;
     platform

@@ -107,6 +107,21 @@ async fn an_owner_with_records_without_a_verdict_continues_and_retries_the_hando
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn the_second_attempt_of_a_handover_waits_longer_for_verdicts() {
+    let owner = World::serving().await;
+    let other = owner.follower().await;
+    owner.cut();
+    owner.command("SET k v");
+    order(&owner, &other, FIRST);
+    for standing in [Standing::Primary, Standing::Loading] {
+        owner.until_standing(Standing::Loading).await;
+        tokio::time::sleep(HANDOVER_TIMEOUT * 3 / 2).await;
+        assert_eq!(owner.replica.standing(), standing);
+        tokio::time::sleep(HANDOVER_RETRY_AFTER - HANDOVER_TIMEOUT / 2).await;
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn an_epoch_is_never_served_after_its_release_was_sent_even_if_that_was_lost() {
     let old = World::serving().await;
     old.write("SET k v").await;

@@ -334,3 +334,24 @@ fn a_number_contains_the_call_and_its_send_count() {
         assert_eq!(numbered(number(id, sending)), (id, sending));
     }
 }
+
+#[test]
+fn only_large_appends_to_a_node_that_still_leads_get_more_time() {
+    for (bytes, leads_for, expires_after) in [(10, 99, 5), (1 << 18, 0, 5), (1 << 18, 20, 25), (1 << 18, 99, 60)] {
+        let (mut calls, at, (reply_to, _reply)) = (calls(), Instant::now(), pending_append());
+        let (call, permit) = (append(0), permit(bytes));
+        calls.add(vec![Submitted {
+            call,
+            reply_to,
+            permit,
+            at,
+        }]);
+        send(&mut calls, at);
+        let expired = (0..99).find(|second| {
+            calls.extend(|| Some(at + Duration::from_secs(leads_for.min(*second))));
+            calls.expire(at + Duration::from_secs(*second));
+            calls.is_empty()
+        });
+        assert_eq!(expired, Some(expires_after), "{bytes} bytes");
+    }
+}

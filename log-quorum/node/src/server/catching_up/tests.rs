@@ -49,7 +49,8 @@ async fn purpose(channel: impl FnOnce(&Transport) -> Result<Channel, TransportEr
 #[tokio::test]
 async fn connections_declare_whether_they_are_for_catching_up() {
     let node = NodeId::new(1);
-    let catching_up = purpose(|transport| transport.channel_for_catching_up(node, "log:1")).await;
+    let catching_up =
+        purpose(|transport| transport.channel_for(crate::transport::Traffic::CatchingUp, node, "log:1")).await;
     assert_eq!(catching_up, Purpose::CatchingUp);
     let other = purpose(|transport| transport.channel(node, "log:1")).await;
     assert_eq!(other, Purpose::Other);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use futures::StreamExt;
 use tempfile::TempDir;
@@ -37,6 +38,8 @@ pub(crate) const FIXED_PORTS: u16 = 100;
 pub(crate) struct Shape {
     pub(crate) log_nodes: u64,
     pub(crate) log_groups: u32,
+    /// Time that is added to each round trip between two log nodes.
+    pub(crate) log_round_trip: Option<Duration>,
     /// Limit on the log's disk usage. Credit ends below it.
     pub(crate) log_cap_bytes: u64,
     pub(crate) data_nodes: u16,
@@ -56,6 +59,7 @@ impl Default for Shape {
         Self {
             log_nodes: 1,
             log_groups: 1,
+            log_round_trip: None,
             log_cap_bytes: 1 << 30,
             data_nodes: 3,
             ports_per_node: 6,
@@ -103,6 +107,7 @@ impl Plane {
         let mut options = PlatformOptions::new(Path::new(env!("CARGO_BIN_EXE_tenure")), folder.path());
         (options.log.count, options.log.groups) = (shape.log_nodes, shape.log_groups);
         (options.log.cap_bytes, options.log.profile) = (shape.log_cap_bytes, shape.profile);
+        options.log.round_trip = shape.log_round_trip;
         options.log.segment_bytes = Some(SEGMENT_BYTES);
         options.control.rescue_after_seconds = shape.rescue_after_seconds;
         options.control.replace_after_seconds = shape.replace_after_seconds;
