@@ -1,7 +1,8 @@
 //! Connections between nodes: gRPC over mutual TLS, or over the simulated network of a test.
-//! Both ends authenticate with their credentials, and a log node is found by its number. A call notices a silent peer within the configured time,
-//! even if its machine vanished without closing the connection. Only that closes a connection: a call that times out leaves the
-//! connection, or its handshake, to the next call. `server` and `client` define the messages. The caller provides the certificates.
+//! Both ends authenticate with their credentials, and a log node is found by its number. A call notices a silent peer within the configured
+//! time, even if its machine vanished without closing the connection. Bulk writes notice a frozen process only much later. A call that
+//! times out leaves the connection, or its handshake, to the next call. `server` and `client` define the messages. The caller provides
+//! the certificates.
 
 mod handshakes;
 
