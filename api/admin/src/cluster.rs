@@ -136,7 +136,7 @@ pub struct Condition {
 pub enum ConditionType {
     /// Every shard has a primary that answers, or is asleep and can wake.
     Available,
-    /// The log group of every shard has a leader, so writes can be committed.
+    /// Writes to every shard can be committed.
     Durable,
     /// Every replica follows its primary.
     ReplicasReady,

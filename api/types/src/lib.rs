@@ -3,6 +3,7 @@
 //! Never reads a clock or a random source. Callers pass a [`Clock`].
 
 mod address;
+mod check;
 mod cluster_mode;
 mod cluster_spec;
 mod epoch;
@@ -22,6 +23,7 @@ mod timeline;
 mod user;
 
 pub use address::{Address, Host, ParseAddressError};
+pub use check::{Check, FailedCheck};
 pub use cluster_mode::{ClusterMode, ParseClusterModeError};
 pub use cluster_spec::{ClusterSpec, ClusterSpecError};
 pub use epoch::Epoch;

@@ -27,7 +27,7 @@ pub struct ProcessReport {
     pub disk_bytes: u64,
     /// Free space there.
     pub disk_free_bytes: u64,
-    /// Object store that the control plane has named, as the process finds it. `None` if it has its own, or has not looked yet.
+    /// Object store, as the process finds it. `None` if it uses none, or has not looked yet.
     pub store: Option<StoreSeen>,
 }
 

@@ -20,6 +20,17 @@ impl StreamId {
         Self { group, number }
     }
 
+    /// Returns the stream of a group that data nodes write and read to check the log. It belongs to no shard. Its number is far from those
+    /// of shards and of timelines.
+    pub const fn probe(group: GroupId) -> Self {
+        Self::new(group, 4_000_000_000)
+    }
+
+    /// Whether this is the [probe](Self::probe) of its group.
+    pub const fn is_probe(self) -> bool {
+        self.number == Self::probe(self.group).number
+    }
+
     /// Returns the log group that stores the stream.
     pub const fn group(self) -> GroupId {
         self.group

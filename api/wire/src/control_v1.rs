@@ -344,6 +344,22 @@ pub struct Report {
     /// Streams whose replicas the node no longer hosts. Only in a partial report.
     #[prost(fixed64, repeated, tag = "9")]
     pub removed: ::prost::alloc::vec::Vec<u64>,
+    /// Checks of the node that fail at present. Since 0.2.
+    #[prost(message, repeated, tag = "10")]
+    pub failed_checks: ::prost::alloc::vec::Vec<FailedCheck>,
+}
+/// Part of the clients' path that doesn't work on a node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedCheck {
+    /// Name of a `tenure_types::Check`, such as "log". A receiver ignores those that it doesn't know.
+    #[prost(string, tag = "1")]
+    pub check: ::prost::alloc::string::String,
+    /// Number of the group, node or stream that was checked. Otherwise 0.
+    #[prost(fixed64, tag = "2")]
+    pub target: u64,
+    /// Reason, as a sentence for operators.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// Use of the quotas that data nodes enforce, by one tenant on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -447,6 +463,7 @@ pub struct Refusal {
     #[prost(uint64, tag = "5")]
     pub tenant: u64,
 }
+/// Without a message it is a heartbeat. That spares the node a ping, which would wait behind a large report.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Down {
     #[prost(oneof = "down::Message", tags = "1, 2, 3, 4, 5")]

@@ -249,6 +249,9 @@ pub struct RaftAppendResponse {
     /// common entry, at a round trip for each step. Since 0.2.
     #[prost(message, repeated, tag = "4")]
     pub conflict_hint: ::prost::alloc::vec::Vec<RaftLogId>,
+    /// As in ShowVotersResponse. Since 0.2.
+    #[prost(bool, tag = "5")]
+    pub is_disk_full: bool,
     #[prost(oneof = "raft_append_response::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<raft_append_response::Outcome>,
 }
@@ -914,6 +917,9 @@ pub struct Renewed {
     /// complete. Absent if the leader does not report it.
     #[prost(uint64, optional, tag = "3")]
     pub write_limit_bytes: ::core::option::Option<u64>,
+    /// Whether full disks leave the group without a majority that can write. The owner gives up its credit then. Since 0.2.
+    #[prost(bool, tag = "4")]
+    pub are_disks_full: bool,
 }
 /// Streams of one group whose state is requested.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1081,6 +1087,12 @@ pub struct GroupStatus {
     /// Other members that answer this node. Since 0.2.
     #[prost(message, repeated, tag = "6")]
     pub round_trips: ::prost::alloc::vec::Vec<RoundTrip>,
+    /// Voters that answer, and whose disks are full. Since 0.2.
+    #[prost(uint64, repeated, tag = "7")]
+    pub full: ::prost::alloc::vec::Vec<u64>,
+    /// Other voters that answer, but have not synced what was committed ten seconds ago. Since 0.2.
+    #[prost(uint64, repeated, tag = "8")]
+    pub behind: ::prost::alloc::vec::Vec<u64>,
 }
 /// Time from a small request to a log node until its response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1129,6 +1141,9 @@ pub struct ShowVotersResponse {
     /// Empty if there is no endpoint.
     #[prost(string, tag = "5")]
     pub metrics: ::prost::alloc::string::String,
+    /// Whether the disk has no space for another segment of the journal, and the node is using up its last ones. Since 0.2.
+    #[prost(bool, tag = "6")]
+    pub is_disk_full: bool,
 }
 /// Members of one group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1143,6 +1158,9 @@ pub struct GroupVoters {
     /// Highest number that any member ever had.
     #[prost(uint64, tag = "4")]
     pub newest_member: u64,
+    /// As in GroupStatus. Counts only if this node is the leader. Since 0.2.
+    #[prost(uint64, repeated, tag = "5")]
+    pub behind: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeVotersRequest {

@@ -4,7 +4,9 @@ use core::net::SocketAddr;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
+use tenure_types::{
+    Check, Epoch, FailedCheck, Host, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime,
+};
 
 use crate::table::Index::First;
 use crate::{Attachment, Name, Revision, Table};
@@ -95,6 +97,8 @@ pub struct NodeReport {
     pub plugins: Table<PluginSeen>,
     /// Load of each tenant with a replica on the node.
     pub loads: Table<TenantLoad>,
+    /// Checks of the node that fail, ordered by check.
+    pub failed_checks: Table<FailedCheck>,
 }
 
 /// State of a replica, as reported by its node.
@@ -236,6 +240,11 @@ impl NodeReport {
         }
     }
 
+    /// Returns the reason why a check fails, if it does.
+    pub fn failure(&self, check: Check) -> Option<&str> {
+        Some(&self.failed_checks.find(check, |failed| failed.check)?.reason)
+    }
+
     /// Returns the load of the tenant with this number.
     pub fn load(&self, tenant: u64) -> Option<&TenantLoad> {
         self.loads.select(First, |load| load.tenant, tenant).next()
@@ -295,6 +304,7 @@ mod tests {
             at: WallTime::from_unix_millis(0),
             generation: 1,
             replicas: Default::default(),
+            failed_checks: Table::default(),
             refusals: vec![refusal(None), refusal(Some("ratelimit"))],
             plugins: Default::default(),
             applied_generation: 1,

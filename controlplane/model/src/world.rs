@@ -333,6 +333,8 @@ pub struct StreamSeen {
     pub silent: Duration,
     /// Size of the records that the log retains.
     pub retained_bytes: u64,
+    /// Whether the log has dropped records, so that the shard can't be loaded without a snapshot.
+    pub is_trimmed: bool,
 }
 
 impl StreamSeen {

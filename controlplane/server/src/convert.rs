@@ -4,7 +4,9 @@
 use std::net::SocketAddr;
 
 use tenure_control_model::{Crash, Loading, NodeReport, PluginSeen, PortRange, Refusal, ReplicaSeen, Standing};
-use tenure_types::{Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, TenantLoad, WallTime};
+use tenure_types::{
+    Check, Epoch, Host, Incarnation, Lsn, NodeId, StreamId, TenantCode, TenantId, TenantLoad, WallTime,
+};
 use tenure_wire::control_v1 as wire;
 
 /// Maximum length of a text from a node, in bytes. Longer texts are truncated.
@@ -103,10 +105,11 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         report.refusals.len(),
         report.plugins.len(),
         report.loads.len(),
+        report.failed_checks.len(),
     ];
     if let Some(count) = counts.into_iter().find(|count| *count > REPLICAS_MAX) {
         return Err(invalid(
-            "the number of replicas, refusals, plugins or loads",
+            "the number of replicas, refusals, plugins, loads or failed checks",
             count,
             "at most 100000",
         ));
@@ -120,6 +123,10 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         reason: truncated(refusal.reason),
         plugin: Some(truncated(refusal.plugin)).filter(|name| !name.is_empty()),
     };
+    let failed =
+        |one: wire::FailedCheck| Some(Check::from_parts(&one.check, one.target)?.failed(truncated(one.reason)));
+    let mut failed_checks = Vec::from_iter(report.failed_checks.into_iter().filter_map(failed));
+    failed_checks.sort_by_key(|failed| failed.check);
     Ok(NodeReport {
         node,
         at,
@@ -130,6 +137,7 @@ pub(crate) fn report(node: NodeId, at: WallTime, report: wire::Report) -> Result
         refusals: report.refusals.into_iter().map(refusal).collect(),
         plugins: report.plugins.into_iter().map(plugin).collect::<Result<_, _>>()?,
         loads: report.loads.into_iter().map(load).collect(),
+        failed_checks: failed_checks.into(),
     })
 }
 

@@ -190,6 +190,7 @@ fn seen(answer: &DescribeAnswer, at: WallTime) -> Option<StreamSeen> {
         released: ownership.is_some_and(|current| current.released),
         tail: status.and_then(|status| status.description.tail),
         silent: status.map_or(Duration::ZERO, |status| status.last_request_age),
+        is_trimmed: status.is_some_and(|status| status.description.trim.is_some()),
         retained_bytes: status.map_or(0, |status| status.retained_bytes),
     })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tenure_control_model::{Process, World, Write};
-use tenure_types::{NodeName, ProcessReport};
+use tenure_types::{NodeName, ProcessReport, StoreSeen};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{debug, info};
@@ -59,6 +59,21 @@ impl View {
     /// Whether a process is a log node that the quorum has removed, or has passed over.
     pub(crate) fn cannot_vote(&self, process: &Process) -> bool {
         process.name.parse().is_ok_and(|node| self.has_left_quorum(node))
+    }
+
+    /// Returns reason and message if a process that runs can't read the platform's object store.
+    pub(crate) fn store_problem(&self, process: &Process) -> Option<(&'static str, String)> {
+        let seen = process.report.store.as_ref().filter(|_| !self.is_silent(process))?;
+        match (seen, &self.object_store) {
+            (StoreSeen::Failed(reason), _) => Some(("StoreUnreachable", reason.clone())),
+            (StoreSeen::Named { name, .. }, Some(own)) if name == own => None,
+            (StoreSeen::Named { .. } | StoreSeen::Unnamed, Some(_)) => {
+                let message =
+                    "does not see the snapshots of this platform in its object store: is their folder mounted?";
+                Some(("StoreDiffers", message.to_owned()))
+            }
+            (StoreSeen::Paused(_), _) | (_, None) => None,
+        }
     }
 
     /// Whether the reports of a process have stopped.

@@ -39,8 +39,9 @@ use crate::snapshots::Exchanges;
 
 /// Maximum size of a message from a node or snapshotter: the desired state that a node returns for a recovery.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// Interval and timeout of HTTP/2 keepalives. The loss of a node's machine is noticed within twice this time.
-const KEEPALIVE: Duration = Duration::from_secs(1);
+/// Interval and timeout of HTTP/2 keepalives, which only free the connections of lost machines. Long, because a ping waits behind a large
+/// message, which a new connection would have to send again.
+const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Maximum interval between checks of this process' own certificates.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ mod plugin_logs;
 mod usage;
 pub(crate) mod users;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use tenure_control_store::StoreError;
 use tenure_types::{Host, NodeId, NodeRole, StreamId, TenantLoad, Timeline};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, info, warn};
@@ -40,6 +41,8 @@ use crate::shared::Shared;
 
 /// Timeout for the first message of a node.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between heartbeats. A node that hears nothing for a second sends a ping, and ends the session if that waits behind its report.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of attempts to register a node while its row changes concurrently.
 const REGISTER_ATTEMPTS_MAX: u32 = 8;
 /// Capacity of the queue of messages to a node. The next change is computed when there is space, so one is enough.
@@ -273,6 +276,10 @@ impl Sessions {
         let (mut has_existed, mut replicas) = (false, Table::default());
         let mut world = self.world.clone();
         let mut engines = self.engines.clone();
+        let mut heartbeats = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Messages that wait for the connection. Reports are read meanwhile, or the node would seem to be silent.
+        let mut unsent = VecDeque::new();
         // The current values are sent, too.
         world.mark_changed();
         engines.mark_changed();
@@ -282,6 +289,11 @@ impl Sessions {
                     info!(%node, "a newer session replaced this one, or its reports cannot be stored");
                     return;
                 }
+                permit = downs.reserve(), if !unsent.is_empty() => {
+                    let Ok(permit) = permit else { return };
+                    permit.send(Ok(wire::Down { message: unsent.pop_front() }));
+                }
+                _ = heartbeats.tick(), if unsent.is_empty() => drop(downs.try_send(Ok(wire::Down { message: None }))),
                 message = ups.message() => match message {
                     Ok(Some(wire::Up { message: Some(up::Message::Report(report)) })) => {
                         let timeline = Timeline::of(report.generation);
@@ -311,7 +323,7 @@ impl Sessions {
                         return;
                     }
                 },
-                changed = world.changed() => {
+                changed = world.changed(), if unsent.is_empty() => {
                     if changed.is_err() {
                         return;
                     }
@@ -324,21 +336,13 @@ impl Sessions {
                     let Some(newest) = newest else { continue };
                     let is_alive = |report: &NodeReport| is_recent(report.at, self.shared.now(), self.shared.options.node_lease);
                     let messages = [sent.next(&newest, node), sent.loads(&newest, node, is_alive)];
-                    drop(newest);
-                    for message in messages.into_iter().flatten() {
-                        if !send(&downs, message).await {
-                            return;
-                        }
-                    }
+                    unsent.extend(messages.into_iter().flatten());
                 }
-                changed = engines.changed() => {
+                changed = engines.changed(), if unsent.is_empty() => {
                     if changed.is_err() {
                         return;
                     }
-                    let newest = engines.borrow_and_update().clone();
-                    if let Some(newest) = newest && !send(&downs, down::Message::Engines(newest)).await {
-                        return;
-                    }
+                    unsent.extend(engines.borrow_and_update().clone().map(down::Message::Engines));
                 }
             }
         }
@@ -374,12 +378,6 @@ impl Sessions {
         entry.receive(report);
         Ok(())
     }
-}
-
-/// Sends a message. Returns `false` if the node has disconnected.
-async fn send(downs: &mpsc::Sender<Result<wire::Down, Status>>, message: down::Message) -> bool {
-    let message = Some(message);
-    downs.send(Ok(wire::Down { message })).await.is_ok()
 }
 
 /// Newest desired state that a node was sent.

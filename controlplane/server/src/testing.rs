@@ -250,6 +250,8 @@ pub(crate) fn installed() -> View {
         voters: [1, 2, 3].map(NodeId::new).to_vec(),
         committed: 1,
         silent: Vec::new(),
+        full: Vec::new(),
+        behind: Vec::new(),
         round_trips: [].into(),
     };
     let log = Some(tenure_log::LogStatus {
@@ -335,6 +337,7 @@ pub(crate) fn observed() -> Observed {
         tail: Lsn::new(10),
         silent: Duration::from_millis(100),
         retained_bytes: 1000,
+        is_trimmed: false,
     };
     Observed {
         streams: [(stream(1), seen(1, 1)), (stream(2), seen(2, 2))].into(),
@@ -423,6 +426,7 @@ pub(crate) fn report(node: u64, replicas: Vec<ReplicaSeen>) -> NodeReport {
         generation: 7,
         replicas: replicas.into(),
         refusals: Vec::new(),
+        failed_checks: Vec::new().into(),
         plugins: Default::default(),
         applied_generation: 7,
         forwarded_clients: 0,

@@ -12,7 +12,7 @@ use tenure_control_model::{
     ReplicaState, Shard, Standing, StreamSeen, Tenant, World, quota_use,
 };
 use tenure_identity::Supplied;
-use tenure_types::{BootTime, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
+use tenure_types::{BootTime, Check, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
 use crate::allocations::Allocations;
 use crate::observed::{Observed, is_recent, since};
@@ -134,6 +134,11 @@ impl View {
         // A node that has just reconnected may not have reported yet: this report is from its previous process.
         let is_fresh = self.is_within_lease(report.at);
         (self.is_alive(node) && is_fresh).then_some(report)
+    }
+
+    /// Returns the reason why a check fails on a live node.
+    pub(crate) fn failure(&self, node: NodeId, check: Check) -> Option<&str> {
+        self.report_of(node)?.failure(check)
     }
 
     /// Returns all quotas of a tenant with their use.

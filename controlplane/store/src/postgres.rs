@@ -77,6 +77,11 @@ const MIGRATIONS: Migrations = &[
         "retired replicas",
         include_str!("../migrations/postgres/0031_retired_replicas.sql"),
     ),
+    (
+        32,
+        "failed checks",
+        include_str!("../migrations/postgres/0032_failed_checks.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{Loading, NodeReport, PluginSeen, Refusal, ReplicaSeen, Standing, Table};
-use tenure_types::{Epoch, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
+use tenure_types::{Check, Epoch, FailedCheck, Incarnation, Lsn, NodeId, StreamId, TenantId, TenantLoad, WallTime};
 
 use crate::StoreError;
 use crate::column::List;
@@ -37,7 +37,8 @@ SELECT
     forwarded_clients,
     refusals,
     plugins,
-    loads
+    loads,
+    failed_checks
 FROM node_reports";
 
 const PUT: &str = "
@@ -49,9 +50,10 @@ INSERT INTO node_reports (
     forwarded_clients,
     refusals,
     plugins,
-    loads
+    loads,
+    failed_checks
 )
-SELECT id, $2, $3, $4, $5, $6, $7, $8
+SELECT id, $2, $3, $4, $5, $6, $7, $8, $9
 FROM nodes
 WHERE id = $1
 ON CONFLICT (node) DO UPDATE
@@ -62,7 +64,8 @@ SET
     forwarded_clients = excluded.forwarded_clients,
     refusals = excluded.refusals,
     plugins = excluded.plugins,
-    loads = excluded.loads";
+    loads = excluded.loads,
+    failed_checks = excluded.failed_checks";
 
 const DELETE: &str = "
 DELETE FROM node_reports
@@ -100,6 +103,7 @@ pub(crate) async fn put(
         List(report.refusals.iter().map(StoredRefusal::of).collect()),
         List(report.plugins.iter().map(StoredPlugin::of).collect()),
         List(report.loads.iter().copied().collect()),
+        List(report.failed_checks.iter().map(StoredCheck::of).collect()),
     ];
     if sql.change(PUT, values).await? == 0 {
         return Ok(());
@@ -130,6 +134,8 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
     let List(refusals) = row.get("refusals")?;
     let List(plugins) = row.get("plugins")?;
     let loads: Option<List<TenantLoad>> = row.get("loads")?;
+    let failed_checks: Option<List<StoredCheck>> = row.get("failed_checks")?;
+    let failed_checks = failed_checks.into_iter().flat_map(|List(stored)| stored);
     Ok(NodeReport {
         node: row.get("node")?,
         at: row.get("at")?,
@@ -140,7 +146,30 @@ fn report(row: &Row) -> Result<NodeReport, SqlError> {
         refusals: refusals.into_iter().map(StoredRefusal::refusal).collect(),
         plugins: plugins.into_iter().map(StoredPlugin::plugin).collect(),
         loads: loads.into_iter().flat_map(|List(loads)| loads).collect(),
+        failed_checks: failed_checks.filter_map(StoredCheck::failed).collect(),
     })
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredCheck {
+    check: String,
+    target: u64,
+    reason: String,
+}
+
+impl StoredCheck {
+    fn of(failed: &FailedCheck) -> Self {
+        let (check, target) = failed.check.to_parts();
+        Self {
+            check: check.to_owned(),
+            target,
+            reason: failed.reason.clone(),
+        }
+    }
+
+    fn failed(self) -> Option<FailedCheck> {
+        Some(Check::from_parts(&self.check, self.target)?.failed(self.reason))
+    }
 }
 
 #[derive(Serialize, Deserialize)]

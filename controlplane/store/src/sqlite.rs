@@ -108,6 +108,11 @@ const MIGRATIONS: Migrations = &[
         "retired replicas",
         include_str!("../migrations/sqlite/0031_retired_replicas.sql"),
     ),
+    (
+        32,
+        "failed checks",
+        include_str!("../migrations/sqlite/0032_failed_checks.sql"),
+    ),
 ];
 
 impl SqliteStore {

@@ -68,8 +68,8 @@ impl OwnedEpoch {
         answer.take()
     }
 
-    /// Sets whether the owner waits for the next answer. Otherwise it is woken only when it has lost the epoch or its lease
-    /// has expired, so that an idle tenant uses no processor time.
+    /// Sets whether the owner waits for the next answer. Otherwise it is woken only when it has lost the epoch, its lease
+    /// has expired or the disks of the log are full, so that an idle tenant uses no processor time.
     pub fn set_awaited(&self, is_awaited: bool) {
         self.is_awaited.store(is_awaited, Ordering::Release);
     }
@@ -99,10 +99,10 @@ impl OwnedEpoch {
 
     /// Processes the answer to a renewal that was sent at this time. Returns whether to wake the owner.
     pub fn on_answer(&self, sent: BootTime, outcome: Result<Renewed, CallError<NotHeld>>, now: BootTime) -> bool {
-        let is_final = match &outcome {
-            Ok(_) => {
+        let is_urgent = match &outcome {
+            Ok(renewed) => {
                 self.extend(sent);
-                false
+                renewed.are_disks_full
             }
             Err(CallError::Refused(_)) => true,
             Err(CallError::Unknown(_)) => return false,
@@ -114,6 +114,6 @@ impl OwnedEpoch {
             *answer = Some((sent, outcome));
         }
         self.has_answer.store(true, Ordering::Release);
-        is_final || is_awaited
+        is_urgent || is_awaited
     }
 }

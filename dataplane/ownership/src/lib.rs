@@ -20,7 +20,7 @@ pub use epoch::OwnedEpoch;
 pub use lease::Lease;
 pub use log_position::LogPosition;
 pub use pipeline::{
-    Attempt, ENGINE_VERSION, FULL_TURN_BYTES, MeasuredOwner, Pipeline, STARVATION_TIMEOUT, Sending, Step,
+    Attempt, Blocked, ENGINE_VERSION, FULL_TURN_BYTES, MeasuredOwner, Pipeline, STARVATION_TIMEOUT, Sending, Step,
     TURN_BYTES_MAX,
 };
 pub use standing::Standing;

@@ -46,6 +46,10 @@ pub const FULL_TURN_BYTES: usize = 256 << 20;
 /// such turns could fill the log and wait for each other forever.
 pub const STARVATION_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time without a verdict, from a log that answers renewals, after which writes are refused. Less than clients wait for a reply by default,
+/// so that they get the reason when they connect again.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// Maximum payload size of an append, unless a single record is larger. Limits the impact of resends after an outage on other users of
 /// the log.
 const APPEND_BYTES_MAX: usize = SLICE_BYTES_MAX;
@@ -85,6 +89,10 @@ pub struct Pipeline {
     progressed_at: Option<BootTime>,
     /// Start of the time in which the log has answered all renewals but had no space for the rest of a turn.
     starved_since: Option<BootTime>,
+    /// Start of the time in which the log has answered all renewals but no append.
+    unanswered_since: Option<BootTime>,
+    /// Reason why writes are refused and the time since then, as of the last renewal.
+    blocked: Option<(Blocked, BootTime)>,
     hazards: Hazards,
     /// Keys that the open turn has changed.
     changed: Vec<KeyPosition>,
@@ -106,6 +114,17 @@ enum Phase {
     /// The owner is about to release the epoch, or has released it. Nothing is executed. Followed by `Serving` only if nothing was
     /// released.
     Ending,
+}
+
+/// Reason why an owner with a lease refuses writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Blocked {
+    /// The log is at its cap, or the tenant at its share of that. Ends with more credit.
+    NoCredit,
+    /// The disks of the log are full. Ends with a renewal that no longer says so.
+    DisksFull,
+    /// The log commits nothing. Ends with the next verdict.
+    NoVerdict,
 }
 
 /// Number of an attempt to send records. Increases when records are resent.
@@ -206,6 +225,8 @@ impl Pipeline {
             released: first,
             progressed_at: None,
             starved_since: None,
+            unanswered_since: None,
+            blocked: None,
             hazards: Hazards::default(),
             changed: Vec::new(),
             group_commit: GroupCommit::default(),
@@ -232,7 +253,7 @@ impl Pipeline {
 
     /// Tells the thread that renews whether to wake the owner for the next answer.
     pub fn note_awaited(&self, now: BootTime) {
-        let is_steady = self.standing(now) == Standing::Primary && self.may_write(0) && !self.is_starved();
+        let is_steady = self.standing(now) == Standing::Primary && self.may_write(0) && self.is_drained();
         self.lease.owned().set_awaited(!is_steady);
     }
 
@@ -374,6 +395,42 @@ impl Pipeline {
         self.credit_left(open_bytes) > CREDIT_RESERVE_BYTES
     }
 
+    /// Returns the reason why writes are refused, and the time since when. `None` also if no renewal has shown that yet.
+    pub fn blocked(&self) -> Option<(Blocked, BootTime)> {
+        self.blocked
+    }
+
+    /// Whether a write would hang even within the credit.
+    fn would_hang(&self) -> bool {
+        matches!(self.blocked, Some((Blocked::DisksFull | Blocked::NoVerdict, _)))
+    }
+
+    /// Takes a grant. While writes would hang, gives up all credit instead, but for the rest of the reserve.
+    fn update_credit(&mut self, granted: Credit) {
+        self.credit = match self.would_hang() {
+            true => self
+                .credit
+                .min(Credit::up_to(self.appended_bytes + CREDIT_RESERVE_BYTES)),
+            false => self.credit.or(granted),
+        };
+    }
+
+    /// Decides after a renewal whether writes are refused, and takes its credit unless they would hang.
+    fn update_blocked(&mut self, renewed: &Renewed, now: BootTime) {
+        let is_overdue = self
+            .unanswered_since
+            .is_some_and(|since| now.elapsed_since(since) >= VERDICT_TIMEOUT);
+        let since = self.blocked.map_or(now, |(_, since)| since);
+        self.blocked = match renewed.are_disks_full {
+            true => Some((Blocked::DisksFull, since)),
+            false => is_overdue.then_some((Blocked::NoVerdict, since)),
+        };
+        self.update_credit(renewed.credit);
+        if self.is_starved() || !self.may_write(0) && !self.expects_credit() {
+            self.blocked.get_or_insert((Blocked::NoCredit, since));
+        }
+    }
+
     /// Size of the largest write for which the log has space, given a size of `open_bytes` for the open turn. If both fit in one record,
     /// that may exceed the credit, and a write within the credit is always sent completely. So neither can stop half-way. `None`: the open turn
     /// itself is too large.
@@ -414,7 +471,7 @@ impl Pipeline {
     fn expects_credit(&self) -> bool {
         let in_flight = self.in_flight_bytes as u64 + self.in_flight.len() as u64 * RECORD_OVERHEAD_BYTES;
         let before = self.credit.left(self.appended_bytes.saturating_sub(in_flight));
-        before > CREDIT_RESERVE_BYTES || self.large_write().is_some()
+        (before > CREDIT_RESERVE_BYTES || self.large_write().is_some()) && !self.would_hang()
     }
 
     /// Returns the ticket that a command has to wait for before it runs, or `None` if it can run. `writes`: whether it may
@@ -587,7 +644,9 @@ impl Pipeline {
                 verdict: AppendVerdict::Ok { lsn },
                 credit,
             }) => {
-                self.credit = self.credit.or(credit);
+                self.unanswered_since = None;
+                self.blocked.take_if(|(blocked, _)| *blocked == Blocked::NoVerdict);
+                self.update_credit(credit);
                 self.release(Some(lsn), true);
                 Step::Continue
             }
@@ -630,18 +689,16 @@ impl Pipeline {
     /// Processes the answer to a renewal of this epoch. `sent`: the time at which it was sent, after the owner had learned of its fence.
     pub fn on_renewed(&mut self, sent: BootTime, now: BootTime, answer: Result<Renewed, CallError<NotHeld>>) -> Step {
         match answer {
-            Ok(Renewed {
-                clear_in,
-                credit,
-                write_limit_bytes,
-            }) => {
+            Ok(renewed) => {
                 // If the lease has expired meanwhile, the log was unreachable. That is not a lack of space.
                 let log_answered = self.lease.is_live(now) && !self.lease.owned().take_lapse();
                 let starved_since = self.starved_since.filter(|_| log_answered);
-                self.credit = self.credit.or(credit);
-                self.write_limit_bytes = write_limit_bytes;
+                let unanswered_since = self.unanswered_since.filter(|_| log_answered).unwrap_or(now);
+                self.unanswered_since = self.in_flight.front().map(|_| unanswered_since);
+                self.update_blocked(&renewed, now);
+                self.write_limit_bytes = renewed.write_limit_bytes;
                 self.lease.extend(sent);
-                if let Some(clear_in) = clear_in {
+                if let Some(clear_in) = renewed.clear_in {
                     self.lease.shorten(clear_in, now);
                 }
                 self.starved_since = self.is_starved().then(|| starved_since.unwrap_or(now));

@@ -161,6 +161,8 @@ pub(crate) struct Budget {
     pub(crate) quotas: Arc<TenantQuotas>,
     /// Permits to load a snapshot.
     pub(crate) loads: Semaphore,
+    /// Permit to check a snapshot before sleep. Separate, so that no shard that wakes waits for those that fall asleep.
+    pub(crate) rehearsals: Semaphore,
     /// Permits to send a change of users to the control plane.
     pub(crate) user_changes: Semaphore,
 }
@@ -212,6 +214,7 @@ impl Budget {
             uncommitted_bytes: share(&pools.uncommitted_bytes),
             quotas: pools.quotas.of(tenant),
             loads: Semaphore::new(LOADS_MAX),
+            rehearsals: Semaphore::new(1),
             user_changes: Semaphore::new(USER_CHANGES_MAX),
         })
     }

@@ -211,6 +211,7 @@ impl Control {
     pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
         tokio::select! {
             never = self.apply_all(node) => never,
+            never = Box::pin(node.probe()) => never,
             never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,

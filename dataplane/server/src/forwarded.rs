@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-pub(crate) use tenure_preface::{Forwarded, ForwarderId, Header, PeerKey};
+pub(crate) use tenure_preface::{Forwarded, ForwarderId, Header, PeerKey, Purpose};
 use tenure_types::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -80,6 +80,10 @@ impl Forwarders {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.read().unwrap_or_else(PoisonError::into_inner).peers.is_empty()
+    }
+
+    pub(crate) fn host(&self) -> Option<String> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).host.clone()
     }
 
     pub(crate) fn key_of(&self, node: NodeId) -> Option<PeerKey> {

@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use tenure_lobby::{Lobby, Seat};
-use tenure_types::StreamId;
+use tenure_types::{GroupId, StreamId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -49,8 +49,8 @@ pub(crate) use self::origin::Origin;
 use crate::background::Task;
 use crate::budget::Pools;
 use crate::client::MOVE_TIMEOUT;
-use crate::forwarded::Forwarded;
-use crate::layout::GatewayLayout;
+use crate::forwarded::{Forwarded, Purpose};
+use crate::layout::{GatewayLayout, ReplicaLayout};
 use crate::leases::Watchers;
 use crate::linger::LINGER_TIMEOUT;
 use crate::listener::{BACKLOG, canonical, pause_after, set_options};
@@ -129,6 +129,37 @@ impl Gateway {
     /// Returns the stream to which the name of a cluster leads.
     pub(crate) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
         self.forwarding.destinations.stream_named(server_name)
+    }
+
+    /// Returns the host of the URLs, with one of their ports.
+    pub(crate) fn sample_url(&self) -> Option<(String, u16)> {
+        self.forwarding
+            .origin
+            .host()
+            .zip(self.forwarding.destinations.sample_port())
+    }
+
+    /// Returns one replica of each other node to which clients are forwarded. Prefers one that they have not reached.
+    pub(crate) fn sample_replicas(&self) -> impl Iterator<Item = ReplicaLayout> {
+        let Forwarding {
+            origin, destinations, ..
+        } = &*self.forwarding;
+        let (mut samples, mut suspects) = (destinations.sample_replicas(), origin.suspects());
+        suspects.retain(|_, suspect| destinations.leads_to(suspect));
+        samples.extend(suspects.clone());
+        samples
+            .into_values()
+            .filter(|replica| self.is_open() && replica.node != origin.node)
+    }
+
+    /// Connects with the port of a replica as for a client. Names a stream that no replica has, so none takes it for a client.
+    pub(crate) async fn knock(&self, replica: &ReplicaLayout) -> io::Result<()> {
+        let (origin, stream) = (&self.forwarding.origin, StreamId::probe(GroupId::new(0)));
+        let here = SocketAddr::new(origin.listen, 0);
+        origin
+            .connect(replica, stream, Some(Forwarded::new(here, here)), &[])
+            .await
+            .map(drop)
     }
 
     pub(crate) fn set_load_balancers(&self, networks: Vec<IpNet>) {
@@ -253,8 +284,9 @@ impl Forwarding {
         let _arriving = Arc::clone(&self.arriving);
         let arrived = Box::pin(self.arrive(socket, &seat, addresses)).await;
         let connected = match arrived {
-            Ok(arrived) => {
-                let connected = Box::pin(seat.unless_evicted(arrived.connect(&self.origin))).await;
+            Ok(None) => return,
+            Ok(Some(arrived)) => {
+                let connected = Box::pin(seat.unless_evicted(arrived.connect(&self.origin, &self.counters))).await;
                 connected.unwrap_or(Err(Refusal::NoPrimary))
             }
             Err(refusal) => Err(refusal),
@@ -269,8 +301,13 @@ impl Forwarding {
         }
     }
 
-    /// Finds out where a client wants to go.
-    async fn arrive(&self, mut socket: TcpStream, seat: &Seat, mut addresses: Forwarded) -> Result<Arrived, Refusal> {
+    /// Finds out where a client wants to go. `None`: it has only checked the port, as probes and load balancers do.
+    async fn arrive(
+        &self,
+        mut socket: TcpStream,
+        seat: &Seat,
+        mut addresses: Forwarded,
+    ) -> Result<Option<Arrived>, Refusal> {
         if let Err(error) = set_options(&socket) {
             // The client has already disconnected. The first read will report that.
             debug!(client = %addresses.client, %error, "cannot set the options of a socket");
@@ -287,19 +324,24 @@ impl Forwarding {
             }
             hello::read(&socket).await
         };
-        let Some(Ok(Ok(hello))) = seat.unless_evicted(timeout(HELLO_TIMEOUT, reading)).await else {
-            return Err(Refusal::NoHello);
+        let hello = match seat.unless_evicted(timeout(HELLO_TIMEOUT, reading)).await {
+            Some(Ok(Ok(hello))) => hello,
+            Some(Ok(Err(error))) if error.kind() == io::ErrorKind::NotConnected => return Ok(None),
+            Some(_) | None => return Err(Refusal::NoHello),
         };
         match self
             .destinations
             .find(addresses.to.port(), hello.server_name.as_deref())
         {
-            Ok((destination, is_reader)) => Ok(Arrived {
+            Ok((destination, is_reader)) => Ok(Some(Arrived {
                 socket,
-                addresses: Forwarded { is_reader, ..addresses },
+                addresses: Forwarded {
+                    purpose: if is_reader { Purpose::Reader } else { Purpose::Primary },
+                    ..addresses
+                },
                 hello,
                 destination,
-            }),
+            })),
             Err(refusal) => {
                 if hello.is_tls {
                     // The buffer of a new socket has space.

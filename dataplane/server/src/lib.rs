@@ -10,8 +10,8 @@
 //!                        └── released ◀── Pipeline ──▶ Log         one record for each turn or more, many in flight
 //! ```
 //!
-//! Imports point one way: `control` → `node` → `metrics` → `gateway` and `worker` → `listener` → `connection` and `commands` → `session` and
-//! `relay` → `replica` → `frontend` → `plugin` and `pubsub` → `client` → all others.
+//! Imports point one way: `control` → `node` → `metrics` and `probe` → `gateway` and `worker` → `listener` → `connection` and `commands` →
+//! `session` and `relay` → `replica` → `frontend` → `plugin` and `pubsub` → `client` → all others.
 
 mod access;
 mod background;
@@ -38,6 +38,7 @@ mod metrics;
 mod node;
 mod output;
 mod plugin;
+mod probe;
 mod pubsub;
 mod quota;
 mod relay;

@@ -36,8 +36,9 @@ use self::heartbeats::{Forwarder, Heartbeats};
 use crate::access::{Context, Reason, log_in_by_certificate};
 use crate::client::{Client, ClientIds, Endpoint, Via};
 use crate::connection::{Buffers, Connection};
-use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, read_header};
+use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, Purpose, read_header};
 use crate::frontend::Change;
+use crate::linger::{LINGER_TIMEOUT, linger};
 use crate::replica::Incumbent;
 use crate::session::Table;
 
@@ -100,7 +101,8 @@ struct Arrival {
     address: SocketAddr,
     /// Address to which the client has connected.
     local_address: SocketAddr,
-    endpoint: Endpoint,
+    /// `None`: the client only gets the reason why the shard isn't served.
+    endpoint: Option<Endpoint>,
     /// Process that says that it forwards the client.
     forwarder_id: Option<ForwarderId>,
     /// The same, if it is a known data node.
@@ -159,6 +161,17 @@ pub(crate) fn prepared(accepted: io::Result<(TcpStream, SocketAddr)>) -> io::Res
         .map_err(|_| ErrorKind::ConnectionAborted)?;
     let (client, to) = (canonical(client), canonical(to));
     Ok((stream, Forwarded::new(client, to)))
+}
+
+/// Sends an error, and closes the connection without reading a request.
+async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, arrival: Arrival, error: String) {
+    let sending = async {
+        stream.write_all(error.as_bytes()).await?;
+        stream.shutdown().await?;
+        linger(&mut stream).await;
+        io::Result::Ok(())
+    };
+    arrival.seat.unless_evicted(timeout(2 * LINGER_TIMEOUT, sending)).await;
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -231,16 +244,11 @@ impl Listener {
     }
 
     fn accepted(self: &Rc<Self>, source: Source, addresses: Forwarded, running: &mut Running) {
-        self.replica
-            .get()
-            .counters
-            .connections_received
-            .update(|count| count + 1);
         let seat = self.lobby.enter(addresses.client.ip());
         let mut arrival = Arrival {
             address: addresses.client,
             local_address: addresses.to,
-            endpoint: self.replica.get().endpoint(),
+            endpoint: Some(self.replica.get().endpoint()),
             forwarder_id: None,
             forwarder: None,
             server_name: None,
@@ -293,9 +301,16 @@ impl Listener {
             Err(failed) => return log_panic(Err(failed)),
         };
         let replica = self.replica.get();
+        replica.counters.connections_received.update(|count| count + 1);
+        let Some(endpoint) = arrival.endpoint else {
+            running
+                .connections
+                .spawn_local(refuse(stream, arrival, format!("-{}\r\n", replica.not_served())));
+            return;
+        };
         let now = replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
-        client.endpoint.set(match arrival.endpoint {
+        client.endpoint.set(match endpoint {
             // The replica may have been promoted during the handshake.
             Endpoint::Replica => replica.endpoint(),
             known @ (Endpoint::Primary | Endpoint::Reader) => known,
@@ -383,10 +398,11 @@ impl Listener {
                 .layout()
                 .partner_of(replica.stream(), replica.config.node)
         };
-        arrival.endpoint = match forwarded.is_reader {
+        arrival.endpoint = match forwarded.purpose {
             _ if header.stream != replica.stream() && Some(header.stream) != partner() => return None,
-            true => replica.accept_reader().then_some(Endpoint::Reader)?,
-            false => replica.accept_forwarded().then_some(Endpoint::Primary)?,
+            Purpose::Reader => Some(replica.accept_reader().then_some(Endpoint::Reader)?),
+            Purpose::Primary => Some(replica.accept_forwarded().then_some(Endpoint::Primary)?),
+            Purpose::Refusal => None,
         };
         arrival.forwarder_id = Some(header.forwarder);
         let node = self.forwarders.sender_of(header);

@@ -29,7 +29,7 @@ use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_scripts::Compiler;
-use tenure_types::{Clock, LeaseLength, NodeId, StreamId, TenantId, TenantLoad};
+use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId, TenantLoad};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
@@ -47,6 +47,7 @@ use crate::leases::{observe_all, renew_all};
 use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
 use crate::plugin::{Attached, LogLine, PluginReport};
+use crate::probe::{Path, Probes};
 use crate::replica::{Measured, ReplicaReport};
 use crate::room::Room;
 use crate::snapshots::Snapshots;
@@ -150,6 +151,7 @@ pub struct DataNode {
     workers_alive: (mpsc::Sender<Infallible>, mpsc::Receiver<Infallible>),
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
+    probes: Probes,
     /// Dropped after the workers, which need the log until they have ended.
     _services: [Service; 3],
 }
@@ -245,6 +247,7 @@ impl DataNode {
             workers_alive,
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
+            probes: Probes::default(),
             _services: [for_data, for_leases, for_clients],
         })
     }
@@ -252,6 +255,22 @@ impl DataNode {
     /// Returns the engine version of the records that the node writes, and the newest that it reads.
     pub(crate) fn engine_version(&self) -> EngineVersion {
         self.shared.engine_version
+    }
+
+    /// Probes the path of its clients. Never returns.
+    pub(crate) async fn probe(&self) -> Infallible {
+        let path = Path {
+            gateway: Arc::clone(&self.gateway),
+            log: Arc::clone(&self.shared.log),
+            lease: self.shared.lease,
+            engines: self.engines().clone(),
+        };
+        self.probes.run(path).await
+    }
+
+    /// Returns the probes that fail at present.
+    pub(crate) fn failed_probes(&self) -> Vec<FailedCheck> {
+        self.probes.failed()
     }
 
     /// Returns the known state of the other nodes.
@@ -393,6 +412,7 @@ impl DataNode {
     /// Stops the node: closes its ports, sends clients away, waits until executed writes are acknowledged, and releases the epochs. Takes a
     /// limited time.
     pub async fn stop(self) {
+        drop(self.probes);
         // First, so that no client that is sent away comes back to this node.
         self.gateway.close_ports().await;
         self.stop.send_replace(true);

@@ -16,6 +16,7 @@ mod export;
 mod follow;
 mod freshness;
 mod growth;
+mod health;
 mod idle;
 mod inherit;
 mod initial_data;
@@ -61,6 +62,7 @@ use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
 use self::export::Exports;
 use self::growth::Growth;
+use self::health::Health;
 use self::idle::Use;
 use self::invalidate::send_invalidations;
 use self::loading::Progress;
@@ -86,6 +88,7 @@ use crate::scripts::Scripts;
 use crate::statistics::{CommandStatistics, Statistics};
 use crate::topology::Topology;
 
+pub(crate) use self::batches::Batches;
 pub(crate) use self::config::{ReplicaConfig, Services};
 #[cfg(test)]
 pub(crate) use self::export::EXPORT_TIMEOUT;
@@ -107,6 +110,16 @@ pub(crate) use self::turn::{MemoryNeed, ScriptEnd, ScriptInfo, Turn};
 pub(crate) enum Refusal {
     #[error("LOADING Tenure is loading the dataset from the log")]
     Loading,
+    #[error("LOADING The shard cannot load its data, because its log doesn't answer")]
+    AwaitsLog,
+    #[error("LOADING The shard cannot load its data, because the object store doesn't return its snapshot")]
+    AwaitsSnapshot,
+    #[error(
+        "CLUSTERDOWN The shard cannot load its data, because the object store lacks its snapshot. Nothing was executed: try again later"
+    )]
+    Stranded,
+    #[error("CLUSTERDOWN The shard has no primary that can be reached. Nothing was executed: try again later")]
+    NoPrimary,
     #[error("CLUSTERDOWN The shard cannot reach its log, nothing was executed")]
     Lapsed,
     #[error("CLUSTERDOWN A newer version of Tenure writes the shard's data; upgrade this node")]
@@ -126,6 +139,10 @@ pub(crate) enum Refusal {
     Stale,
     #[error("TRYAGAIN The log grants this shard no credit to write, nothing was executed")]
     NoCredit,
+    #[error("TRYAGAIN The disks of the log are full, nothing was executed. An operator has to free some space")]
+    DisksFull,
+    #[error("TRYAGAIN The log has not committed the last writes of this shard yet, nothing was executed")]
+    NoVerdict,
     #[error("ERR The transaction or script writes more than {max} bytes")]
     TurnFull { max: usize },
     #[error(
@@ -182,6 +199,7 @@ pub(crate) struct Replica {
     /// Whether the replica is a child in a resharding that is close behind its parents.
     follows_parents: Cell<bool>,
     used: Use,
+    health: Health,
     growth: Growth,
     sleep: Sleep,
     /// Effects without a verdict, as part of the tenant's budget.
@@ -221,6 +239,7 @@ impl Replica {
             is_sealed: Cell::new(false),
             follows_parents: Cell::new(false),
             used: Use::default(),
+            health: Health::default(),
             growth: Growth::default(),
             sleep: Sleep::default(),
             uncommitted_bytes: budget.uncommitted_bytes.take_anyway(0),
@@ -368,6 +387,12 @@ impl Replica {
         state.role.pipeline().is_some_and(Pipeline::is_starved)
     }
 
+    /// Whether the owner refuses writes.
+    pub(crate) fn is_blocked(&self) -> bool {
+        let state = self.state.borrow();
+        self.is_starved() || state.role.pipeline().and_then(Pipeline::blocked).is_some()
+    }
+
     /// Whether writes have to wait, because the tenant's shards on this node together have too many effects without a verdict.
     pub(crate) fn is_tenant_backlogged(&self) -> bool {
         self.uncommitted_bytes.is_over()
@@ -439,6 +464,7 @@ impl Replica {
                 .snapshot_due_at(memory_bytes as u64, self.clock().wall()),
             has_settled: self.reporting.has_settled.get(),
             trouble,
+            failed_check: self.failed_check(),
         }
     }
 

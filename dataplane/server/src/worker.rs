@@ -286,7 +286,7 @@ fn sweep(replicas: &[Rc<Replica>], reply_deadline: Duration) -> bool {
 /// space for writes. Nothing else would wake them.
 pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool {
     let (now, standing) = (replica.clock().boot(), replica.standing());
-    let (progressed_at, is_starved) = (replica.progressed_at(), replica.is_starved());
+    let (progressed_at, is_blocked) = (replica.progressed_at(), replica.is_blocked());
     replica
         .frontend
         .clients
@@ -308,7 +308,7 @@ pub(crate) fn sweep_replica(replica: &Replica, reply_deadline: Duration) -> bool
         let since = progressed_at.map_or(since, |progressed_at| progressed_at.max(since));
         if now.elapsed_since(since) > reply_deadline {
             client.end(End::RepliesOverdue);
-        } else if standing != Standing::Primary || is_starved {
+        } else if standing != Standing::Primary || is_blocked {
             client.wake();
         }
     }

@@ -2,7 +2,8 @@
 //! It is a limit for a counter that never decreases. So a lost, repeated or late grant does no harm.
 
 /// Limit for the `appended_bytes` of a stream, up to which its owner may append. Granted credit is never revoked: the owner uses the
-/// highest limit that it has received, even if a new leader, which doesn't know of it, returns a lower one.
+/// highest limit that it has received, even if a new leader, which doesn't know of it, returns a lower one. It only gives credit up
+/// itself, while its writes would hang.
 ///
 /// An owner executes a write only while it has credit left. A single turn may exceed the credit, and an append is never
 /// refused for lack of it.

@@ -162,4 +162,7 @@ pub struct Renewed {
     /// beyond both this limit and all credit would stop half-way because the quota is exhausted. Unlike credit, a newer
     /// answer may contain a lower value. `u64::MAX` if no limit is known.
     pub write_limit_bytes: u64,
+    /// Whether full disks leave the group without a majority that can write. Other programs can fill a disk at any time, so that even
+    /// granted credit may not fit any more. The owner should give it up.
+    pub are_disks_full: bool,
 }

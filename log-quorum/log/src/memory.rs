@@ -113,6 +113,11 @@ impl MemoryLog {
         self.lock().write_bytes_max = bytes;
     }
 
+    /// Sets whether renewals report full disks.
+    pub fn fill_disks(&self, are_full: bool) {
+        self.lock().are_disks_full = are_full;
+    }
+
     /// Executes a call, unless a fault is due.
     fn call<T>(&self, apply: impl FnOnce(&mut State, BootTime) -> T) -> Result<T, Unknown> {
         let mut state = self.lock();

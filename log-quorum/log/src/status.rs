@@ -57,7 +57,7 @@ pub struct Announced {
     pub metrics: Option<SocketAddr>,
 }
 
-/// Status of a group, for display only: its parts may be from different moments, so no decision may depend on it.
+/// Status of a group, as one node sees it. Its parts may be from different moments, so no promise may depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
     /// Group id.
@@ -70,8 +70,19 @@ pub struct GroupStatus {
     pub committed: u64,
     /// Voters that have not answered the reporting node recently.
     pub silent: Vec<NodeId>,
+    /// Voters that answer, and whose disks are full.
+    pub full: Vec<NodeId>,
+    /// Other voters that answer, but have not synced what was committed ten seconds ago.
+    pub behind: Vec<NodeId>,
     /// Round-trip times from the reporting node to the other members that answer it.
     pub round_trips: BTreeMap<NodeId, Duration>,
+}
+
+impl GroupStatus {
+    /// Whether full disks leave the group without a majority that can write.
+    pub fn are_disks_full(&self) -> bool {
+        !self.full.is_empty() && 2 * (self.full.len() + self.silent.len()) >= self.voters.len()
+    }
 }
 
 /// Progress of a disk check on one log node since its last report.

@@ -2,7 +2,7 @@
 //! The free space shrinks with every write and reaches zero at the cap, where no more credit is granted. The process
 //! keeps running: a part of the cap is reserved for credit that was granted before.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tenure_log_storage::{Usage, Wal};
@@ -62,6 +62,8 @@ pub(crate) struct DiskBudget {
     pub retained: Retained,
     /// Bytes of `retained` that are being copied. They are already part of `snapshots`.
     pub copying: ByteCounter,
+    /// Whether the disk itself is full, whatever the cap says. See `full_disk`.
+    pub is_disk_full: AtomicBool,
 }
 
 impl DiskBudget {
@@ -76,6 +78,7 @@ impl DiskBudget {
             snapshots: ByteCounter::default(),
             retained: Retained::default(),
             copying: ByteCounter::default(),
+            is_disk_full: false.into(),
         })
     }
 
@@ -92,6 +95,10 @@ impl DiskBudget {
             ..Usage::default()
         };
         self.wal.get().map_or(stalled, Wal::usage)
+    }
+
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.is_disk_full.load(Ordering::Relaxed)
     }
 
     fn used_bytes(&self, usage: Usage) -> u64 {
@@ -132,7 +139,12 @@ impl DiskBudget {
     pub(crate) fn journal_bytes_max(&self) -> u64 {
         let usage = self.usage();
         let others = self.taken_bytes(usage).saturating_sub(usage.segment_bytes);
-        self.grantable_bytes().saturating_sub(others)
+        let by_disk = if self.is_disk_full() {
+            usage.segment_bytes
+        } else {
+            u64::MAX
+        };
+        self.grantable_bytes().saturating_sub(others).min(by_disk)
     }
 
     /// Returns the free bytes of one group's part of the log. At zero no credit is granted.
@@ -228,6 +240,7 @@ mod tests {
             snapshots: ByteCounter::default(),
             retained: Retained::default(),
             copying: ByteCounter::default(),
+            is_disk_full: false.into(),
         };
         (budget, writer)
     }

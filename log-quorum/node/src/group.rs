@@ -39,9 +39,9 @@ use self::ingress::{Arrived, Ingress, Submitted};
 use self::state::{Noted, SharedState};
 use self::tail::Reader;
 use crate::convert;
-use crate::members::MissedRequests;
 use crate::metrics::MeasuredGroup;
 use crate::raft::group_snapshot::{GroupSnapshot, SnapshotFiles};
+use crate::raft::health::{Health, Problem};
 use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
 use crate::raft::state_machine::StateMachine;
@@ -123,8 +123,6 @@ pub(crate) struct Group {
     leader_changes: Arc<AtomicU64>,
     /// Time of the last message from the leader, if that is another node.
     leader_contact: LeaderContact,
-    /// Responses of the other members to this node's requests.
-    missed_requests: MissedRequests,
     /// Whether the node is stopping.
     stopping: Arc<watch::Sender<bool>>,
     /// Zones of the owners that renewed their leases recently.
@@ -176,7 +174,6 @@ impl Group {
             old_reads: Arc::new(Semaphore::new(OLD_READS_MAX)),
             leader_changes,
             leader_contact: LeaderContact::default(),
-            missed_requests: MissedRequests::default(),
             stopping: Arc::new(watch::Sender::new(false)),
             primaries: Arc::default(),
             missing_entries: Arc::new(StdMutex::new(missing_entries)),
@@ -193,9 +190,31 @@ impl Group {
         self.leader_contact.clone()
     }
 
-    /// Returns the record of the other members' responses, which the caller updates.
-    pub(crate) fn missed_requests(&self) -> &MissedRequests {
-        &self.missed_requests
+    /// Returns the health of the members, which the caller updates.
+    pub(crate) fn health(&self) -> &Health {
+        &self.network.health
+    }
+
+    /// Finds the members that are behind, if this node is the leader.
+    pub(crate) fn check_progress(&self) {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let index = |log_id: Option<LogId>| log_id.map(|log_id| log_id.index);
+        let synced = metrics.replication.iter().flatten();
+        let synced = synced.map(|(node, last)| (NodeId::new(*node), index(*last)));
+        self.health().check_progress(index(metrics.cluster_committed), synced);
+    }
+
+    /// Whether the disk of this node is full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.snapshots.budget.is_disk_full()
+    }
+
+    /// Decides by the known disks of the voters whether the group takes writes. Returns the status with these.
+    pub(crate) fn check_disks(&self) -> GroupStatus {
+        self.health().note_answer(self.network.caller.node, self.is_disk_full());
+        let status = self.status();
+        self.state.lock().are_disks_full = status.are_disks_full();
+        status
     }
 
     /// Marks the group as stopping, before its Raft ends. Then requests no longer reach openraft, which would log an
@@ -311,7 +330,10 @@ impl Group {
         };
         let outcomes: Vec<_> = renews.iter().zip(noted).map(judge).collect();
         drop(state);
-        let renewed = renews.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+        let renewed = renews
+            .iter()
+            .zip(&outcomes)
+            .filter(|(renew, outcome)| outcome.is_ok() && !renew.stream.is_probe());
         self.primaries.note(renewed.map(|(renew, _)| renew.stream), zone);
         outcomes
     }
@@ -353,7 +375,9 @@ impl Group {
             leader: self.leader(&metrics),
             voters: metrics.membership_config.voter_ids().map(NodeId::new).collect(),
             committed: metrics.cluster_committed.map_or(0, |committed| committed.index + 1),
-            silent: self.silent_voters(&metrics).collect(),
+            silent: self.voters_with(Problem::Silent, &metrics),
+            full: self.voters_with(Problem::DiskFull, &metrics),
+            behind: self.voters_with(Problem::Behind, &metrics),
             round_trips: self.network.peers.round_trips(),
         }
     }
@@ -372,10 +396,11 @@ impl Group {
         metrics.current_leader.filter(|_| is_current).map(NodeId::new)
     }
 
-    fn silent_voters(&self, metrics: &RaftMetrics<TypeConfig>) -> impl Iterator<Item = NodeId> {
-        let voters = Arc::clone(&metrics.membership_config);
-        let silent = self.missed_requests.silent().into_iter();
-        silent.filter(move |node| voters.voter_ids().any(|voter| voter == node.get()))
+    fn voters_with(&self, problem: Problem, metrics: &RaftMetrics<TypeConfig>) -> Vec<NodeId> {
+        let voters = metrics.membership_config.voter_ids().map(NodeId::new);
+        voters
+            .filter(|node| self.health().problem_of(*node) == Some(problem))
+            .collect()
     }
 
     /// Returns the id of the group.
@@ -406,7 +431,7 @@ impl Group {
         MeasuredGroup {
             is_leader: metrics.state.is_leader(),
             has_leader: self.leader(&metrics).is_some(),
-            silent_voters: self.silent_voters(&metrics).count(),
+            silent_voters: self.voters_with(Problem::Silent, &metrics).len(),
             term: metrics.current_term,
             timeout_factor: self.network.backoff.factor(),
             round_trip: self.network.peers.round_trips().into_values().max().unwrap_or_default(),

@@ -18,6 +18,7 @@ mod client;
 mod convert;
 mod disk_budget;
 mod fair_scheduler;
+mod full_disk;
 mod generated;
 mod group;
 mod hand_over;

@@ -8,7 +8,7 @@
 //! final: they report committed membership, and ids are never reused.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_types::NodeId;
@@ -20,32 +20,6 @@ use crate::group::Group;
 use crate::identity::Caller;
 use crate::transport::{REQUEST_TIMEOUT, Transport};
 use crate::zones::Announcements;
-
-/// Number of successive requests without an answer after which a member is reported as silent. One answer may be late
-/// on a busy machine.
-const SILENT_REQUESTS: u32 = 2;
-
-/// Number of successive requests of this node that each other member has not answered. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct MissedRequests(Arc<Mutex<BTreeMap<NodeId, u32>>>);
-
-impl MissedRequests {
-    fn note(&self, node: NodeId, has_answered: bool) {
-        let mut missed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if has_answered {
-            missed.remove(&node);
-        } else {
-            *missed.entry(node).or_default() += 1;
-        }
-    }
-
-    /// Returns the silent members.
-    pub(crate) fn silent(&self) -> Vec<NodeId> {
-        let missed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let silent = missed.iter().filter(|(_, count)| **count >= SILENT_REQUESTS);
-        silent.map(|(node, _)| *node).collect()
-    }
-}
 
 /// Interval between requests. A removed node may still serve reads for this long.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,6 +72,7 @@ async fn maintain(
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         for group in groups.iter().filter(|group| group.is_leader()) {
+            group.check_progress();
             group.settle_voters().await;
         }
         // The leader is a member, and applies its own removal.
@@ -111,14 +86,26 @@ async fn maintain(
         // One member per round, in rotation: some may be down or out of date.
         if let Some((node, client)) = clients.get(round % clients.len().max(1)) {
             let response = show(*node, client, announcements).await;
-            for group in groups {
-                group.missed_requests().note(*node, response.is_some());
-            }
+            note_health(groups, *node, response.as_ref());
             if response.is_some_and(|response| was_removed_from_all(&here, &response, groups.len())) {
                 return;
             }
         }
         round += 1;
+    }
+}
+
+fn note_health(groups: &[Group], node: NodeId, response: Option<&wire::ShowVotersResponse>) {
+    let Some(response) = response else {
+        return groups.iter().for_each(|group| group.health().note_silence(node));
+    };
+    for (group, voters) in groups.iter().zip(&response.groups) {
+        group.health().note_answer(node, response.is_disk_full);
+        if voters.leader == Some(node.get()) && !group.is_leader() {
+            group
+                .health()
+                .note_behind(voters.behind.iter().copied().map(NodeId::new).collect());
+        }
     }
 }
 

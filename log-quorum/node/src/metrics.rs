@@ -213,15 +213,15 @@ const RETAINED_LIMIT_FAMILY: (&str, &str) = (
     "Quota of each tenant for untrimmed records in all log groups together: twice the free space. At the quota it gets no more credit.",
 );
 
-/// Name, help text, and value from the journal's disk usage and the size of the group snapshots.
-type JournalFamily = (&'static str, &'static str, fn(&Usage, u64) -> f64);
+/// Name, help text, and value from the journal's disk usage and the budget.
+type JournalFamily = (&'static str, &'static str, fn(&Usage, &DiskBudget) -> f64);
 
 /// Metrics of the journal, which all groups of a node share.
-const JOURNAL_FAMILIES: [JournalFamily; 4] = [
+const JOURNAL_FAMILIES: [JournalFamily; 5] = [
     (
         "tenure_log_disk_used_bytes",
         "Disk space used by the journal's files, including spare ones, and by the group snapshots.",
-        |usage, snapshot_bytes| (usage.allocated_bytes + snapshot_bytes) as f64,
+        |usage, budget| (usage.allocated_bytes + budget.snapshots.bytes()) as f64,
     ),
     (
         "tenure_log_live_bytes",
@@ -232,6 +232,11 @@ const JOURNAL_FAMILIES: [JournalFamily; 4] = [
         "tenure_log_queued_bytes",
         "Bytes waiting to be written to the journal and synced.",
         |usage, _| usage.queued_bytes as f64,
+    ),
+    (
+        "tenure_log_disk_full",
+        "Whether the disk has no space for another segment of the journal. Without a majority of other disks, writes are refused.",
+        |_, budget| f64::from(u8::from(budget.is_disk_full())),
     ),
     (
         "tenure_log_stalled",
@@ -306,8 +311,8 @@ pub(crate) fn register_journal(
     budget: &Arc<DiskBudget>,
 ) -> Result<(), prometheus::Error> {
     for (name, help, read) in JOURNAL_FAMILIES {
-        let (wal, snapshots) = (wal.clone(), budget.snapshots.clone());
-        let gauge = PullingGauge::new(name, help, Box::new(move || read(&wal.usage(), snapshots.bytes())))?;
+        let (wal, budget) = (wal.clone(), Arc::clone(budget));
+        let gauge = PullingGauge::new(name, help, Box::new(move || read(&wal.usage(), &budget)))?;
         registry.register(Box::new(gauge))?;
     }
     let help = "Disk cap of the log. Credit ends at seven eighths of it, including the space reserved for copying untrimmed records.";
@@ -498,6 +503,10 @@ impl Disk for CountedDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         Ok(self.counted(self.disk.create(name)?))
+    }
+
+    fn available_bytes(&self) -> Option<u64> {
+        self.disk.available_bytes()
     }
 
     fn list(&self) -> io::Result<Vec<String>> {

@@ -28,6 +28,7 @@ use tonic::transport::server::Router;
 use crate::active_tenants::ActiveTenants;
 use crate::bootstrap::{self, Bootstrap, Bootstrapping, JoinRefused};
 use crate::disk_budget::{ByteCounter, DiskBudget};
+use crate::full_disk::{avoid_full_disks, watch_disk};
 use crate::generated::log_server::LogServer;
 use crate::generated::raft_server::RaftServer;
 use crate::generated::voters_server::VotersServer;
@@ -35,7 +36,7 @@ use crate::group::cut_journal::MissingEntries;
 use crate::group::state::{GroupState, SharedState};
 use crate::group::upgrade::begin_newer_formats;
 use crate::group::{Group, GroupRaft, Parts};
-use crate::hand_over::{hand_over, hand_over_when_stalled};
+use crate::hand_over::hand_over;
 use crate::identity::{Caller, Proof};
 use crate::joining::{self, Join};
 use crate::members;
@@ -46,6 +47,7 @@ use crate::raft::applier::Applier;
 use crate::raft::backoff::Backoff;
 use crate::raft::format::{Format, Formats};
 use crate::raft::group_snapshot::{GroupIdentity, Incoming, SnapshotFiles};
+use crate::raft::health::Health;
 use crate::raft::log_store::{ColdReads, Flushed, LogStore};
 use crate::raft::network::{Cutoff, Network, RAFT_MESSAGE_BYTES_MAX};
 use crate::raft::peers::Peers;
@@ -315,6 +317,13 @@ impl LogNode {
             let bootstrapping = Bootstrapping::new(stage_of(disk.as_ref())?, options.bootstrap.as_ref());
             let (here, mut tasks) = (caller(&identity), JoinSet::new());
             metrics::register_journal(&options.registry, &wal, &budget)?;
+            let (watched, segment_bytes) = (Arc::clone(&disk), wal_options.segment_bytes);
+            tasks.spawn(watch_disk(
+                watched,
+                Arc::clone(&budget),
+                segment_bytes,
+                options.cold_reads,
+            ));
             let flushed = Flushed::default();
             let mut groups = Vec::new();
             for group in stored {
@@ -325,6 +334,7 @@ impl LogNode {
                 };
                 groups.push(Box::pin(in_runtime(runtime, starting)).await?);
             }
+            tasks.extend(groups.iter().cloned().map(avoid_full_disks));
             let groups = Arc::new(groups);
             metrics::register_groups(&options.registry, &groups)?;
             let proof = if transport.is_authenticated() {
@@ -332,7 +342,6 @@ impl LogNode {
             } else {
                 Proof::Nothing
             };
-            tasks.spawn(hand_over_when_stalled(wal.clone(), Arc::clone(&groups)));
             let announcement = LogAnnouncement {
                 node: identity.node.get(),
                 zone: options.zone.clone(),
@@ -532,14 +541,14 @@ async fn recover_journal(
     cold_reads.run(recovering).await.map_err(StartError::Panicked)?
 }
 
-/// Returns the limits for purging the journal. They scale with the cap, so that a small log can purge entries before it
-/// is full.
+/// Returns the limits for purging the journal.
 fn purge_limits(options: &NodeOptions) -> PurgeLimits {
-    let part_of_cap = |bytes: u64| bytes.min(options.disk_cap_bytes / 8);
+    let (floor_bytes, tail_bytes) = (options.snapshot_floor_bytes, options.journal_tail_bytes);
     PurgeLimits {
-        floor_bytes: part_of_cap(options.snapshot_floor_bytes),
-        tail_bytes: part_of_cap(options.journal_tail_bytes),
+        floor_bytes,
+        tail_bytes,
     }
+    .within(options.disk_cap_bytes)
 }
 
 /// Returns the options of the write-ahead log for this folder. A small log has small segments, because spare segments
@@ -565,6 +574,7 @@ pub(crate) fn budget_of(options: &NodeOptions, identity: &Identity) -> Arc<DiskB
         snapshots: ByteCounter::default(),
         retained: Retained::default(),
         copying: ByteCounter::default(),
+        is_disk_full: false.into(),
     })
 }
 
@@ -717,6 +727,7 @@ async fn start_group(
     let store = LogStore::new(wal.clone(), flushed.clone(), id, options.cold_reads).in_formats(&snapshots.formats);
     let network = Network {
         peers: Peers::new(transport.clone()),
+        health: Health::default(),
         caller: caller(identity),
         group: id,
         silence_max: options.profile.election_max() * SILENT_ELECTIONS,

@@ -54,6 +54,14 @@ struct GroupProgress {
 }
 
 impl PurgeLimits {
+    /// Returns the limits for a log of this size, so that a small one can purge entries before it is full.
+    pub(crate) fn within(self, bytes: u64) -> Self {
+        Self {
+            floor_bytes: self.floor_bytes.min(bytes / 8),
+            tail_bytes: self.tail_bytes.min(bytes / 8),
+        }
+    }
+
     /// Returns how many bytes must be written after an entry before a snapshot is made for it. `untrimmed_bytes` is the size
     /// of the untrimmed records of all groups, all of which may have to be copied. Credit ends when the journal reaches
     /// `journal_bytes_max`.
@@ -68,6 +76,12 @@ impl GroupProgress {
     /// Reads the current progress of `group`.
     fn of(group: &Group, limits: PurgeLimits, budget: &DiskBudget, requested: Option<u64>) -> Self {
         let journal_bytes_max = budget.journal_bytes_max();
+        // The disk may be smaller than the cap.
+        let limits = if budget.is_disk_full() {
+            limits.within(journal_bytes_max)
+        } else {
+            limits
+        };
         let due_after_bytes = limits.due_after_bytes(budget.retained.all(), journal_bytes_max);
         let (applied, covered) = group.applied_and_covered();
         let last_before_newest = |bytes| group.store().last_before_newest(bytes);

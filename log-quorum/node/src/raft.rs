@@ -5,6 +5,7 @@ pub(crate) mod applier;
 pub(crate) mod backoff;
 pub(crate) mod format;
 pub(crate) mod group_snapshot;
+pub(crate) mod health;
 pub(crate) mod log_store;
 mod lone_commits;
 pub(crate) mod network;

@@ -85,6 +85,8 @@ mod tests {
                 voters: voters.iter().copied().map(NodeId::new).collect(),
                 committed,
                 silent: Vec::new(),
+                full: Vec::new(),
+                behind: Vec::new(),
                 round_trips: [].into(),
             };
             assert_eq!(problem(node, &group, entries, &before), expected, "{group:?}");

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tenure_types::NodeId;
 use tokio::time::Instant;
 
 use crate::group::Group;
@@ -103,7 +104,8 @@ fn able_followers(group: &Group, end: Option<LogId>, contact_max_age: Duration) 
     };
     let has_all = |node: &u64| replication.get(node).is_some_and(|matching| *matching >= end);
     let voters = metrics.membership_config.voter_ids().filter(|node| *node != metrics.id);
-    let able = voters.filter(|node| answers(node) && has_all(node) && !group.is_sending_snapshot());
+    let is_healthy = |node: &u64| group.health().problem_of(NodeId::new(*node)).is_none();
+    let able = voters.filter(|node| answers(node) && has_all(node) && is_healthy(node) && !group.is_sending_snapshot());
     able.collect()
 }
 

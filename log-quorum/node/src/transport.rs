@@ -90,12 +90,12 @@ impl Dial for TcpDial {
     }
 }
 
-/// Use of a connection to a log node.
+/// Use of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Traffic {
-    /// Small requests.
+pub enum Traffic {
+    /// Small requests, or a peer that sends heartbeats.
     Urgent,
-    /// Requests with records. The caller has to notice a frozen peer by itself.
+    /// Large requests. The caller has to notice a frozen peer by itself.
     BulkWrites,
     /// Reads of old records, which the node serves on a separate thread.
     CatchingUp,
@@ -172,8 +172,8 @@ impl Transport {
     }
 
     /// Returns a connection to a control plane.
-    pub fn channel_to_control(&self, address: &str) -> Result<Channel, TransportError> {
-        self.open(Name::Control, address, Traffic::Urgent)
+    pub fn channel_to_control(&self, traffic: Traffic, address: &str) -> Result<Channel, TransportError> {
+        self.open(Name::Control, address, traffic)
     }
 
     fn open(&self, name: Name, address: &str, traffic: Traffic) -> Result<Channel, TransportError> {

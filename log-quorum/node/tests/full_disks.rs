@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use tenure_log::{Create, Log};
+use futures::StreamExt;
+use tenure_log::{Chain, Create, Delete, Log};
 use tenure_log_node::transport::{TcpDial, Transport};
 use tenure_log_node::{Bootstrap, ClientOptions, Member, NodeOptions, Profile, QuorumLog};
 use tenure_log_storage::WalOptions;
 use tenure_log_storage::fault::SimDisk;
-use tenure_types::{GroupId, NodeId, StreamId, TenantId};
+use tenure_types::{GroupId, Lsn, NodeId, StreamId, TenantId};
 
+use self::quorum::owner::{Owner, answered};
 use self::quorum::{Process, run};
 
 struct Node {
@@ -95,6 +97,53 @@ async fn a_leader_without_space_hands_over_and_writes_go_on() {
             all.write().await;
         }
         while !all.write().await {}
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn owners_are_told_of_full_disks_before_a_write_hangs_but_only_without_a_majority_of_others() {
+    run(async {
+        let (_, nodes) = quorum::start_three(start);
+        let leader = Client::of(&nodes).leader().await;
+        let (leading, followers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.member.node == leader);
+        let client = Client::of(leading);
+        let owner = Owner::take(&client.log, StreamId::new(GroupId::new(0), 1000), TenantId::new(1)).await;
+        for (full, expected) in [(2, true), (1, false)] {
+            for (index, node) in followers.iter().enumerate() {
+                node.disk.capacity_bytes((index < full).then_some(0));
+            }
+            loop {
+                let answer = client.log.renew(vec![owner.renewing()]).next().await.unwrap();
+                let is_named = client
+                    .log
+                    .status()
+                    .await
+                    .is_ok_and(|status| status.groups[0].full.len() == full);
+                if is_named && answer.outcome.is_ok_and(|renewed| renewed.are_disks_full == expected) {
+                    break;
+                }
+            }
+            // Fences and trims still have space.
+            while !client.write().await {}
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_log_that_has_filled_disks_smaller_than_its_cap_frees_them_itself() {
+    run(async {
+        let (_, nodes) = quorum::start_three(start);
+        nodes.iter().for_each(|node| node.disk.capacity_bytes(Some(17 << 19)));
+        let Client { log, .. } = Client::of(&nodes);
+        // Twice the size of the disks, of which nothing is needed for long.
+        for stream in (0..68).map(|number| StreamId::new(GroupId::new(0), number)) {
+            let owner = Owner::take(&log, stream, TenantId::new(1)).await;
+            let record = owner.seal(Lsn::FIRST, Chain::start_of(stream), vec![0; 256 << 10].into());
+            answered(|| log.append(owner.appending(None, vec![record.clone()]))).await;
+            while log.delete(Delete { stream }).await.is_err() {}
+        }
     })
     .await;
 }

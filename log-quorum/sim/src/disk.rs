@@ -64,6 +64,10 @@ impl Disk for SabotagedDisk {
         Ok(self.file(name, self.disk.create(name)?))
     }
 
+    fn available_bytes(&self) -> Option<u64> {
+        self.disk.available_bytes()
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = self.disk.list()?;
         names.retain(|name| self.sabotage != Sabotage::ForgottenCut || name != CUT_FILE);

@@ -28,6 +28,9 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Makes all earlier creates, renames and removes durable. Until then a crash may undo any subset of them.
     fn sync_folder(&self) -> io::Result<()>;
+
+    /// Free space for new files, in bytes. `None` if it is unknown.
+    fn available_bytes(&self) -> Option<u64>;
 }
 
 /// Open file. Stays valid when the file is renamed or removed.

@@ -294,6 +294,11 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn available_bytes(&self) -> Option<u64> {
+        let state = self.lock();
+        Some(state.capacity_bytes?.saturating_sub(state.used_bytes()))
+    }
+
     fn sync_folder(&self) -> io::Result<()> {
         let mut state = self.lock_for_folder_change()?;
         state.counts.folder_syncs += 1;

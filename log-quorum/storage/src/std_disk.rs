@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, fadvise, fstatvfs};
 
 use crate::{Disk, DiskFile};
 
@@ -116,6 +116,17 @@ impl Disk for StdDisk {
 
     fn sync_folder(&self) -> io::Result<()> {
         self.folder.sync_all()
+    }
+
+    fn available_bytes(&self) -> Option<u64> {
+        // File systems report 0 for totals that they don't have.
+        let found = fstatvfs(&self.folder).ok().filter(|found| found.f_blocks > 0)?;
+        let has_inodes = found.f_files == 0 || found.f_favail > 0;
+        Some(if has_inodes {
+            found.f_bavail.saturating_mul(found.f_frsize)
+        } else {
+            0
+        })
     }
 }
 

@@ -27,6 +27,9 @@ const IDS: [u8; 3] = [0xe0, 0, 56];
 /// The same for a client of a reader URL. Version 0.1.0 doesn't know this type, and so never lets such a client write.
 const READER_IDS: [u8; 3] = [0xe1, 0, 56];
 
+/// The same for a client that only gets an error. Version 0.1.0 closes the connection.
+const REFUSED_IDS: [u8; 3] = [0xe2, 0, 56];
+
 /// Size of the proof.
 const PROOF_BYTES: usize = 32;
 
@@ -62,17 +65,28 @@ pub struct Forwarded {
     pub client: SocketAddr,
     /// Stable address to which it connected.
     pub to: SocketAddr,
-    /// Whether that is the reader URL of its cluster.
-    pub is_reader: bool,
+    /// Service that it is forwarded for.
+    pub purpose: Purpose,
+}
+
+/// Service for which a client is forwarded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The client came by the URL, and needs the primary.
+    Primary,
+    /// The client came by the reader URL.
+    Reader,
+    /// No replica has taken the client in time. It gets the reason as an error, which the sender can't encrypt.
+    Refusal,
 }
 
 impl Forwarded {
-    /// Returns the addresses of a client that is no reader.
+    /// Returns the addresses of a client that needs the primary.
     pub const fn new(client: SocketAddr, to: SocketAddr) -> Self {
         Self {
             client,
             to,
-            is_reader: false,
+            purpose: Purpose::Primary,
         }
     }
 }
@@ -124,8 +138,11 @@ impl Header {
             None => (LOCAL, vec![0; ADDRESSES_BYTES]),
         };
         let ids = [self.stream.to_bits(), self.forwarder.0, self.node.get()].map(u64::to_be_bytes);
-        let is_reader = self.forwarded.is_some_and(|forwarded| forwarded.is_reader);
-        let kind = if is_reader { READER_IDS } else { IDS };
+        let kind = match self.forwarded.map(|forwarded| forwarded.purpose) {
+            None | Some(Purpose::Primary) => IDS,
+            Some(Purpose::Reader) => READER_IDS,
+            Some(Purpose::Refusal) => REFUSED_IDS,
+        };
         [SIGNATURE, &command, &addresses, &kind, ids.as_flattened()].concat()
     }
 
@@ -140,10 +157,15 @@ impl Header {
         };
         let (kind, ids) = ids.split_first_chunk()?;
         let forwarded = match (*command, *kind) {
-            (PROXY, IDS | READER_IDS) => Some(Forwarded {
+            (PROXY, _) => Some(Forwarded {
                 client: address(0)?,
                 to: address(1)?,
-                is_reader: *kind == READER_IDS,
+                purpose: match *kind {
+                    IDS => Purpose::Primary,
+                    READER_IDS => Purpose::Reader,
+                    REFUSED_IDS => Purpose::Refusal,
+                    _ => return None,
+                },
             }),
             (LOCAL, IDS) if *addresses == [0; ADDRESSES_BYTES] => None,
             _ => return None,
@@ -178,7 +200,7 @@ mod tests {
             forwarded: Some(Forwarded {
                 client: "192.0.2.7:50000".parse().unwrap(),
                 to: "[2001:db8::1]:6379".parse().unwrap(),
-                is_reader: false,
+                purpose: Purpose::Primary,
             }),
             stream: StreamId::new(GroupId::new(2), 3),
             forwarder: ForwarderId(4),
@@ -195,9 +217,11 @@ mod tests {
             \xe0\x00\x38\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05pppppppppppppppppppppppppppppppp";
         assert_eq!(header.encode(), expected);
         assert_eq!(Header::parse(expected), Some(header));
-        header.forwarded.as_mut().unwrap().is_reader = true;
-        assert_eq!(header.encode()[52], 0xe1, "the type for a reader");
-        assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));
+        for (purpose, kind) in [(Purpose::Reader, 0xe1), (Purpose::Refusal, 0xe2)] {
+            header.forwarded.as_mut().unwrap().purpose = purpose;
+            assert_eq!(header.encode()[52], kind);
+            assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));
+        }
         header.forwarded = None;
         assert_eq!(header.encode()[12], 0x20, "the command LOCAL");
         assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));

@@ -6,5 +6,5 @@ mod forwarded;
 mod hello;
 
 pub use balanced::Balanced;
-pub use forwarded::{Forwarded, ForwarderId, Header, PeerKey};
+pub use forwarded::{Forwarded, ForwarderId, Header, PeerKey, Purpose};
 pub use hello::{Hello, HelloParser, InvalidHello};

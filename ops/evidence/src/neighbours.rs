@@ -276,6 +276,8 @@ mod tests {
                 voters: nodes.to_vec(),
                 committed: 1,
                 silent: Vec::new(),
+                full: Vec::new(),
+                behind: Vec::new(),
                 round_trips: [].into(),
             };
             let groups: Vec<_> = (0..).zip(leaders).map(group).collect();

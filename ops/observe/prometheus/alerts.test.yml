@@ -472,7 +472,7 @@ tests:
       - {series: 'tenure_log_disk_limit_bytes{instance="log-2"}', values: '1000x60'}
       - {series: 'tenure_log_retained_bytes{instance="log-2", group="0"}', values: '200x60'}
       - {series: 'tenure_log_stalled{instance="log-2"}', values: '0x20 1x1 0x40'}
-      - {series: 'tenure_log_stalled{instance="log-3"}', values: '0x35 1x20'}
+      - {series: 'tenure_log_disk_full{instance="log-3"}', values: '0x35 1x20'}
     alert_rule_test:
       - {eval_time: 9m45s, alertname: TenureLogDiskFull}
       - eval_time: 10m
@@ -486,8 +486,46 @@ tests:
           - exp_labels: {severity: critical, instance: log-3}
             exp_annotations:
               summary: "The disk of log node log-3 is full."
-              description: "The node has stopped writing; without a majority, writes stop. Enlarge the file system, or remove other files from it."
+              description: "Without a majority of other disks, writes are refused. Enlarge the file system, or remove other files from it."
               runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
+
+  - name: TenureProbeFailing
+    interval: 15s
+    input_series:
+      - {series: 'tenure_control_problems{instance="control-1", part="probes", reason="LogProbeFails", health="down"}', values: '3x10'}
+      - {series: 'tenure_control_problems{instance="control-1", part="probes", reason="StoreDiffers", health="degraded"}', values: '1x10'}
+      - {series: 'tenure_control_problems{instance="control-1", part="log", reason="LogDiskFull", health="down"}', values: '3x10'}
+    alert_rule_test:
+      - {eval_time: 15s, alertname: TenureProbeFailing}
+      - eval_time: 2m
+        alertname: TenureProbeFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, reason: LogProbeFails}
+            exp_annotations:
+              summary: "Clients fail as the platform's own probes do: LogProbeFails."
+              description: "`tenure status` names the nodes, the step that fails, and its error."
+              runbook: ops/docs/operate/alerts.md#tenureprobefailing
+          - exp_labels: {severity: warning, reason: StoreDiffers}
+            exp_annotations:
+              summary: "A part of the clients' path fails on some nodes: StoreDiffers."
+              description: "`tenure status` names the nodes, the step that fails, and its error."
+              runbook: ops/docs/operate/alerts.md#tenureprobefailing
+
+  - name: TenureLogSlow
+    interval: 15s
+    input_series:
+      - {series: 'tenure_control_problems{instance="control-1", part="log", reason="LogNodeBehind", health="degraded"}', values: '1x40'}
+      - {series: 'tenure_control_problems{instance="control-1", part="log", reason="LogNodeSilent", health="degraded"}', values: '1x40'}
+    alert_rule_test:
+      - {eval_time: 9m45s, alertname: TenureLogSlow}
+      - eval_time: 10m
+        alertname: TenureLogSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, reason: LogNodeBehind}
+            exp_annotations:
+              summary: "A log node answers, but too slowly: LogNodeBehind."
+              description: "Writes are slow, or would be after the loss of another node. `tenure status` says more."
+              runbook: ops/docs/operate/alerts.md#tenurelogslow
 
   - name: TenureTenantLogFull
     interval: 15s

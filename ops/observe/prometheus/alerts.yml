@@ -233,13 +233,13 @@ groups:
           runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
 
       - alert: TenureLogDiskFull
-        expr: max by (instance, zone) (tenure_log_stalled) == 1
+        expr: max by (instance, zone) (tenure_log_disk_full or tenure_log_stalled) == 1
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "The disk of log node {{ $labels.instance }} is full."
-          description: "The node has stopped writing; without a majority, writes stop. Enlarge the file system, or remove other files from it."
+          description: "Without a majority of other disks, writes are refused. Enlarge the file system, or remove other files from it."
           runbook: ops/docs/operate/alerts.md#tenurelogdiskfull
 
       # Compared on each log node, because each counts what is on its own disk. The last part adds the tenant's name. While
@@ -261,6 +261,36 @@ groups:
           summary: "Tenant {{ or $labels.tenant $labels.tenant_id }} has nearly filled its share of the log, with {{ humanize1024 $value }}B."
           description: "Writes to its clusters will be refused with `-TRYAGAIN`; other tenants are not affected. `tenure cluster list` shows which of them lack snapshots: `SnapshotsFresh`."
           runbook: ops/docs/operate/alerts.md#tenuretenantlogfull
+
+      - alert: TenureProbeFailing
+        expr: max by (reason) (tenure_control_problems{part="probes", health="down"}) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Clients fail as the platform's own probes do: {{ $labels.reason }}."
+          description: "`tenure status` names the nodes, the step that fails, and its error."
+          runbook: ops/docs/operate/alerts.md#tenureprobefailing
+
+      - alert: TenureProbeFailing
+        expr: max by (reason) (tenure_control_problems{part="probes", health="degraded"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A part of the clients' path fails on some nodes: {{ $labels.reason }}."
+          description: "`tenure status` names the nodes, the step that fails, and its error."
+          runbook: ops/docs/operate/alerts.md#tenureprobefailing
+
+      - alert: TenureLogSlow
+        expr: max by (reason) (tenure_control_problems{reason=~"LogNodeBehind|LogNodesFarApart"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A log node answers, but too slowly: {{ $labels.reason }}."
+          description: "Writes are slow, or would be after the loss of another node. `tenure status` says more."
+          runbook: ops/docs/operate/alerts.md#tenurelogslow
 
   - name: processes
     interval: 15s

@@ -1,4 +1,4 @@
-//! Golden rows for the messages about quotas.
+//! Golden rows for the messages about quotas and failed checks.
 
 use tenure_wire::control_v1::*;
 
@@ -25,6 +25,17 @@ pub(super) fn rows() -> Vec<Row> {
             "3a 08  08 07  10 01  18 02  20 03",
         ),
         Row::of(Down { message }, "22 0a  0a 08  08 07  10 01  18 02  20 03"),
+        Row::of(
+            Report {
+                failed_checks: vec![FailedCheck {
+                    check: "log".to_owned(),
+                    target: 1,
+                    reason: "x".to_owned(),
+                }],
+                ..Report::default()
+            },
+            "52 11  0a 03 6c6f67  11 0100000000000000  1a 01 78",
+        ),
         Row::of(order, "68 ac02"),
     ]
 }

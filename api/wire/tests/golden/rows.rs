@@ -172,6 +172,7 @@ pub(super) fn log_service() -> Vec<Row> {
         clear_in_nanos,
         credit_limit_bytes: 65536,
         write_limit_bytes: None,
+        are_disks_full: false,
     };
     let renewal = |outcome| RenewAnswer { outcome: Some(outcome) };
     let batch = TailBatch {
@@ -314,9 +315,10 @@ pub(super) fn log_service() -> Vec<Row> {
         Row::of(
             Renewed {
                 write_limit_bytes: Some(300),
+                are_disks_full: true,
                 ..renewed(None)
             },
-            "10 808004  18 ac02",
+            "10 808004  18 ac02  20 01",
         ),
         Row::of(
             DescribeRequest {
@@ -396,6 +398,7 @@ pub(super) fn raft() -> Vec<Row> {
     let response = |outcome| RaftAppendResponse {
         outcome: Some(outcome),
         conflict_hint: Vec::new(),
+        is_disk_full: false,
     };
     let part = |part| RaftSnapshotPart { part: Some(part) };
     vec![
@@ -416,8 +419,9 @@ pub(super) fn raft() -> Vec<Row> {
             RaftAppendResponse {
                 outcome: None,
                 conflict_hint: vec![log_id],
+                is_disk_full: true,
             },
-            "22 07 0805100118e807",
+            "22 07 0805100118e807  28 01",
         ),
         Row::of(
             RaftAppendRequest {

@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
-use tenure_admin::ConditionStatus;
+use tenure_admin::{ConditionStatus, HealthState};
 use tenure_control_model::{Cluster, ClusterState, World, largest_shard};
 use tenure_types::{ClusterSpec, QuotaUse, TenantCode};
 
 use super::gauge_value;
+use crate::requests::status::of_platform;
 use crate::show::{conditions, data_node};
 use crate::view::View;
 
@@ -25,7 +26,7 @@ pub(super) struct Family {
 }
 
 /// `ops/docs/reference/metrics.md` describes the same metrics for operators.
-pub(super) const FAMILIES: [Family; 13] = [
+pub(super) const FAMILIES: [Family; 14] = [
     Family {
         name: "tenure_tenant_info",
         help: "Name and number of a tenant. The value is always 1.",
@@ -144,6 +145,25 @@ pub(super) const FAMILIES: [Family; 13] = [
         fill: |seen, gauges| {
             for memory in seen.inventory().memory() {
                 add(gauges, &[&data_node(memory.node)], memory.promised_bytes);
+            }
+        },
+    },
+    Family {
+        name: "tenure_control_problems",
+        help: "Number of nodes or other subjects with a problem that `tenure status` lists. Without those of clusters and backups.",
+        labels: &["part", "reason", "health"],
+        fill: |seen, gauges| {
+            // So that a healthy platform has the metric, too.
+            add(gauges, &["probes", "LogProbeFails", "down"], 0);
+            for part in of_platform(seen, None) {
+                for finding in &part.findings {
+                    let health = match finding.health {
+                        HealthState::Healthy => continue,
+                        HealthState::Degraded => "degraded",
+                        HealthState::Down => "down",
+                    };
+                    add(gauges, &[&part.name, &finding.reason, health], finding.count as u64);
+                }
             }
         },
     },
@@ -312,6 +332,8 @@ tenure_control_ports{pool="data-2",state="used"} 2
 tenure_control_ports{pool="data-3",state="free"} 16
 tenure_control_ports{pool="data-3",state="resting"} 0
 tenure_control_ports{pool="data-3",state="used"} 0
+tenure_control_problems{health="degraded",part="log",reason="LogNotObserved"} 1
+tenure_control_problems{health="down",part="probes",reason="LogProbeFails"} 0
 tenure_tenant_code_blocked{code="plugins",tenant="demo"} 0
 tenure_tenant_code_blocked{code="scripts",tenant="demo"} 0
 tenure_tenant_info{tenant="demo",tenant_id="1"} 1

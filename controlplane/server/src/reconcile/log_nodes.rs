@@ -103,6 +103,8 @@ mod tests {
                 voters: [1, 2, 3].map(NodeId::new).to_vec(),
                 committed: 1,
                 silent: silent.iter().copied().map(NodeId::new).collect(),
+                full: Vec::new(),
+                behind: Vec::new(),
                 round_trips: [].into(),
             };
             observed.log = Some(LogStatus {

@@ -3,6 +3,7 @@
 //! Planned states are no problems: a drained node that is off, or a cluster without replicas.
 
 mod machines;
+mod probes;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,8 +12,8 @@ use std::time::Duration;
 use tenure_admin::HealthState::{self, Degraded, Down, Healthy};
 use tenure_admin::{Component, ConditionStatus, ConditionType, Finding, Status};
 use tenure_control_model::{Cluster, ClusterState, Node, NodePolicy, Role, Shard, Standing, TenantKey, size};
-use tenure_log::{LogStatus, ROUND_TRIP_MAX};
-use tenure_types::{ClusterMode, TenantCode};
+use tenure_log::{GroupStatus, LogStatus, ROUND_TRIP_MAX};
+use tenure_types::{Check, ClusterMode, GroupId, TenantCode};
 
 use super::discovery::UNLIST_AFTER;
 use crate::observed::{is_recent, since};
@@ -61,13 +62,15 @@ async fn get(call: &Call) -> Result<Answer, ApiError> {
     })
 }
 
-fn of_platform(view: &View, backup_problem: Option<String>) -> impl Iterator<Item = Component> {
+/// Returns the components that only operators see.
+pub(crate) fn of_platform(view: &View, backup_problem: Option<String>) -> impl Iterator<Item = Component> {
     let always = [
         control_plane(view, backup_problem),
         log(view),
         data_nodes(view),
         snapshots(view),
         certificates(view),
+        probes::component(view),
     ];
     always.into_iter().chain(machines::component(view))
 }
@@ -87,6 +90,10 @@ impl Findings {
     fn add(&mut self, health: HealthState, reason: &str, subject: &str, message: impl Into<String>, hint: &str) {
         match self.0.iter_mut().find(|known| known.reason == reason) {
             Some(known) => {
+                known.health = known.health.max(health);
+                if known.subjects.last().is_some_and(|last| last == subject) {
+                    return;
+                }
                 known.count += 1;
                 known
                     .subjects
@@ -169,7 +176,8 @@ fn log(view: &View) -> Component {
     let start = "start the log nodes that are down; tenure top shows which. If all run, check the network";
     let Some(log) = &view.observed.log else {
         // Primaries lose their leases without a log. If they have not, only this process is cut off.
-        let health = if has_primary(view, &view.shards) {
+        let health = if has_primary(view, &view.shards) && !probes::fails_everywhere(view, Check::Log(GroupId::new(0)))
+        {
             Degraded
         } else {
             Down
@@ -204,6 +212,7 @@ fn log(view: &View) -> Component {
             .unwrap_or("start it, or replace it: tenure log replace --help");
         found.add(Degraded, "LogNodeSilent", &name, message, hint);
     }
+    unwritten(log, &mut found);
     let (answering, led) = (
         voters.difference(&silent).count(),
         log.groups.len() - without_leader.len(),
@@ -215,6 +224,26 @@ fn log(view: &View) -> Component {
         log.groups.len()
     );
     found.into_component("log", summary)
+}
+
+/// Adds the voters that answer, but can't store what the others have.
+fn unwritten(log: &LogStatus, found: &mut Findings) {
+    let (health, message) = match log.groups.iter().any(GroupStatus::are_disks_full) {
+        true => (Down, "its disk is full, so writes are refused"),
+        false => (
+            Degraded,
+            "its disk is full; without a majority of other disks, writes are refused",
+        ),
+    };
+    for node in BTreeSet::from_iter(log.groups.iter().flat_map(|group| &group.full)) {
+        let hint = "enlarge the disk, or remove other files, but none of the log. Keep cap_bytes below its size";
+        found.add(health, "LogDiskFull", &log_node(*node), message, hint);
+    }
+    for node in BTreeSet::from_iter(log.groups.iter().flat_map(|group| &group.behind)) {
+        let message = "is more than 10 s behind the other log nodes; if one of them is lost, writes may stop";
+        let hint = "wait if it has just started; otherwise check its disk and its network";
+        found.add(Degraded, "LogNodeBehind", &log_node(*node), message, hint);
+    }
 }
 
 /// Adds a finding if the log nodes are far apart. Returns the end of the summary, if a round trip was measured.

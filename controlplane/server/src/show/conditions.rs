@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use tenure_admin::{Condition, ConditionStatus, ConditionType, ReplicaRole};
-use tenure_control_model::{Cluster, Shard, Standing};
+use tenure_control_model::{Beginning, Cluster, Shard, Standing};
 use tenure_log::GroupStatus;
-use tenure_types::GroupId;
+use tenure_types::{Check, GroupId, NodeId};
 
 use super::data_node;
 use super::shard::role;
@@ -69,6 +69,17 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         return failed("NoPrimary", format!("shard {name} has had no primary yet"));
     };
     if view.is_asleep(shard) {
+        let lacks_store = |node| {
+            view.process(&data_node(node))
+                .and_then(|row| view.store_problem(row))
+                .is_some()
+        };
+        if (stream.is_trimmed || shard.beginning != Beginning::Empty) && live_nodes(view, shard).all(lacks_store) {
+            return failed(
+                "CannotWake",
+                format!("shard {name} cannot wake: its nodes cannot read the object store"),
+            );
+        }
         let message = format!("shard {name} is asleep, and wakes for the next data command");
         return Some((ConditionStatus::True, "Asleep", message));
     }
@@ -81,12 +92,9 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
         return waking();
     }
     if stream.released && cluster.spec.sleep_after().is_some() {
-        let live = view
-            .members_of(shard.id)
-            .filter(|replica| view.seen(shard, replica.node).is_some());
         // Replicas without a problem come first.
-        match live
-            .map(|replica| view.last_refusal(cluster, shard, replica.node))
+        match live_nodes(view, shard)
+            .map(|node| view.last_refusal(cluster, shard, node))
             .min()
         {
             Some(None) => return waking(),
@@ -122,10 +130,39 @@ fn unavailable(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding>
     )
 }
 
+/// Returns the live nodes that report a replica of the shard.
+fn live_nodes(view: &View, shard: &Shard) -> impl Iterator<Item = NodeId> {
+    let nodes = view.members_of(shard.id).map(|replica| replica.node);
+    nodes.filter(|node| view.seen(shard, *node).is_some())
+}
+
+/// Returns why the primary of a shard can't write. Without a primary, why none of its nodes could.
+fn unwritable(view: &View, shard: &Shard) -> Option<Finding> {
+    let (name, primary) = (&shard.name, view.primary_of(shard));
+    if let Some(reason) = live_nodes(view, shard).find_map(|node| view.failure(node, Check::Writes(shard.stream))) {
+        return Some((
+            ConditionStatus::False,
+            "WritesRefused",
+            format!("shard {name} refuses writes: {reason}"),
+        ));
+    }
+    let writers = live_nodes(view, shard).filter(|node| primary.is_none_or(|primary| primary == *node));
+    // Nodes without a failure come first.
+    let reason = writers
+        .map(|node| view.failure(node, Check::Log(shard.stream.group())))
+        .min()??;
+    Some((
+        ConditionStatus::False,
+        "WritesFail",
+        format!("shard {name} cannot write to its log: {reason}"),
+    ))
+}
+
 fn durable(view: &View, shards: &[&Shard]) -> Finding {
+    let unwritable = shards.iter().map(|shard| unwritable(view, shard));
     let Some(log) = &view.observed.log else {
         let message = "the log does not answer the control plane".to_owned();
-        return (ConditionStatus::Unknown, "LogNotObserved", message);
+        return worst(unwritable, (ConditionStatus::Unknown, "LogNotObserved", message));
     };
     let with_leader: BTreeSet<GroupId> = log
         .groups
@@ -149,7 +186,7 @@ fn durable(view: &View, shards: &[&Shard]) -> Finding {
         Some((ConditionStatus::True, "LogNodeSilent", message))
     };
     let silent = log.groups.iter().map(silent);
-    worst(shards.iter().map(without_leader).chain(silent), fine)
+    worst(shards.iter().map(without_leader).chain(unwritable).chain(silent), fine)
 }
 
 fn replicas_ready(view: &View, cluster: &Cluster, shards: &[&Shard]) -> Finding {
@@ -168,6 +205,12 @@ fn not_ready(view: &View, cluster: &Cluster, shard: &Shard) -> Option<Finding> {
     for replica in view.settled_members_of(shard.id) {
         members += 1;
         let node = data_node(replica.node);
+        if let Some(reason) = view.failure(replica.node, Check::Reads(shard.stream)) {
+            return failed(
+                "ReplicaStale",
+                format!("the replica of shard {name} on {node} refuses reads: {reason}"),
+            );
+        }
         match role(view, shard, replica) {
             ReplicaRole::Primary | ReplicaRole::Replica | ReplicaRole::Asleep | ReplicaRole::Waking => {}
             ReplicaRole::Lost => {

@@ -44,6 +44,7 @@ pub async fn a_report_replaces_the_previous_one(under_test: &mut impl UnderTest)
         applied_generation: 0,
         forwarded_clients: 0,
         loads: Vec::new().into(),
+        failed_checks: Vec::new().into(),
     };
     apply(&store, single(Write::PutReport(short.clone()))).await;
     assert_eq!(store.world().await.unwrap().reports, [short]);

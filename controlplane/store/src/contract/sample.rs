@@ -13,7 +13,8 @@ use tenure_control_model::{
     TenantKey, Write,
 };
 use tenure_types::{
-    ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User, WallTime,
+    Check, ClusterSpec, Epoch, EvictionPolicy, GroupId, Incarnation, Lsn, NodeId, Owner, StreamId, TenantId, User,
+    WallTime,
 };
 
 use crate::{Page, Store, StoreError};
@@ -271,6 +272,15 @@ pub(super) fn report(node: u64) -> NodeReport {
         .into(),
         applied_generation: 3,
         forwarded_clients: 12,
+        failed_checks: [
+            Check::Url,
+            Check::Forwarding(NodeId::new(2)),
+            Check::Log(GroupId::new(3)),
+        ]
+        .into_iter()
+        .chain([Check::Writes, Check::Reads, Check::Wake].map(|check| check(StreamId::from_bits(u64::MAX))))
+        .map(|check| check.failed("it hangs"))
+        .collect(),
         loads: vec![tenure_types::TenantLoad {
             tenant: 1,
             connections: 2,

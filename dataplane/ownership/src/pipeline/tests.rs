@@ -61,6 +61,7 @@ fn renewed(credit_bytes: u64, write_limit_bytes: u64) -> Result<Renewed, CallErr
         clear_in: None,
         credit: Credit::up_to(credit_bytes),
         write_limit_bytes,
+        are_disks_full: false,
     })
 }
 

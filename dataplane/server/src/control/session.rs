@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tenure_log::EngineVersion;
 use tenure_ownership::Standing;
-use tenure_types::{Lsn, NodeId, TenantLoad, WallTime};
+use tenure_types::{FailedCheck, Lsn, NodeId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{self as wire, Down, Up, down, up};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -196,7 +196,8 @@ impl Control {
                         break;
                     }
                 }
-                None => debug!("ignoring a message from the control plane that this version doesn't support"),
+                // A heartbeat, or a message of a later version.
+                None => {}
             }
         }
         Ended::ByControlPlane
@@ -222,7 +223,14 @@ impl Control {
         let news = node.take_news();
         let (replicas, removed) = if is_partial { news } else { (node.report(), Vec::new()) };
         let troubles = replicas.iter().filter_map(|replica| replica.trouble.as_ref());
+        let of_replicas = replicas.iter().filter_map(|replica| replica.failed_check.as_ref());
         wire::Report {
+            failed_checks: node
+                .failed_probes()
+                .iter()
+                .chain(of_replicas)
+                .map(failed_check)
+                .collect(),
             is_partial,
             removed: removed.into_iter().map(tenure_types::StreamId::to_bits).collect(),
             generation: self.generation(),
@@ -278,6 +286,15 @@ fn engines_of(engines: &wire::Engines) -> BTreeMap<NodeId, EngineVersion> {
         (NodeId::new(node.node), EngineVersion::new(version))
     };
     engines.nodes.iter().map(engine).collect()
+}
+
+fn failed_check(failed: &FailedCheck) -> wire::FailedCheck {
+    let (check, target) = failed.check.to_parts();
+    wire::FailedCheck {
+        check: check.to_owned(),
+        target,
+        reason: failed.reason.clone(),
+    }
 }
 
 fn load(load: &TenantLoad) -> wire::TenantLoad {

@@ -1,5 +1,6 @@
 //! Connection of one client: finds its cluster, reaches the primary, and forwards until one of them ends.
-//! Guarantees that a client waits for a primary for a limited time, and that a connection ends soon after the primary has changed.
+//! Guarantees that a client waits for a primary for a limited time, and then gets the reason from any replica that answers. A connection
+//! ends soon after the primary has changed.
 //! Only one of the clients that wait for a primary tries to reach it again. A client never notices a replica that isn't the
 //! primary: it is forwarded to another one before it gets an answer. A client of the reader URL goes to the first replica that takes it,
 //! and stays there while that answers.
@@ -21,7 +22,7 @@ use super::heartbeat::Heartbeat;
 use super::origin::Origin;
 use super::route::{Reached, Route};
 use crate::budget::Share;
-use crate::forwarded::{ACCEPTED, Forwarded};
+use crate::forwarded::{ACCEPTED, Forwarded, Purpose};
 use crate::layout::ReplicaLayout;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.
@@ -36,6 +37,9 @@ const EARLY_FOR: Duration = Duration::from_secs(1);
 
 /// Timeout of one attempt for a reader, or in a cluster that can sleep. The log doesn't tell if the node of such a replica is frozen.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for the handshake and the error of a client that is refused.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time that a connection gets for outstanding replies when it has to end. The old primary may be dead without having closed it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -67,15 +71,19 @@ pub(super) struct Connected {
 
 impl Arrived {
     /// Connects the client with the primary. Waits while there is none or it can't be reached.
-    pub(super) async fn connect(self, origin: &Arc<Origin>) -> Result<Connected, Refusal> {
+    pub(super) async fn connect(self, origin: &Arc<Origin>, counters: &Counters) -> Result<Connected, Refusal> {
         let files = self.destination.connections.take(FILES).ok_or(Refusal::Limit)?;
         let reached = tokio::select! {
-            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok().flatten(),
-            () = self.left() => None,
+            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached,
+            () = self.left() => Ok(None),
+        };
+        let Ok(reached) = reached else {
+            Box::pin(self.refuse(origin, counters)).await;
+            return Err(Refusal::NoPrimary);
         };
         let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
-        let is_reader = self.addresses.is_reader;
+        let is_reader = self.addresses.purpose == Purpose::Reader;
         Ok(Connected {
             is_reader,
             route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
@@ -85,6 +93,21 @@ impl Arrived {
             destination: self.destination,
             _files: files,
         })
+    }
+
+    /// Lets the first replica that answers tell the client why it isn't served.
+    async fn refuse(mut self, origin: &Origin, counters: &Counters) -> Option<()> {
+        self.addresses.purpose = Purpose::Refusal;
+        let known = self.destination.location().borrow().clone();
+        for replica in known.all_replicas() {
+            if let Ok(Ok(reached)) = timeout(ATTEMPT_TIMEOUT, self.open(&replica, known.stream, origin)).await {
+                let mut route = Route::new(self.socket, self.hello.bytes, reached).ok()?;
+                timeout(REFUSAL_TIMEOUT, route.forward(counters)).await.ok()?;
+                route.linger().await;
+                break;
+            }
+        }
+        Some(())
     }
 
     /// Resolves when the client has given up. Otherwise the primary would have to do handshakes for nobody, just when it is new.
@@ -105,7 +128,7 @@ impl Arrived {
             rotation,
             ..
         } = &*self.destination;
-        let is_reader = self.addresses.is_reader;
+        let is_reader = self.addresses.purpose == Purpose::Reader;
         let waiting = if is_reader { readers } else { writers };
         loop {
             let known = location.borrow_and_update().clone();

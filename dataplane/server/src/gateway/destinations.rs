@@ -161,6 +161,41 @@ impl Destinations {
         table.ports.keys().copied().chain(table.shared_port).collect()
     }
 
+    /// Whether a stable address leads to this replica.
+    pub(super) fn leads_to(&self, replica: &ReplicaLayout) -> bool {
+        self.lock()
+            .routes
+            .values()
+            .any(|route| route.replicas.contains(replica))
+    }
+
+    /// Returns a port that leads to a cluster.
+    pub(super) fn sample_port(&self) -> Option<u16> {
+        let table = self.lock();
+        let shared = table.shared_port.filter(|_| !table.server_names.is_empty());
+        table.ports.keys().next().copied().or(shared)
+    }
+
+    /// Returns one replica of each node, at its shared port if possible. A connection to the own port of a dormant replica would start it.
+    pub(super) fn sample_replicas(&self) -> BTreeMap<NodeId, ReplicaLayout> {
+        let mut samples = BTreeMap::<NodeId, ReplicaLayout>::new();
+        for route in self.lock().routes.values() {
+            for replica in route
+                .replicas
+                .iter()
+                .filter(|replica| replica.shares_port || !route.sleeps)
+            {
+                if samples
+                    .get(&replica.node)
+                    .is_none_or(|known| replica.shares_port && !known.shares_port)
+                {
+                    samples.insert(replica.node, replica.clone());
+                }
+            }
+        }
+        samples
+    }
+
     /// Returns the stream to which the name of a cluster leads. `None` for that of a reader URL.
     pub(super) fn stream_named(&self, server_name: &str) -> Option<StreamId> {
         let table = self.lock();
@@ -365,6 +400,15 @@ impl Location {
         let mut candidates = Vec::from_iter(replicas.filter(is_candidate).cloned());
         candidates.sort_by_key(|replica| self.sleeps && self.primary != Primary::Released(replica.node));
         candidates
+    }
+
+    /// Returns all replicas, the last primary first.
+    pub(super) fn all_replicas(&self) -> Vec<ReplicaLayout> {
+        let mut replicas = self.replicas.as_deref().unwrap_or_default().to_vec();
+        replicas.sort_by_key(
+            |one| !matches!(self.primary, Primary::On(node) | Primary::Released(node) if node == one.node),
+        );
+        replicas
     }
 
     /// Returns the replicas to try for a client of the reader URL, in this order. Without an answer of the log, the preferred replica counts as

@@ -30,10 +30,12 @@ pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<S
 }
 
 /// Reads the first bytes. Fails if the client disconnects or sends an invalid ClientHello. Returns no bytes for a client that is
-/// [silent](SILENT_AFTER).
+/// [silent](SILENT_AFTER). The error is `NotConnected` if it has left without a byte.
 pub(crate) async fn read(client: &TcpStream) -> io::Result<Hello> {
-    if timeout(SILENT_AFTER, client.peek(&mut [0])).await.is_err() {
-        return Ok(Hello::default());
+    match timeout(SILENT_AFTER, client.peek(&mut [0])).await {
+        Err(_) => return Ok(Hello::default()),
+        Ok(Ok(0) | Err(_)) => return Err(io::ErrorKind::NotConnected.into()),
+        Ok(Ok(_)) => {}
     }
     let mut parser = HelloParser::default();
     loop {

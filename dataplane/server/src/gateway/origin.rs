@@ -1,7 +1,9 @@
 //! This node as the origin of connections to replicas.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_types::{Host, NodeId, StreamId};
@@ -22,12 +24,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Identity and state of this node, as replicas see them.
 #[derive(Debug)]
 pub(crate) struct Origin {
-    node: NodeId,
+    pub(super) node: NodeId,
     /// Address on which all ports of the node listen.
     pub(super) listen: IpAddr,
     id: ForwarderId,
     peers: Forwarders,
     resolver: Resolver,
+    suspects: Mutex<BTreeMap<NodeId, ReplicaLayout>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -39,6 +42,7 @@ impl Origin {
             id,
             peers,
             resolver: Resolver::default(),
+            suspects: Mutex::default(),
             is_stopping: watch::Sender::new(false),
         }
     }
@@ -54,12 +58,30 @@ impl Origin {
         // The announced address of this node may be out of date, or work only from outside.
         let own = (replica.node == self.node).then(|| Host::Ip(local(self.listen)).at(replica.address.port));
         let connecting = self.resolver.connect(own.as_ref().unwrap_or(&replica.address));
-        let mut socket = timeout(CONNECT_TIMEOUT, connecting).await??;
+        let connected = timeout(CONNECT_TIMEOUT, connecting)
+            .await
+            .map_err(io::Error::from)
+            .flatten();
+        match connected {
+            Ok(_) => self.suspects().retain(|_, suspect| suspect != replica),
+            Err(_) => drop(self.suspects().entry(replica.node).or_insert_with(|| replica.clone())),
+        }
+        let mut socket = connected?;
         set_options(&socket)?;
         let header = self.header(replica, stream, forwarded);
         // In one piece, see `read_header`.
         socket.write_all(&[&header.encode(), first].concat()).await?;
         Ok(socket)
+    }
+
+    /// Returns one replica of each node that could not be reached at the last attempt.
+    pub(super) fn suspects(&self) -> MutexGuard<'_, BTreeMap<NodeId, ReplicaLayout>> {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the host of all URLs, if one is configured.
+    pub(super) fn host(&self) -> Option<String> {
+        self.peers.host()
     }
 
     /// Whether the replica runs in this process, and takes the sockets of clients.

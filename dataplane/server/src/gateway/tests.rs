@@ -105,6 +105,8 @@ impl World {
             let accepted = timeout(Duration::from_secs(20), self.replicas[node - 1].accept());
             let (mut socket, _) = accepted.await.unwrap().unwrap();
             let header = read_header(&mut socket).await.unwrap();
+            let header =
+                header.filter(|header| header.forwarded.is_none_or(|client| client.purpose != Purpose::Refusal));
             if let Some(header) = header.filter(|header| header.forwarded.is_some() == has_client) {
                 assert_eq!(header.stream, STREAM);
                 return Peer(socket);

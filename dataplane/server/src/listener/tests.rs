@@ -295,7 +295,7 @@ fn forwarded_to(shard: u32, first: &[u8]) -> (Forwarded, Vec<u8>) {
     let forwarded = Forwarded {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "192.0.2.1:7600".parse().unwrap(),
-        is_reader: false,
+        purpose: crate::forwarded::Purpose::Primary,
     };
     let header = header(StreamId::new(GroupId::new(1), shard), Some(forwarded));
     (forwarded, [&header[..], first].concat())

@@ -19,7 +19,7 @@ const LATE_AFTER_MAX: Duration = Duration::from_secs(60);
 const READERS_MAX: usize = 7;
 
 /// Readers of one stream, all at the same position.
-pub(super) struct Batches {
+pub(crate) struct Batches {
     stream: StreamId,
     readers: VecDeque<Tailing>,
     /// Whether another node has to be asked.
@@ -28,7 +28,7 @@ pub(super) struct Batches {
 }
 
 impl Batches {
-    pub(super) fn of(stream: StreamId) -> Self {
+    pub(crate) fn of(stream: StreamId) -> Self {
         Self {
             stream,
             readers: VecDeque::new(),
@@ -64,7 +64,7 @@ impl Batches {
     }
 
     /// Like [`next`](Self::next), for a record that the leader has reported.
-    pub(super) async fn reported(&mut self, log: &dyn Log, from: Lsn) -> Result<TailBatch, TailError> {
+    pub(crate) async fn reported(&mut self, log: &dyn Log, from: Lsn) -> Result<TailBatch, TailError> {
         loop {
             match timeout(self.late_after, self.next(log, from)).await {
                 Ok(read) => return read,

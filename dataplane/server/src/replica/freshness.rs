@@ -64,6 +64,9 @@ pub(super) async fn watch_freshness(replica: &Replica) -> Infallible {
     loop {
         let left = replica.staleness().map(|time| STALENESS_MAX.saturating_sub(time));
         let is_stale = left == Some(Duration::ZERO);
+        if is_stale != was_stale {
+            replica.reporting.news.report_now();
+        }
         match (std::mem::replace(&mut was_stale, is_stale), is_stale) {
             (false, true) => warn!(
                 ?replica,

@@ -1,7 +1,8 @@
 //! Use of a cluster that can sleep: when it counts as idle.
 //! Guarantees that a cluster is idle only if none of its replicas has had a data command for `sleep_after`, as far as they can tell.
 //! A replica with such commands tells all others at their ports, which also wakes them. A lost message only costs time: it makes a shard
-//! sleep too early, or wake later. Leaves to `sleep` what an idle replica does.
+//! sleep too early, or wake later. An owner drops its data only after it has seen that it could load them again.
+//! Leaves to `sleep` what an idle replica does.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -9,8 +10,11 @@ use std::time::Duration;
 
 use tenure_ownership::Standing;
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
 use super::Replica;
+use super::initial_data::{NoSnapshot, rehearse};
+use super::report::error_chain;
 use crate::layout::limit;
 use crate::relay::tell_use;
 
@@ -20,6 +24,10 @@ const TICK_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum interval between two messages of a cluster that is in use.
 const TELL_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// Pause before a shard that could not wake checks that again. Doubles, because each check may read a whole snapshot.
+const RECHECK_AFTER_MIN: Duration = Duration::from_secs(1);
+const RECHECK_AFTER_MAX: Duration = Duration::from_secs(30);
 
 /// Use of a cluster, as known to one replica.
 #[derive(Debug, Default)]
@@ -66,7 +74,7 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
     loop {
         let (spec, began) = (replica.cluster().spec, Instant::now());
         let after = spec.sleep_after().filter(|_| !replica.is_asleep());
-        let is_billed = replica.has_slots() && !replica.lacks_room();
+        let is_billed = replica.has_slots() && !replica.cannot_load();
         let pause = after.filter(|_| !replica.is_resting()).map_or(TICK_MIN, tick);
         let telling = async {
             // The others would compete for the shard, and for the processor.
@@ -106,23 +114,53 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
 /// Resolves when the owner has to release its epoch because the cluster is idle. Not before `from`.
 pub(super) async fn idle(replica: &Replica, from: Instant) {
     tokio::time::sleep_until(from).await;
-    let mut layouts = replica.topology.layout_changes();
     loop {
-        let after = replica.sleeps_after();
-        let is_idle = |after: Duration| {
-            // Commands that followed a message may not have been told.
-            !replica.was_used_within(after, after + tell_interval(after) + tick(after))
-        };
-        let is_ordered = replica
-            .topology
-            .desired_shard(replica.stream(), |shard| shard.give_up.is_some());
-        if after.is_some_and(is_idle) && replica.standing() == Standing::Primary && is_ordered == Some(false) {
-            return;
+        until_idle(replica, true).await;
+        tokio::select! {
+            // Boxed, so that the task of every replica stays small.
+            () = Box::pin(could_wake(replica)) => if replica.is_idle() { return },
+            () = until_idle(replica, false) => {}
         }
+    }
+}
+
+async fn until_idle(replica: &Replica, is_idle: bool) {
+    let mut layouts = replica.topology.layout_changes();
+    while replica.is_idle() != is_idle {
+        let after = replica.sleeps_after();
         tokio::select! {
             () = sleep(after.map_or(TICK_MAX, tick)), if after.is_some() => {}
             _ = layouts.changed() => {}
         }
+    }
+}
+
+/// Resolves when the shard could be loaded. Reports the reason until then.
+async fn could_wake(replica: &Replica) {
+    let (report, mut pause) = (CannotWake(replica), RECHECK_AFTER_MIN);
+    while let Err(reason) = rehearse(replica).await {
+        let why = error_chain(&reason);
+        if !matches!(reason, NoSnapshot::Overtaken) && report.replace(Some(why.clone())).is_none() {
+            warn!(?replica, why, "an idle shard stays awake, because it could not wake");
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(RECHECK_AFTER_MAX);
+    }
+}
+
+/// Reported reason why a shard stays awake. Withdrawn when it is dropped.
+struct CannotWake<'r>(&'r Replica);
+
+impl CannotWake<'_> {
+    fn replace(&self, reason: Option<String>) -> Option<String> {
+        self.0.reporting.news.report_now();
+        self.0.health.cannot_wake.replace(reason)
+    }
+}
+
+impl Drop for CannotWake<'_> {
+    fn drop(&mut self) {
+        self.replace(None);
     }
 }
 
@@ -174,6 +212,19 @@ impl Replica {
         let is_recent = self.used.is_recent(self.sleeps_after()?);
         let began_at = self.used.began_at.get().filter(|_| is_recent);
         Some(began_at.map_or(Duration::ZERO, |at| at.elapsed()))
+    }
+
+    /// Whether the replica is a primary that nobody needs. Not while the log takes no writes, because waking needs a fence.
+    fn is_idle(&self) -> bool {
+        // Commands that followed a message may not have been told.
+        let is_unused = |after| !self.was_used_within(after, after + tell_interval(after) + tick(after));
+        let is_ordered = self
+            .topology
+            .desired_shard(self.stream(), |shard| shard.give_up.is_some());
+        self.sleeps_after().is_some_and(is_unused)
+            && self.standing() == Standing::Primary
+            && is_ordered == Some(false)
+            && !self.is_blocked()
     }
 
     fn was_used_within(&self, own: Duration, of_others: Duration) -> bool {

@@ -13,6 +13,7 @@ use tenure_engine::rdb::Subset;
 use tenure_log::{Description, EngineVersion, TailError};
 use tenure_ownership::LogPosition;
 use tenure_types::{Lsn, StreamId, TenantId};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -46,6 +47,22 @@ pub(super) struct Source {
     pub(super) slots: Slots,
 }
 
+impl Source {
+    fn own(replica: &Replica, slots: Slots) -> Self {
+        Self {
+            name: replica.config.shard_name.clone(),
+            stream: replica.stream(),
+            begins_with_snapshot: replica.config.begins_with_snapshot,
+            slots,
+        }
+    }
+
+    /// Whether the log alone doesn't have the data.
+    fn needs_snapshot(&self, log: &Description) -> bool {
+        log.trim.is_some() || self.begins_with_snapshot
+    }
+}
+
 /// Reason why no snapshot can be used.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoSnapshot {
@@ -53,7 +70,7 @@ pub(super) enum NoSnapshot {
     #[error("this node has no snapshot store")]
     NoStore,
     /// The store may have a snapshot.
-    #[error("waiting for the snapshot store, which doesn't answer")]
+    #[error("waiting for the snapshot store, which returns no intact snapshot")]
     NoAnswer(#[source] SnapshotsError),
     /// The store has no snapshot of the stream.
     #[error("waiting for a snapshot, because there is none")]
@@ -109,12 +126,7 @@ pub(super) enum NoSnapshot {
 
 /// Loads the initial data. Returns once the image has some.
 pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
-    let own = Source {
-        name: replica.config.shard_name.clone(),
-        stream: replica.stream(),
-        begins_with_snapshot: replica.config.begins_with_snapshot,
-        slots: Slots::all(),
-    };
+    let own = Source::own(replica, Slots::all());
     let mut pause = PAUSE_MIN;
     loop {
         let log = describe(replica, own.stream).await;
@@ -152,6 +164,10 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
                 }
             }
         };
+        replica
+            .health
+            .awaits_snapshot
+            .set(!matches!(reason, NoSnapshot::Overtaken));
         replica.note_waiting(role, &reason);
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
@@ -165,7 +181,7 @@ pub(super) async fn load(
     source: &Source,
     log: &Description,
 ) -> Result<Option<Snapshot>, NoSnapshot> {
-    if log.trim.is_some() || source.begins_with_snapshot {
+    if source.needs_snapshot(log) {
         return load_newest(replica, source, log).await.map(Some);
     }
     // An empty stream has no snapshot.
@@ -187,6 +203,38 @@ pub(super) async fn load(
     Ok(None)
 }
 
+/// Checks that [`load_initial_data`] would succeed now, and without waiting for the store. Reads the whole snapshot, but keeps no key.
+pub(super) async fn rehearse(replica: &Replica) -> Result<(), NoSnapshot> {
+    // The semaphore is never closed.
+    let _permit = replica.services.budget.rehearsals.acquire().await;
+    let (own, log) = (
+        Source::own(replica, Slots::of([])),
+        describe(replica, replica.stream()).await,
+    );
+    if log.tail.is_none() && !own.needs_snapshot(&log) {
+        return Ok(());
+    }
+    let reading = async {
+        let snapshots = replica.services.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
+        let subset = Subset {
+            slots: own.slots.clone(),
+            memory_bytes_max: usize::MAX,
+        };
+        let newest = snapshots.newest(
+            own.stream,
+            subset,
+            image_options(&replica.cluster()),
+            watch::Sender::default(),
+        );
+        let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
+        check(replica, &own, &snapshot, log.trim).await
+    };
+    match reading.await {
+        Err(reason) if own.needs_snapshot(&log) || matches!(reason, NoSnapshot::NoAnswer(_)) => Err(reason),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// Loads the newest snapshot, if the log continues it.
 async fn load_newest(replica: &Replica, source: &Source, log: &Description) -> Result<Snapshot, NoSnapshot> {
     let snapshots = replica.services.snapshots.as_ref().ok_or(NoSnapshot::NoStore)?;
@@ -205,15 +253,7 @@ async fn load_newest(replica: &Replica, source: &Source, log: &Description) -> R
     let newest = snapshots.newest(source.stream, subset, options, reading);
     let snapshot = newest.await.map_err(NoSnapshot::NoAnswer)?.ok_or(NoSnapshot::Missing)?;
     drop(permit);
-    let position = LogPosition {
-        tail: snapshot.lsn,
-        chain: snapshot.chain,
-    };
-    let checked = match check_origin(replica, source, &snapshot) {
-        Ok(()) => check(replica, source.stream, position, log.trim).await,
-        refused => refused,
-    };
-    if let Err(reason) = checked {
+    if let Err(reason) = check(replica, source, &snapshot, log.trim).await {
         drop_in_background(snapshot);
         return Err(reason);
     }
@@ -223,7 +263,7 @@ async fn load_newest(replica: &Replica, source: &Source, log: &Description) -> R
     );
     info!(
         ?replica,
-        lsn = Lsn::count(position.tail),
+        lsn = Lsn::count(snapshot.lsn),
         keys,
         ?took,
         "loaded a snapshot"
@@ -257,20 +297,23 @@ fn check_origin(replica: &Replica, source: &Source, snapshot: &Snapshot) -> Resu
 pub(super) async fn describe(replica: &Replica, stream: StreamId) -> Description {
     loop {
         let answer = replica.services.log.describe(vec![stream]).next().await;
-        match answer.map(|answer| answer.outcome) {
+        let outcome = answer.map(|answer| answer.outcome);
+        replica.health.awaits_log.set(!matches!(outcome, Some(Ok(_))));
+        match outcome {
             Some(Ok(Some(status))) => return status.description,
             Some(Ok(None) | Err(_)) | None => tokio::time::sleep(DESCRIBE_RETRY_AFTER).await,
         }
     }
 }
 
-/// Checks that the log continues this position.
-async fn check(
-    replica: &Replica,
-    stream: StreamId,
-    position: LogPosition,
-    trim: Option<Lsn>,
-) -> Result<(), NoSnapshot> {
+/// Checks that the snapshot belongs to the shard, and that the log continues it.
+async fn check(replica: &Replica, source: &Source, snapshot: &Snapshot, trim: Option<Lsn>) -> Result<(), NoSnapshot> {
+    check_origin(replica, source, snapshot)?;
+    let stream = source.stream;
+    let position = LogPosition {
+        tail: snapshot.lsn,
+        chain: snapshot.chain,
+    };
     let held = position.tail;
     if let Some(trim) = trim.filter(|trim| held < Some(*trim)) {
         return Err(NoSnapshot::TooOld { held, trim });
@@ -323,6 +366,7 @@ impl Replica {
             state.image = snapshot.image;
         }
         self.state.borrow_mut().has_initial_data = true;
+        self.health.awaits_snapshot.set(false);
         self.reporting.needed_bytes.set(0);
         // The limits may have changed since the snapshot was requested.
         self.apply_limits();

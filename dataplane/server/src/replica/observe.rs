@@ -91,6 +91,7 @@ impl StreamObservers {
             }
         }
         let replica = self.replicas.get(stream).filter(|replica| replica.is_watched())?;
+        replica.health.awaits_log.set(false);
         replica.note_tail(*asked_at, status.description.tail);
         replica.signals.observed.send_replace(Some(*status));
         replica.due_in(status)

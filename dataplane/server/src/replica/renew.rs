@@ -63,8 +63,9 @@ impl Replica {
             return;
         };
         let (before, was_starved) = (pipeline.standing(now), pipeline.is_starved());
+        let was_blocked = pipeline.blocked().is_some();
         let step = pipeline.on_renewed(sent, now, outcome);
-        if pipeline.standing(now) != before {
+        if pipeline.standing(now) != before || was_blocked || pipeline.blocked().is_some() {
             self.reporting.news.report_now();
         }
         if pipeline.is_starved() != was_starved {

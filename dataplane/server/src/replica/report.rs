@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use tenure_ownership::Standing;
-use tenure_types::{Epoch, Incarnation, Lsn, StreamId, TenantId, WallTime};
+use tenure_types::{Epoch, FailedCheck, Incarnation, Lsn, StreamId, TenantId, WallTime};
 use tokio::sync::Notify;
 
 use super::Loading;
@@ -46,6 +46,8 @@ pub struct ReplicaReport {
     pub has_settled: bool,
     /// Unexpected problem that keeps it from serving. It retries by itself.
     pub trouble: Option<Refused>,
+    /// Problem of a primary, or of a replica that follows.
+    pub failed_check: Option<FailedCheck>,
 }
 
 impl ReplicaReport {
@@ -68,21 +70,12 @@ impl ReplicaReport {
             access_digest,
             has_settled: false,
             trouble: None,
+            failed_check: None,
         }
     }
 
     /// Returns the fields whose changes are reported at once.
-    pub(crate) fn urgent(
-        &self,
-    ) -> (
-        StreamId,
-        Standing,
-        Incarnation,
-        Epoch,
-        [u64; 2],
-        [bool; 2],
-        Option<&Refused>,
-    ) {
+    pub(crate) fn urgent(&self) -> impl PartialEq {
         (
             self.stream,
             self.standing,
@@ -90,7 +83,7 @@ impl ReplicaReport {
             self.epoch,
             [self.access_digest, self.requested_bytes],
             [self.has_settled, self.is_waking],
-            self.trouble.as_ref(),
+            (&self.trouble, &self.failed_check),
         )
     }
 }

@@ -22,9 +22,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::Replica;
 use super::idle::TICK_MIN;
 use super::role::Role;
-use super::{Refusal, Replica};
 use crate::relay::is_unreachable;
 
 /// Time for which requests wait for a replica that wakes and makes no progress.
@@ -89,7 +89,8 @@ pub(super) async fn sleep_due(replica: &Replica) {
             let ordered = || replica.topology.desired_shard(replica.stream(), |shard| shard.give_up);
             current.released && ordered() != Some(Some(current.epoch)) && !replica.is_wanted()
         });
-        if is_due {
+        // A replica that has failed to load keeps trying, and reporting that.
+        if is_due && !replica.health.awaits_snapshot.get() {
             return;
         }
         // The sender lives as long as the replica.
@@ -177,7 +178,9 @@ async fn await_primary(replica: &Replica) {
             .borrow()
             .loading
             .as_ref()
-            .and_then(|loading| loading.loading());
+            .and_then(|loading| loading.loading())
+            // To read a damaged snapshot again is no progress.
+            .filter(|_| !replica.health.awaits_snapshot.get());
         if std::mem::replace(&mut progress, (loaded, replica.lacks_room())) != progress {
             progressed_at = Instant::now();
         }
@@ -261,13 +264,9 @@ impl Replica {
         self.sleep.lacks_room.get()
     }
 
-    /// Returns the error for a command on data that isn't loaded.
-    pub(super) fn not_loaded(&self) -> Refusal {
-        if self.lacks_room() {
-            Refusal::NoRoom
-        } else {
-            Refusal::Loading
-        }
+    /// Whether the replica has no data for lack of room or of a snapshot.
+    pub(super) fn cannot_load(&self) -> bool {
+        self.lacks_room() || self.health.awaits_snapshot.get()
     }
 
     /// Whether the replica rests, and takes the shard before the others because the clients come here.
@@ -285,7 +284,7 @@ impl Replica {
 
     /// Whether the replica goes first, and is on its way to the shard.
     pub(super) fn loads_first(&self) -> bool {
-        self.goes_first() && !self.lacks_room() && self.standing() == Standing::Loading
+        self.goes_first() && !self.cannot_load() && self.standing() == Standing::Loading
     }
 
     /// Returns the status and the rank by which a replica decides on a takeover. After sleep the time counts from the end of its loading,

@@ -99,7 +99,12 @@ pub(super) async fn take_over(replica: &Replica, takeover: Takeover) -> Result<O
 /// Repeats a call until its outcome is known.
 async fn settle<T, R>(replica: &Replica, call: impl Fn() -> Reply<T, R>) -> Result<T, R> {
     loop {
-        match call().await {
+        let answer = call().await;
+        replica
+            .health
+            .awaits_log
+            .set(matches!(answer, Err(CallError::Unknown(_))));
+        match answer {
             Ok(answer) => return Ok(answer),
             Err(CallError::Refused(refused)) => return Err(refused),
             Err(CallError::Unknown(unknown)) => debug!(?replica, %unknown, "unknown outcome, retrying"),

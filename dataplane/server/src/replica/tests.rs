@@ -7,6 +7,7 @@ mod ceiling;
 mod chaos;
 mod failover;
 mod handover;
+mod health;
 mod initial_data;
 mod loss;
 mod observe;
@@ -623,6 +624,7 @@ async fn a_renewal_counts_from_its_request_and_only_for_its_own_epoch_and_incarn
             clear_in: None,
             credit: Credit::NONE,
             write_limit_bytes: u64::MAX,
+            are_disks_full: false,
         }),
     };
     let now = world.clock.boot();

@@ -269,14 +269,14 @@ impl<'r> Turn<'r> {
             Standing::Sealed if !writes && self.is_spare() => Ok(()),
             Standing::Sealed => Err(self.replica.redirection()),
             _ if writes && self.acts_as_replica() => Err(Refusal::ReadOnly),
-            Standing::Primary if writes && !self.may_write => Err(Refusal::NoCredit),
+            Standing::Primary if writes && !self.may_write => Err(self.state.role.not_writable()),
             Standing::Primary => Ok(()),
             Standing::Replica if self.is_arriving() => Err(self.replica.not_loaded()),
             Standing::Replica => self.following().map(drop).ok_or(Refusal::Stale),
             Standing::Loading | Standing::Asleep => Err(self.replica.not_loaded()),
             Standing::Lapsed => Err(Refusal::Lapsed),
             Standing::Outdated => Err(Refusal::Outdated),
-            Standing::Broken => Err(Refusal::Broken),
+            Standing::Broken => Err(self.state.role.broken()),
         }
     }
 
@@ -294,7 +294,7 @@ impl<'r> Turn<'r> {
             Standing::Replica if !flags.has(Flags::STALE) && self.following().is_none() => Err(Refusal::Stale),
             Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
             Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
-            Standing::Broken if !flags.has(Flags::STALE) => Err(Refusal::Broken),
+            Standing::Broken if !flags.has(Flags::STALE) => Err(self.state.role.broken()),
             Standing::Sealed if flags.has(Flags::NEEDS_OWNER) && (!flags.has(Flags::WRITE) || self.is_spare()) => {
                 Ok(())
             }

@@ -37,6 +37,7 @@ pub(super) struct State {
     committed: u64,
     pub(super) credit_bytes: u64,
     pub(super) write_bytes_max: u64,
+    pub(super) are_disks_full: bool,
     pub(super) faults: Faults,
     pub(super) readers: Readers,
 }
@@ -73,6 +74,7 @@ impl State {
             committed: 0,
             credit_bytes: options.credit_bytes,
             write_bytes_max: u64::MAX,
+            are_disks_full: false,
             faults: Faults::default(),
             readers: Readers::default(),
         }
@@ -137,6 +139,7 @@ impl State {
                 clear_in: self.clear_in(renew.stream, now),
                 credit: self.credit(renew.stream),
                 write_limit_bytes: self.appended_bytes(renew.stream).saturating_add(self.write_bytes_max),
+                are_disks_full: self.are_disks_full,
             }),
             Err(not_held) => Err(CallError::Refused(not_held)),
         };
@@ -196,6 +199,8 @@ impl State {
             voters: VOTERS.to_vec(),
             committed: self.committed,
             silent: Vec::new(),
+            full: Vec::new(),
+            behind: Vec::new(),
             round_trips: [].into(),
         };
         LogStatus {

@@ -44,6 +44,7 @@ pub(crate) fn renew_outcome_from_wire(
                 credit: Credit::up_to(renewed.credit_limit_bytes),
                 // Leaders of earlier versions do not send a limit.
                 write_limit_bytes: renewed.write_limit_bytes.unwrap_or(u64::MAX),
+                are_disks_full: renewed.are_disks_full,
             }),
             Outcome::NotHeld(not_held) => Err(CallError::Refused(not_held_from_wire(not_held)?)),
             Outcome::Unknown(unknown) => Err(CallError::Unknown(unknown_from_wire(unknown))),
@@ -59,6 +60,7 @@ pub(crate) fn renew_outcome_to_wire(outcome: &Result<Renewed, CallError<NotHeld>
             clear_in_nanos: renewed.clear_in.map(nanos),
             credit_limit_bytes: renewed.credit.limit_bytes(),
             write_limit_bytes: Some(renewed.write_limit_bytes),
+            are_disks_full: renewed.are_disks_full,
         }),
         Err(CallError::Refused(not_held)) => Outcome::NotHeld(not_held_to_wire(*not_held)),
         Err(CallError::Unknown(unknown)) => Outcome::Unknown(unknown_to_wire(*unknown)),
@@ -227,6 +229,7 @@ mod tests {
                 clear_in,
                 credit: Credit::up_to(77),
                 write_limit_bytes: 88,
+                are_disks_full: true,
             })
         };
         let mut outcomes = vec![
@@ -259,6 +262,7 @@ mod tests {
             clear_in_nanos: None,
             credit_limit_bytes: 77,
             write_limit_bytes: None,
+            are_disks_full: false,
         };
         let outcome = Some(wire::renew_answer::Outcome::Renewed(renewed));
         let read = renew_outcome_from_wire(&wire::RenewAnswer { outcome }).unwrap();

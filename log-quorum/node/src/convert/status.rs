@@ -41,6 +41,8 @@ fn group_status_from_wire(status: &wire::GroupStatus) -> GroupStatus {
         voters: status.voters.iter().copied().map(NodeId::new).collect(),
         committed: status.committed,
         silent: status.silent.iter().copied().map(NodeId::new).collect(),
+        full: status.full.iter().copied().map(NodeId::new).collect(),
+        behind: status.behind.iter().copied().map(NodeId::new).collect(),
         round_trips: status.round_trips.iter().map(round_trip).collect(),
     }
 }
@@ -57,6 +59,8 @@ pub(crate) fn group_status_to_wire(status: &GroupStatus) -> wire::GroupStatus {
         voters: status.voters.iter().copied().map(NodeId::get).collect(),
         committed: status.committed,
         silent: status.silent.iter().copied().map(NodeId::get).collect(),
+        full: status.full.iter().copied().map(NodeId::get).collect(),
+        behind: status.behind.iter().copied().map(NodeId::get).collect(),
         round_trips: status.round_trips.iter().map(round_trip).collect(),
     }
 }
@@ -73,6 +77,8 @@ mod tests {
             voters: [1, 2, 3].map(NodeId::new).to_vec(),
             committed: 99,
             silent: vec![NodeId::new(3)],
+            full: vec![NodeId::new(2)],
+            behind: vec![NodeId::new(1)],
             round_trips: [(NodeId::new(1), Duration::from_micros(300_001))].into(),
         };
         let alone = GroupStatus {
@@ -81,6 +87,8 @@ mod tests {
             voters: Vec::new(),
             committed: 0,
             silent: Vec::new(),
+            full: Vec::new(),
+            behind: Vec::new(),
             round_trips: [].into(),
         };
         let groups = vec![led, alone];

@@ -54,6 +54,8 @@ pub(crate) struct GroupState {
     pub snapshot: Option<Arc<GroupSnapshot>>,
     /// Notified when an attempt to make a snapshot has ended, successfully or not.
     pub attempted: Arc<Notify>,
+    /// Whether full disks leave the group without a majority that can write.
+    pub are_disks_full: bool,
     index: RecordIndex,
     leading: Option<Leading>,
     credit_window_bytes: u64,
@@ -121,6 +123,7 @@ impl GroupState {
             newest_member: 0,
             snapshot: None,
             attempted: Arc::default(),
+            are_disks_full: false,
             index: RecordIndex::default(),
             leading: None,
             credit_window_bytes,
@@ -171,6 +174,7 @@ impl GroupState {
             clear_in,
             credit: self.grant(renew.stream),
             write_limit_bytes: self.write_limit_bytes(renew.stream),
+            are_disks_full: self.are_disks_full,
         })
     }
 
@@ -195,13 +199,17 @@ impl GroupState {
             description: applied.describe(),
             last_request_age,
             retained_bytes: self.index.retained_bytes(stream),
-            short_of_room: self.budget.is_short_of_space(applied.tenant()),
+            short_of_room: self.are_disks_full || self.budget.is_short_of_space(applied.tenant()),
         }))
     }
 
     /// Grants credit, if this node is the leader.
     pub(crate) fn grant(&mut self, stream: StreamId) -> Credit {
-        let free_bytes = self.budget.free_bytes();
+        let free_bytes = if self.are_disks_full {
+            0
+        } else {
+            self.budget.free_bytes()
+        };
         match (&mut self.leading, self.table.stream(stream)) {
             (Some(leading), Some(stream)) => leading.ledger.grant(&Written::by(stream, &self.budget), free_bytes),
             _ => Credit::NONE,
@@ -229,7 +237,10 @@ impl GroupState {
         let answer = self.answer(call, entry, frame, now);
         if let Some(tenant) = tenant {
             self.budget.retained.change(tenant, before, self.index.charged_bytes());
-            self.active_tenants.note(tenant, now);
+            // Otherwise a tenant that is alone would be slowed down for the sake of the probe.
+            if !call.stream().is_probe() {
+                self.active_tenants.note(tenant, now);
+            }
         }
         answer
     }
@@ -317,7 +328,7 @@ impl GroupState {
             snapshot_bytes: snapshot.map_or(0, |snapshot| snapshot.bytes()),
             snapshot_age: Duration::from_millis(age_millis),
             applied: self.applied.map_or(0, |applied| applied.index),
-            streams: self.table.streams().count(),
+            streams: self.table.streams().filter(|stream| !stream.id().is_probe()).count(),
             tail_readers: Arc::strong_count(&self.readers).saturating_sub(1),
             read_bytes: self.readers.read_bytes.load(Ordering::Relaxed),
             damaged_reads: self.readers.damaged_reads.load(Ordering::Relaxed),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, Stream, StreamExt};
+use futures::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
@@ -28,6 +28,7 @@ use tokio::time::Instant;
 
 use super::backoff::Backoff;
 use super::format::Formats;
+use super::health::Health;
 use super::log_store::ColdReads;
 use super::peers::{Clients, Peers};
 use super::runtime::stream_with_backoff;
@@ -64,6 +65,8 @@ const TOO_SLOW: &str = "the voter is too far behind for the journal to retain it
 pub(crate) struct Network {
     /// Connections to the other members.
     pub peers: Peers,
+    /// Health of the members.
+    pub health: Health,
     /// Identity of this node.
     pub caller: Caller,
     /// Id of the group.
@@ -114,6 +117,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             cold_reads: self.cold_reads,
             cutoff: self.cutoff.clone(),
             formats: self.formats.clone(),
+            health: self.health.clone(),
             heartbeats: None,
             failed_after: Duration::ZERO,
             refusals: 0,
@@ -165,6 +169,7 @@ pub(crate) struct Peer {
     cold_reads: ColdReads,
     cutoff: Cutoff,
     formats: Formats,
+    health: Health,
     /// `None` unless this is the client for heartbeats.
     heartbeats: Option<Heartbeats>,
     /// Time for which the last replication stream has waited in vain to be opened.
@@ -258,7 +263,14 @@ impl NetStreamAppend<TypeConfig> for Peer {
             };
             let opened = answers.in_time(bulk.append(requests)).await;
             match opened.and_then(|opened| opened.map_err(unreachable)) {
-                Ok(opened) => Ok(answers.stream(opened.into_inner()).boxed()),
+                Ok(opened) => {
+                    // Under load, the last segments of a full disk may not last until the next regular question.
+                    let (health, node) = (self.health.clone(), NodeId::new(self.caller.target));
+                    let inbound = opened
+                        .into_inner()
+                        .inspect_ok(move |answer| health.note_answer(node, answer.is_disk_full));
+                    Ok(answers.stream(inbound).boxed())
+                }
                 Err(failed) => {
                     drop(answers);
                     self.failed_after = began.elapsed();
@@ -372,11 +384,11 @@ impl Answers {
 
     fn stream(
         self,
-        inbound: tonic::Streaming<wire::RaftAppendResponse>,
+        inbound: impl Stream<Item = Result<wire::RaftAppendResponse, tonic::Status>> + Unpin,
     ) -> impl Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         futures::stream::unfold(Some((self, inbound)), |state| async move {
             let (mut answers, mut inbound) = state?;
-            let received = match answers.in_time(inbound.message()).await {
+            let received = match answers.in_time(inbound.try_next()).await {
                 Ok(Ok(None)) if answers.any => return None,
                 // Without an error openraft would resend the same entries, which may be purged by now.
                 Ok(Ok(None)) => Err(RPCError::Unreachable(Unreachable::from_string(NO_ANSWER))),
@@ -624,6 +636,7 @@ mod tests {
                     let matching = wire::RaftMatching { log_id: request.commit };
                     let outcome = Some(wire::raft_append_response::Outcome::Matching(matching));
                     Ok(wire::RaftAppendResponse {
+                        is_disk_full: false,
                         outcome,
                         ..Default::default()
                     })
@@ -642,6 +655,7 @@ mod tests {
         let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 7);
         for (sent, hint) in [(vec![], None), (vec![log_id], Some(ConflictHint::new(vec![log_id])))] {
             let response = wire::RaftAppendResponse {
+                is_disk_full: false,
                 outcome: Some(wire::raft_append_response::Outcome::Conflict(log_id_to_wire(&log_id))),
                 conflict_hint: sent.iter().map(log_id_to_wire).collect(),
             };

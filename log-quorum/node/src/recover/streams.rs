@@ -81,9 +81,10 @@ impl Streams {
         Ok(())
     }
 
-    /// Returns all streams, by id.
+    /// Returns all streams but the probe, by id.
     pub(super) fn survived(&self) -> impl Iterator<Item = SurvivedStream> {
-        self.table.streams().map(move |stream| SurvivedStream {
+        let streams = self.table.streams().filter(|stream| !stream.id().is_probe());
+        streams.map(move |stream| SurvivedStream {
             stream: stream.id(),
             tenant: stream.tenant(),
             tail: stream.tail(),

@@ -23,7 +23,6 @@ use crate::identity::{Caller, CallerStatus, Proof, Rejection};
 use crate::raft::format::Formats;
 use crate::raft::network::{log_id_from_wire, log_id_to_wire, raft_vote_from_wire, raft_vote_to_wire, until_dropped};
 use crate::raft::stored;
-use crate::raft::timing::LeaderContact;
 use crate::raft::types::{Entry, TypeConfig};
 use crate::server::receive_snapshot;
 
@@ -137,11 +136,7 @@ impl Raft for RaftService {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
         let group = self.admit(&extensions, first.caller.as_ref())?;
-        let (raft, formats, leader_contact) = (
-            group.raft().clone(),
-            group.store().formats().clone(),
-            group.leader_contact(),
-        );
+        let (raft, formats) = (group.raft().clone(), group.store().formats().clone());
         // Waits for openraft's core. While the core saves a vote it takes no new stream. Otherwise every retry of the
         // leader would leave a whole stream's worth of requests queued in it.
         read_state(&raft, |_| ()).await.map_err(stopped)?;
@@ -159,7 +154,7 @@ impl Raft for RaftService {
         });
         // A request that waits for capacity is dropped with its caller.
         let (open, requests) = until_dropped(requests.take_until(group.stops().boxed()).boxed());
-        let answers = answers(&raft, requests, leader_contact).inspect(move |_| _ = &open);
+        let answers = answers(group, requests).inspect(move |_| _ = &open);
         // An answer that is still due when the core ends would be an error to openraft.
         Ok(Response::new(answers.take_until(group.stops().boxed()).boxed()))
     }
@@ -285,17 +280,19 @@ fn readable(
 }
 
 fn answers(
-    raft: &GroupRaft,
+    group: &Group,
     requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
-    leader_contact: LeaderContact,
 ) -> BoxStream<'static, Result<wire::RaftAppendResponse, Status>> {
-    raft.stream_append(requests)
+    let (leader_contact, budget) = (group.leader_contact(), Arc::clone(&group.snapshot_files().budget));
+    group
+        .raft()
+        .stream_append(requests)
         .inspect(move |answer| {
             if matches!(answer, Ok(Ok(_))) {
                 leader_contact.note();
             }
         })
-        .map(|answer| answer.map(append_to_wire).map_err(stopped))
+        .map(move |answer| Ok(append_to_wire(answer.map_err(stopped)?, budget.is_disk_full())))
         .boxed()
 }
 
@@ -315,7 +312,7 @@ fn append_from_wire(
     })
 }
 
-fn append_to_wire(result: AppendResult<TypeConfig>) -> wire::RaftAppendResponse {
+fn append_to_wire(result: AppendResult<TypeConfig>, is_disk_full: bool) -> wire::RaftAppendResponse {
     use wire::raft_append_response::Outcome;
     let mut conflict_hint = Vec::new();
     let outcome = match result {
@@ -331,6 +328,7 @@ fn append_to_wire(result: AppendResult<TypeConfig>) -> wire::RaftAppendResponse 
     wire::RaftAppendResponse {
         outcome: Some(outcome),
         conflict_hint,
+        is_disk_full,
     }
 }
 

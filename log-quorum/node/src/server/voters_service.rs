@@ -48,6 +48,7 @@ impl Voters for VotersService {
             groups: self.groups.iter().map(voters_of).collect(),
             zone: self.announcement.zone.clone(),
             metrics: self.announcement.metrics.clone(),
+            is_disk_full: self.groups.iter().any(Group::is_disk_full),
         }))
     }
 
@@ -130,11 +131,14 @@ fn answer_removed_caller(
 /// Returns the members of a group that are applied on this node.
 fn voters_of(group: &Group) -> wire::GroupVoters {
     let (members, newest_member) = group.applied_members();
+    // The borrow must end before `status` takes another one: with openraft's thread waiting in between, both would wait for ever.
+    let leader = group.raft().metrics().borrow_watched().current_leader;
     wire::GroupVoters {
-        leader: group.raft().metrics().borrow_watched().current_leader,
+        leader,
         voters: members.voter_ids().collect(),
         members: members.nodes().map(|(node, voter)| voter.to_wire(*node)).collect(),
         newest_member,
+        behind: group.status().behind.into_iter().map(NodeId::get).collect(),
     }
 }
 

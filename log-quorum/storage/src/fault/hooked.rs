@@ -49,6 +49,10 @@ impl Disk for Hooked {
         Ok(self.file(self.disk.create(name)?))
     }
 
+    fn available_bytes(&self) -> Option<u64> {
+        self.disk.available_bytes()
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
     }

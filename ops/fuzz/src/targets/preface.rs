@@ -56,11 +56,10 @@ fn hello<'i>(pieces: impl IntoIterator<Item = &'i [u8]>) -> Option<Hello> {
 }
 
 fn seeds() -> Vec<Vec<u8>> {
-    let forwarded = Forwarded {
-        client: "192.0.2.7:50000".parse().unwrap(),
-        to: "[2001:db8::1]:6379".parse().unwrap(),
-        is_reader: false,
-    };
+    let forwarded = Forwarded::new(
+        "192.0.2.7:50000".parse().unwrap(),
+        "[2001:db8::1]:6379".parse().unwrap(),
+    );
     let header = |forwarded| Header {
         node: NodeId::new(1),
         proof: [0; 32],

@@ -21,8 +21,8 @@ pub(crate) const DASHBOARD: Dashboard = Dashboard {
         panel(Stat(Share), "Fullest disk: used + retained", &[
             ("", "max((tenure_log_disk_used_bytes + on (instance) sum by (instance) (tenure_log_retained_bytes)) / on (instance) tenure_log_disk_limit_bytes)"),
         ]).limits(0.6, 0.8).note("Used plus retained bytes, as a share of the limit. At 7/8, the log refuses writes."),
-        panel(Stat(YesNo), "Journal waits for disk space", &[("", "max(tenure_log_stalled)")]).limits(1.0, 1.0)
-            .note("Yes: a disk is full. Free space at once."),
+        panel(Stat(YesNo), "A disk is full", &[("", "max(tenure_log_disk_full or tenure_log_stalled)")]).limits(1.0, 1.0)
+            .note("Yes: free space at once."),
         panel(Stat(Count), "Damaged records", &[("", "sum(tenure_log_damaged_places) + sum(tenure_log_damaged_reads_total)")]).limits(1.0, 1.0)
             .note("Above 0: replace the log node. Its log names the damaged record."),
         panel(Table(&[YesNo, YesNo, Count, Count]), "Voters", &[

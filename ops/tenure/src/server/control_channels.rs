@@ -1,5 +1,5 @@
 //! Connections of nodes to the control plane, and the section `[control]` of log nodes and snapshotters.
-//! They use mutual TLS, with the same credentials as for the log. A dead connection is detected within two seconds.
+//! They use mutual TLS, with the same credentials as for the log.
 //! A control plane that does not answer is also looked for on the machines of the log nodes, at the same port: it may have been recovered there.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, select_ok};
 use futures::{FutureExt, TryFutureExt};
 use serde::Deserialize;
 use tenure_identity::Credentials;
-use tenure_log_node::transport::{Dial, Io, Timeouts, Transport};
+use tenure_log_node::transport::{Dial, Io, Timeouts, Traffic, Transport};
 use tenure_types::Address;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -31,7 +31,11 @@ pub(crate) struct ControlAddresses {
 }
 
 /// Creates a channel to each address. It connects when it is used.
-pub(crate) fn open(addresses: &[Address], credentials: &Credentials) -> Result<Vec<Channel>, Failure> {
+pub(crate) fn open(
+    addresses: &[Address],
+    credentials: &Credentials,
+    traffic: Traffic,
+) -> Result<Vec<Channel>, Failure> {
     let transport = Transport::new(
         Arc::new(Search(credentials.clone())),
         Some(credentials.clone()),
@@ -39,7 +43,7 @@ pub(crate) fn open(addresses: &[Address], credentials: &Credentials) -> Result<V
     );
     let channels = addresses
         .iter()
-        .map(|address| transport.channel_to_control(&address.to_string()));
+        .map(|address| transport.channel_to_control(traffic, &address.to_string()));
     channels
         .collect::<Result<_, _>>()
         .or_hint("check the addresses under [control]")

@@ -24,7 +24,7 @@ use futures::FutureExt;
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
 use tenure_log::Log;
-use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Traffic, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_server::{Control, DataNode, DataNodeOptions, LogFactory, StartError};
 use tenure_types::{LeaseLength, NodeId};
@@ -103,7 +103,7 @@ async fn run_node(
         &credentials,
     )?;
     let plane = &config.control;
-    let channels = control_channels::open(&plane.addresses, &credentials)?;
+    let channels = control_channels::open(&plane.addresses, &credentials, Traffic::Urgent)?;
     let metrics = config.metrics.as_ref().map(|metrics| metrics.listen);
     let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
     let (log, made_log) = log_factory(config, &credentials)?;
@@ -112,8 +112,9 @@ async fn run_node(
         .durable_copies
         .store(config.log.len() / 2 + 1, Ordering::Relaxed);
     info!(%node, profile = ?config.profile, "starting");
-    let store = match &config.snapshots {
-        Some(own) => own.location()?.open_optional()?,
+    let own_store = config.snapshots.as_ref().map(|own| own.location()).transpose()?;
+    let store = match &own_store {
+        Some(own) => own.open_optional()?,
         None => PlatformSettings::of(&credentials).location()?.open_optional()?,
     };
     store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
@@ -138,7 +139,6 @@ async fn run_node(
         .get()
         .context("the node has no client of the log")
         .or_hint(DEFECT)?;
-    let shared_store = config.snapshots.is_none().then_some(&store);
     let report_ready = async {
         control.ready(&data_node).await;
         info!(%node, "serving");
@@ -150,7 +150,7 @@ async fn run_node(
         () = stop.next() => metrics_port.stopping(),
         never = control.run(&data_node, channels) => match never {},
         never = contact.follow(&**log) => match never {},
-        never = follow_settings(&credentials, &data_node, shared_store, process) => match never {},
+        never = follow_settings(&credentials, &data_node, &store, own_store.as_ref(), process) => match never {},
         () = report_ready => {}
     }
     info!(%node, "stopping");

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tenure_identity::{Credentials, Settings};
 use tenure_snapshots::Store;
 use tenure_types::StoreSeen;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::process::Process;
@@ -98,8 +99,20 @@ impl PlatformSettings {
 
 /// Keeps the object store in the report of a process current.
 pub(super) async fn watch_store(store: &Store, location: &Location, process: &Process) -> Infallible {
+    let began = Instant::now();
     loop {
-        let (seen, pause) = match store.name().await {
+        let mut reading = pin!(store.name());
+        let name = match timeout(CHECK_INTERVAL, &mut reading).await {
+            Ok(name) => name,
+            // The request and its retries may take minutes to fail.
+            Err(_) => {
+                process.set_store(Some(StoreSeen::Failed(format!(
+                    "the object store {location} does not answer"
+                ))));
+                reading.await
+            }
+        };
+        let (seen, pause) = match name {
             Ok(Some(name)) => (
                 StoreSeen::Named {
                     name,
@@ -111,7 +124,8 @@ pub(super) async fn watch_store(store: &Store, location: &Location, process: &Pr
             // Without its causes, which differ with each request. `tenure doctor` shows them.
             Err(error) => (StoreSeen::Failed(error.to_string()), RECHECK_INTERVAL),
         };
-        process.set_store(Some(seen));
+        // A new store has no name until a snapshotter has started.
+        process.set_store(Some(seen).filter(|seen| *seen != StoreSeen::Unnamed || began.elapsed() > CHECK_INTERVAL));
         sleep(pause).await;
     }
 }

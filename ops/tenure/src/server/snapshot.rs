@@ -14,7 +14,7 @@ use clap::Args;
 use futures::FutureExt;
 use tenure_devcluster::make_folder;
 use tenure_identity::Credentials;
-use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
+use tenure_log_node::transport::{TcpDial, Timeouts, Traffic, Transport};
 use tenure_log_node::{ClientOptions, QuorumLog};
 use tenure_snapshots::{Snapshotter, Store};
 use tenure_types::{NodeId, NodeRole, StoreSeen};
@@ -118,12 +118,12 @@ async fn run_snapshotter(
             location.open()?,
         );
         snapshotter.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
-        let channels = control_channels::open(&config.control.addresses, &credentials)?;
+        let channels = control_channels::open(&config.control.addresses, &credentials, Traffic::BulkWrites)?;
         info!(%node, store = %location, "serving");
         ready();
         tokio::select! {
             () = Box::pin(snapshotter.run(channels, ending)) => {}
-            never = watch_store(&watched, location, process), if own_store.is_none() => match never {},
+            never = watch_store(&watched, location, process) => match never {},
         }
     }
     metrics_port.close().await;

@@ -292,7 +292,10 @@ async fn a_node_whose_certificate_is_for_another_node_is_refused() {
         (NodeRole::Data.node(first), false),
     ] {
         let transport = transport(plane.log.authority().issue(name).unwrap());
-        let channel = transport.channel_to_control(&plane.control.nodes_port().to_string());
+        let channel = transport.channel_to_control(
+            tenure_log_node::transport::Traffic::Urgent,
+            &plane.control.nodes_port().to_string(),
+        );
         let mut client = tonic::client::Grpc::new(channel.unwrap());
         client.ready().await.unwrap();
         let message = Some(up::Message::Hello(Hello {

@@ -46,7 +46,7 @@ impl Scenario {
     fn lacks_space(&self, node: NodeId) -> bool {
         let process = self.shards.log.process(node).unwrap();
         let message = std::fs::read_to_string(process.output()).unwrap();
-        message.contains("no space for the next segment")
+        message.contains("the disk is full")
     }
 }
 
@@ -351,8 +351,6 @@ fn while_the_disks_of_the_log_are_full_no_lost_write_is_acknowledged() {
             NODES.iter().filter(|node| scenario.lacks_space(**node)).count() >= 2
         })
         .await;
-        scenario.load().until_all_are_stuck().await.unwrap();
-        scenario.say("no client gets a reply");
         scenario.shards.kill_everything().await;
         disks.values().for_each(SmallDisk::free_space);
         scenario.shards.start_everything().await;

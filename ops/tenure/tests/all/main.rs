@@ -36,6 +36,7 @@ mod eviction;
 mod external_clients;
 mod failover;
 mod failures;
+mod health;
 mod histories;
 mod large_values;
 mod log_groups;

@@ -1076,6 +1076,22 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "connection::tests::replica_reads::a_reader_writes_in_no_role",
     },
     Mutation {
+        name: "full-disks-end-credit",
+        file: "dataplane/ownership/src/pipeline.rs",
+        text: "match renewed.are_disks_full {",
+        without: "match false {",
+        target: "--package tenure-server --lib",
+        test: "replica::tests::health::full_disks_end_writes_at_once_whatever_credit_is_left",
+    },
+    Mutation {
+        name: "sleep-needs-snapshot",
+        file: "dataplane/server/src/replica/initial_data.rs",
+        text: "Err(reason) if own.needs_snapshot(&log) || ",
+        without: "Err(reason) if ",
+        target: "--package tenure-server --lib",
+        test: "replica::tests::health::an_idle_shard_stays_awake_unless_it_could_wake",
+    },
+    Mutation {
         name: "former-primary",
         file: "dataplane/server/src/session/routes.rs",
         text: "Endpoint::Primary => false,",

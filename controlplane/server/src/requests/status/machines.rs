@@ -1,4 +1,4 @@
-//! Component `machines` of the status: versions, clocks, disks and object stores, as the processes report them, and notes about what an
+//! Component `machines` of the status: versions, clocks and disks, as the processes report them, and notes about what an
 //! installation does not survive. Only for machines that `tenure init` and `tenure join` have set up, since the hints name their units.
 
 use std::collections::BTreeSet;
@@ -60,7 +60,7 @@ pub(super) fn component(view: &View) -> Option<Component> {
         }
     }
     for row in &running {
-        check(view, row, &mut found);
+        check(row, &mut found);
     }
     let versions = BTreeSet::from_iter(running.iter().map(|row| row.report.version.as_str()));
     let versions = Vec::from_iter(versions);
@@ -91,7 +91,7 @@ pub(super) fn how_to_start(view: &View, name: &str) -> Option<String> {
 }
 
 /// Adds the problems in the report of a process that runs.
-fn check(view: &View, row: &Process, found: &mut Findings) {
+fn check(row: &Process, found: &mut Findings) {
     let Process { name, report, .. } = row;
     let (hostname, ahead_millis) = (&report.hostname, row.clock_ahead_millis());
     if ahead_millis.unsigned_abs() > CLOCK_AHEAD_MAX_MILLIS {
@@ -128,19 +128,10 @@ fn check(view: &View, row: &Process, found: &mut Findings) {
             &doctor,
         );
     }
-    match (&report.store, &view.object_store) {
-        (Some(StoreSeen::Paused(_)), _) => {
-            let message = "makes no snapshots while the object store is moved";
-            let hint = "if tenure snapshot move was interrupted, run it again, or with --cancel";
-            found.add(Degraded, "SnapshotsPaused", name, message, hint);
-        }
-        (Some(StoreSeen::Failed(reason)), _) => found.add(Degraded, "StoreUnreachable", name, reason, &doctor),
-        (Some(StoreSeen::Named { name, .. }), Some(own)) if name == own => {}
-        (Some(StoreSeen::Named { .. } | StoreSeen::Unnamed), Some(_)) => {
-            let message = format!("{hostname} does not see the snapshots of this platform: is their folder mounted?");
-            found.add(Degraded, "StoreDiffers", name, message, &doctor);
-        }
-        (Some(_), None) | (None, _) => {}
+    if let Some(StoreSeen::Paused(_)) = &report.store {
+        let message = "makes no snapshots while the object store is moved";
+        let hint = "if tenure snapshot move was interrupted, run it again, or with --cancel";
+        found.add(Degraded, "SnapshotsPaused", name, message, hint);
     }
 }
 
@@ -200,7 +191,7 @@ mod tests {
     #[test]
     fn each_problem_in_a_report_is_found() {
         type Edit = fn(&mut Process);
-        let cases: [(Edit, &str); 11] = [
+        let cases: [(Edit, &str); 9] = [
             (|row| row.report.config_error = Some(String::new()), "BadConfiguration"),
             (
                 |row| row.report.machine = Some("10.0.0.2".to_owned()),
@@ -211,11 +202,6 @@ mod tests {
             (|row| row.report.disk_free_bytes = 4 << 30, "DiskLow"),
             (|row| row.report.version = "2".to_owned(), "VersionsDiffer"),
             (|row| row.report.installed_version = None, "ProgramBroken"),
-            (|row| row.report.store = Some(StoreSeen::Unnamed), "StoreDiffers"),
-            (
-                |row| row.report.store = Some(StoreSeen::Failed(String::new())),
-                "StoreUnreachable",
-            ),
             (
                 |row| row.report.store = Some(StoreSeen::Paused(String::new())),
                 "SnapshotsPaused",

@@ -244,6 +244,7 @@ impl TestPlatform {
             tail: Lsn::new(100),
             silent: Duration::from_millis(10),
             retained_bytes: 4096,
+            is_trimmed: false,
         }
     }
 
@@ -278,6 +279,7 @@ impl TestPlatform {
             applied_generation: world.generation,
             forwarded_clients: 0,
             loads: Vec::new().into(),
+            failed_checks: Vec::new().into(),
         }))
         .await;
     }
@@ -423,6 +425,8 @@ pub(super) fn log_status(leader: Option<NodeId>) -> LogStatus {
         voters: [1, 2, 3].map(NodeId::new).to_vec(),
         committed: 42,
         silent: Vec::new(),
+        full: Vec::new(),
+        behind: Vec::new(),
         round_trips: [].into(),
     }];
     LogStatus {

@@ -26,7 +26,7 @@ async fn open(served: &Served, has_client: bool) -> Peer<TcpStream> {
     let forwarded = Forwarded {
         client: "192.0.2.7:50000".parse().unwrap(),
         to: "192.0.2.1:7600".parse().unwrap(),
-        is_reader: false,
+        purpose: crate::forwarded::Purpose::Primary,
     };
     let mut peer = served.connect().await;
     peer.send(header(served.replica.stream(), has_client.then_some(forwarded)))

@@ -37,7 +37,7 @@ async fn offer_reader(served: &Served) -> Peer<TcpStream> {
     // Another key, so that no heartbeats are expected.
     served.share(crate::forwarded::PeerKey([0; 32]));
     let forwarded = Forwarded {
-        is_reader: true,
+        purpose: crate::forwarded::Purpose::Reader,
         ..Forwarded::new(served.address, served.address)
     };
     let mut peer = served.connect().await;

@@ -2,6 +2,8 @@
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use tenure_types::Check;
+
 use super::*;
 use crate::layout::{GatewayLayout, RouteLayout};
 
@@ -219,4 +221,35 @@ async fn several_nodes_of_a_host_share_a_port_and_one_that_is_taken_is_reported(
     }
     first.stop().await;
     assert!(TcpStream::connect(address).await.is_err());
+}
+
+#[tokio::test]
+async fn a_node_finds_that_it_cannot_forward_without_any_client_and_no_tenant_notices() {
+    let world = World::new();
+    let (open, mut closed) = (named("open", 1), named("closed", 2));
+    closed.shards[0].replicas[0].node = OTHER;
+    let (_, mut gateway) = stable(&[&open, &closed]);
+    gateway.host = Some("localhost".to_owned());
+    let [node, empty] = world.start_all([NODE, EMPTY], &[]).await;
+    apply_all(&node, vec![open.clone()], &without_routes(&gateway)).await;
+    apply_all(&empty, Vec::new(), &gateway).await;
+    let found = async {
+        while empty.failed_probes().is_empty() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        never = empty.probe() => match never {},
+        found = tokio::time::timeout(SOON, found) => found.unwrap(),
+    }
+    let [failed] = empty.failed_probes().try_into().unwrap();
+    assert!(
+        failed.check == Check::Forwarding(OTHER) && failed.reason.contains("refused"),
+        "{failed:?}"
+    );
+    assert_eq!(empty.gateway.counters().refused(crate::gateway::Refusal::NoHello), 0);
+    let mut peer = connect(address(&open)).await;
+    peer.request("INFO stats").await;
+    peer.skip_until("total_connections_received:").await;
+    peer.expect("1\r\n").await;
 }

@@ -11,7 +11,7 @@ use crate::layout::limit;
 use crate::replica::Loading;
 use crate::snapshots::Reading;
 
-fn with(store: &Store) -> Setup {
+pub(super) fn with(store: &Store) -> Setup {
     Setup {
         snapshots: Some(store.clone()),
         ..Setup::default()
@@ -19,7 +19,7 @@ fn with(store: &Store) -> Setup {
 }
 
 /// Creates a primary that has written `a`, `b` and `c`. There are two snapshots without `c`, and the log is trimmed up to `a`.
-async fn trimmed(store: &Store) -> World {
+pub(super) async fn trimmed(store: &Store) -> World {
     let owner = World::serving_with(with(store)).await;
     owner.write("SET a 1").await;
     store.snapshot(&owner.log);
@@ -108,7 +108,7 @@ async fn a_replica_that_needs_an_unavailable_store_keeps_loading_and_reports_the
     assert_eq!(follower.replica.standing(), Standing::Loading);
     assert_eq!(
         follower.trouble(),
-        "waiting for the snapshot store, which doesn't answer: the disk is on fire"
+        "waiting for the snapshot store, which returns no intact snapshot: the disk is on fire"
     );
     store.fail(false);
     follower.until_standing(Standing::Replica).await;

@@ -46,7 +46,7 @@ const ATTEMPTS_MAX: usize = 20_000;
 
 pub(super) fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
+        .enable_all()
         .start_paused(true)
         .build()
         .unwrap();
@@ -402,6 +402,11 @@ impl World {
     /// Renews the lease once, like the worker.
     pub(super) async fn renew(&self) {
         renew_now(&self.replica).await;
+    }
+
+    /// Sets whether the log holds back its verdicts.
+    pub(super) fn hold_verdicts(&self, holds: bool) {
+        if holds { self.link.close() } else { self.link.open() }
     }
 
     /// Disconnects the process from the log.

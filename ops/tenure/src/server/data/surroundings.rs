@@ -17,6 +17,7 @@ use tracing::info;
 
 use crate::server::platform_settings::{PlatformSettings, watch_store};
 use crate::server::process::Process;
+use crate::server::snapshot_store::Location;
 
 /// Interval between requests for the status of the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,23 +26,24 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// ends all connections.
 const LOG_SILENCE_MAX: Duration = Duration::from_secs(8);
 
-/// Applies the settings of the platform whenever they change. `store` is replaced, unless the node has its own.
+/// Applies the settings of the platform whenever they change. Keeps `store` at their object store, or at `own_store`, and probes it.
 pub(super) async fn follow_settings(
     credentials: &Credentials,
     node: &DataNode,
-    store: Option<&watch::Sender<Store>>,
+    store: &watch::Sender<Store>,
+    own_store: Option<&Location>,
     process: &Process,
 ) -> Infallible {
     loop {
         let settings = PlatformSettings::of(credentials);
         node.set_load_balancers(settings.load_balancers.clone());
         let watching = async {
-            let Some((store, location)) = store.zip(settings.snapshots.as_ref()) else {
+            let Some(location) = own_store.or(settings.snapshots.as_ref()) else {
                 return future::pending().await;
             };
             match location.open_optional() {
                 Ok(new) => {
-                    info!(store = %location, "using the object store of the control plane");
+                    info!(store = %location, "using the object store");
                     store.send_modify(|store| *store = new.clone().counted_with(store));
                     return watch_store(&new, location, process).await;
                 }

@@ -25,6 +25,7 @@ use self::cluster::Cluster;
 use self::command_line::CommandLine;
 use super::SEGMENT_BYTES;
 use super::log_client::log_client;
+use super::small_disk::SmallDisk;
 use super::wait::{until, until_true};
 
 /// Tenant of every cluster.
@@ -103,6 +104,11 @@ impl Plane {
 
     /// Starts a platform whose data nodes and snapshotter do not run yet.
     pub(crate) async fn without_data_nodes(name: &'static str, shape: Shape) -> Self {
+        Self::with_log_on(&[], name, shape).await
+    }
+
+    /// Like [`Self::without_data_nodes`]. The first log nodes have these disks.
+    pub(crate) async fn with_log_on(disks: &[SmallDisk], name: &'static str, shape: Shape) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut options = PlatformOptions::new(Path::new(env!("CARGO_BIN_EXE_tenure")), folder.path());
         (options.log.count, options.log.groups) = (shape.log_nodes, shape.log_groups);
@@ -118,6 +124,9 @@ impl Plane {
         if let Some(first) = shape.first_port {
             (options.control.ports, options.log.ports) = (Ports::From(first), Ports::From(first + 2));
             (options.control.client_ports, options.data.ports) = (Ports::From(first + 10), Ports::From(first + 40));
+        }
+        for (disk, node) in disks.iter().zip(1..) {
+            disk.link_at(&options.log.folder.join(format!("log-{node}/data")));
         }
         let mut platform = Platform::prepare(options).await.unwrap();
         platform.start_control().await.unwrap();

@@ -1,7 +1,8 @@
 //! Cluster as its clients know it: addresses, password and authority.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::io::Read;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use redis::cluster_async::ClusterConnection;
 use redis::{AsyncConnectionConfig, RedisResult, TlsCertificates, cmd, pipe};
 use serde::{Deserialize, Serialize};
 use tenure_admin::ClusterChange;
+use tenure_identity::{Certificate, client_config};
 
 use crate::support::wait::{TIMEOUT, until};
 
@@ -94,6 +96,16 @@ impl Cluster {
     pub(crate) fn url_address(&self) -> SocketAddr {
         let (_, port) = self.stable_url.trim_end_matches("/0").rsplit_once(':').unwrap();
         SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()))
+    }
+
+    /// Connects to the URL, and returns all that arrives until the connection is closed.
+    pub(crate) fn refusal_at_url(&self) -> String {
+        let config = client_config(&Certificate::all_in(&self.ca_pem).unwrap()).unwrap();
+        let tls = rustls::ClientConnection::new(config, self.url_address().ip().into()).unwrap();
+        let (socket, mut said) = (TcpStream::connect(self.url_address()).unwrap(), String::new());
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        rustls::StreamOwned::new(tls, socket).read_to_string(&mut said).unwrap();
+        said
     }
 
     /// Connects to one node.
