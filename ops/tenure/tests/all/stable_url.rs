@@ -371,7 +371,8 @@ async fn follow(clients: &[Client], sum: u64, connection: MultiplexedConnection)
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn large_transactions_pipelines_and_scripts_run_and_reach_the_replica() {
-    send_large_requests(20_000).await;
+    // Scripts and transactions have limits of time. A debug build on a busy machine must stay far below them.
+    send_large_requests(4_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

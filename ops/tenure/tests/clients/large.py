@@ -12,6 +12,8 @@ url, ca, count = sys.argv[1], sys.argv[2], int(sys.argv[3])
 # A script that changes a million keys takes about the 5 s of the default.
 client = redis.Redis.from_url(url, ssl_ca_certs=ca, socket_timeout=60)
 request_bytes_max = int(client.config_get("proto-max-bulk-len")["proto-max-bulk-len"])
+# Fewer commands get longer names, so that each script and transaction still fills several records of the log.
+padding = "-" * (1_000_000 // count - 1)
 
 
 def case(run):
@@ -21,12 +23,12 @@ def case(run):
 
 
 def fill(keys):
-    client.eval("for i = 1, ARGV[1] do redis.call('set', 'session:' .. i, i) end", 0, keys)
+    client.eval("for i = 1, ARGV[1] do redis.call('set', 'session:' .. i .. ARGV[2], i) end", 0, keys, padding)
 
 
 @case
 def transaction_with_a_result_as_celery_stores_it():
-    result = b"r" * (request_bytes_max * min(count, 1_000_000) // 1_000_000 - 100)
+    result = b"r" * (min(request_bytes_max, request_bytes_max * count // 200_000) - 100)
     assert client.pipeline().setex("task", 600, result).publish("task", result).execute() == [True, 0]
     assert client.getdel("task") == result
 
@@ -44,7 +46,7 @@ def pipeline_that_is_sent_before_any_reply_is_read():
 
 @case
 def script_that_trims_a_sorted_set():
-    client.eval("for i = 1, ARGV[1] do redis.call('zadd', 'log', i, 'request:' .. i) end", 0, count)
+    client.eval("for i = 1, ARGV[1] do redis.call('zadd', 'log', i, 'request:' .. i .. ARGV[2]) end", 0, count, padding)
     assert client.eval("return redis.call('zremrangebyscore', 'log', 2, '+inf')", 0) == count - 1
     client.delete("log")
 
@@ -68,5 +70,5 @@ def request_that_deletes_by_pattern():
 def transaction_of_small_commands():
     transaction = client.pipeline()
     for number in range(count):
-        transaction.set(f"user:{number}:profile", b"v" * 32, ex=3600)
+        transaction.set(f"user:{number}:profile{padding}", b"v" * 32, ex=3600)
     assert transaction.execute() == [True] * count
