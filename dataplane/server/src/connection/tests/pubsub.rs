@@ -97,10 +97,11 @@ async fn events_of_expiry_eviction_and_blocked_clients_wait_for_the_log() {
     until(|| served.replica.frontend.blocked.len() == 1).await;
     let large = format!("SET k {}", "x".repeat(100 << 10));
     for (before, cause, event) in [
-        ("SELECT 0", "RPUSH k x", "lpop"),
+        ("SELECT 0", request("RPUSH k x"), "lpop"),
         // Found by the owner's maintenance.
-        ("SET k v PX 1", "PING", "expired"),
-        (&large, "SET other v", "evicted"),
+        ("SET k v PX 1", request("PING"), "expired"),
+        // The maintenance also evicts, so the limit may be exceeded only after the subscription.
+        ("SELECT 0", [&large, "SET other v"].map(request).concat(), "evicted"),
     ] {
         writer.request(before).await;
         writer.skip_until("+OK\r\n").await;
@@ -108,7 +109,7 @@ async fn events_of_expiry_eviction_and_blocked_clients_wait_for_the_log() {
         let mut subscriber = subscriber(&served, &channel).await;
         served.hold();
         served.clock.advance(Duration::from_millis(1));
-        writer.request(cause).await;
+        writer.send(cause).await;
         until_held(&served).await;
         served.release();
         subscriber.expect(request(&format!("message {channel} k"))).await;

@@ -276,12 +276,10 @@ async fn a_transaction_does_not_run_if_it_evicts_a_watched_key() {
         ..ClusterSpec::default()
     };
     let (_served, mut peer) = serve_peer(ClusterLayout { spec, ..cluster() }).await;
-    peer.ask(&format!("SET {{a}}1 {}", "v".repeat(70 << 10)), "+OK\r\n")
-        .await;
-    peer.ask("WATCH {a}1", "+OK\r\n").await;
-    peer.ask("MULTI", "+OK\r\n").await;
-    peer.ask("SET {a}2 v", "+QUEUED\r\n").await;
-    peer.ask("EXEC", "*-1\r\n").await;
+    // One turn, so that the owner's maintenance can't evict the key first.
+    let requests = ["SETRANGE {a}1 70000 v", "WATCH {a}1", "MULTI", "SET {a}2 v", "EXEC"];
+    peer.send(requests.map(request).concat()).await;
+    peer.expect(":70001\r\n+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n").await;
     peer.ask("EXISTS {a}1 {a}2", ":0\r\n").await;
 }
 
