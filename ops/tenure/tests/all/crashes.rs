@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use tenure_admin::Tenant;
 use tenure_devcluster::Profile;
 
@@ -31,6 +32,14 @@ fn workers(pid: u32) -> BTreeMap<u32, u64> {
     };
     let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
     threads.flatten().filter_map(worker).collect()
+}
+
+/// Sends a signal to exactly one thread. After kill(2) any thread may take it, and rustix has no safe tgkill(2).
+fn signal_thread(process: u32, thread: u32, signal: Signal) {
+    const TGKILL: &str = "import ctypes, sys; sys.exit(ctypes.CDLL(None).tgkill(*map(int, sys.argv[1:])))";
+    let numbers = [process, thread, signal.as_raw().cast_unsigned()].map(|number| number.to_string());
+    let status = Command::new("python3").args(["-c", TGKILL]).args(numbers).status();
+    assert!(status.expect("python3 should be installed").success());
 }
 
 /// Returns whether a script runs, or `None` if the node doesn't serve yet.
@@ -71,8 +80,7 @@ async fn crash(plane: &mut Plane, cluster: &Cluster, address: &str, (signal, thr
         (Thread::Main, _) => process.id(),
         (Thread::OfScript, (id, _)) => id,
     };
-    // Linux prefers the thread whose id is given.
-    kill_process(pid(id), signal).unwrap();
+    signal_thread(process.id(), id, signal);
     assert_eq!(
         process.wait_ended(TIMEOUT).await.unwrap().signal(),
         Some(signal.as_raw())
