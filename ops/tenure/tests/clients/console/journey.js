@@ -120,7 +120,7 @@ main(async () => {
   await dialog.getByLabel("Shards").fill("2");
   await button(dialog, "Save").click();
   await done("Reshard");
-  await page.getByText("2 shards of 64 MiB").waitFor();
+  await page.getByText("2 shards of 64 MiB · 0 replicas · noeviction", { exact: true }).waitFor();
   await follow(page, "Data");
   await page.getByText("3 keys", { exact: true }).waitFor();
   assert.equal(await prompt(page, "GET a"), '"1"');
