@@ -194,7 +194,7 @@ pub struct CreateCluster {
     #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<u64>,
-    /// Maximum size of a request, and of a value, in bytes: 1 MiB to 512 MiB. At most `memory_bytes`, and above 64 MiB at most a
+    /// Maximum size of a request, in bytes: 1 MiB to 512 MiB. At most `memory_bytes`, and above 64 MiB at most a
     /// quarter of it. Default: 32 MiB for a shard of 256 MiB, an eighth of a larger one, and less for one below 128 MiB.
     #[schema(minimum = 1_048_576, maximum = 536_870_912)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -282,7 +282,7 @@ pub struct UpdateCluster {
     #[schema(minimum = 0, maximum = 17_592_186_044_416_i64)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<u64>,
-    /// Maximum size of a request, and of a value, in bytes. If absent, it is lowered as far as less memory requires.
+    /// Maximum size of a request, in bytes. If absent, it is lowered as far as less memory requires.
     #[schema(minimum = 1_048_576, maximum = 536_870_912)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_bytes_max: Option<u64>,

@@ -29,7 +29,7 @@ pub struct ClusterSpec {
     /// Size to which `memory_bytes` can grow by itself. Absent if it is fixed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<u64>,
-    /// Maximum size of a request, and of a value, in bytes.
+    /// Maximum size of a request, in bytes.
     #[schema(required = true)]
     pub request_bytes_max: u64,
     /// Built-in eviction policy. If one of the cluster's `plugins` is an eviction policy, the built-in policy is used only while the plugin

@@ -21,7 +21,8 @@ pub(crate) use picks::{FRAME_BYTES, REPEATED_BYTES_MAX, parse_count, parse_optio
 pub(crate) use ranks::Ranks;
 pub(crate) use scan::{ScanOptions, nothing_to_scan, parse_cursor, reply_cursor};
 pub(crate) use shape::Shape;
-pub(crate) use timeout::{parse_timeout, parse_timeout_millis};
+pub(crate) use timeout::parse_timeout;
+pub use timeout::parse_timeout_millis;
 pub(crate) use work::{Steps, check_keys, check_steps, select};
 
 use crate::command::Command;

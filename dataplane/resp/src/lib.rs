@@ -12,5 +12,5 @@ mod writer;
 
 pub use inline::split_line;
 pub use reply::{DecodeError, Value, decode, encode_request};
-pub use request::{Parsed, RequestError, RequestParser, peek_key};
+pub use request::{Excess, Parsed, RequestError, RequestParser, peek_key};
 pub use writer::{ReplyWriter, Version};

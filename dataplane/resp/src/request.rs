@@ -1,7 +1,8 @@
 //! Parsing of requests: arrays of bulk strings, or inline requests.
 //! Arguments of arrays are not copied; those of inline requests are copied into the parser. Each byte is examined once,
 //! however many reads a request arrives in. Lengths are checked against the limits before memory is allocated for them.
-//! The error texts are those of Redis and Valkey. After an error the connection has to be closed.
+//! The error texts are those of Redis and Valkey. After an error the connection has to be closed. A request that is only too large
+//! is no such error: it is dropped as it arrives, and no byte of it is taken for another request.
 
 use std::ops::Range;
 
@@ -23,6 +24,12 @@ const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
 /// Maximum number of arguments of a request. A command takes up to two microseconds for each, and loses its lease after ten seconds.
 const ARGUMENTS_MAX: usize = 2 << 20;
 
+/// Maximum length of an argument, as in Redis. A greater one is more likely garbage than a length, so nobody waits for its end.
+const BULK_BYTES_MAX: usize = 512 << 20;
+
+/// Maximum length of a word that is kept of a request that is too large.
+const NAME_BYTES_MAX: usize = 128;
+
 /// Limits for a client that has not logged in.
 const ARGUMENTS_MAX_BEFORE_AUTH: usize = 10;
 const BULK_BYTES_MAX_BEFORE_AUTH: usize = 16 << 10;
@@ -41,11 +48,35 @@ pub enum Parsed {
         /// Length in bytes.
         consumed: usize,
     },
-    /// Request without arguments: an empty line or an empty array. It gets no reply.
+    /// Bytes that get no reply: an empty line, an empty array, or a part of a request that is too large.
     Empty {
         /// Length in bytes.
         consumed: usize,
     },
+    /// Last part of a request that is too large. Its error is due only now, because libraries expect no reply while they send.
+    /// [`RequestParser::parts`] has up to two of its first words. It can't be parsed again.
+    TooLarge {
+        /// Length of the part in bytes.
+        consumed: usize,
+        /// Limit that the request exceeds.
+        excess: Excess,
+    },
+}
+
+/// Limit that a request exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    /// Total length of the arguments.
+    #[error(
+        "a request of this cluster may have at most {max} bytes of arguments: send less at once, or raise --request-max"
+    )]
+    Bytes {
+        /// Limit in bytes.
+        max: u32,
+    },
+    /// Number of arguments.
+    #[error("a request may have at most {ARGUMENTS_MAX} arguments: send fewer at once")]
+    Arguments,
 }
 
 /// Protocol error. Its text is the error reply, without the leading `-`.
@@ -72,15 +103,9 @@ pub enum RequestError {
     /// A length or an argument is not followed by `\r\n`.
     #[error("ERR Protocol error: invalid CRLF in request")]
     InvalidLineEnd,
-    /// The arguments together are larger than the cluster allows.
-    #[error("ERR Protocol error: a request of this cluster may have at most {max} bytes of arguments")]
-    TooLarge {
-        /// Limit in bytes.
-        max: usize,
-    },
-    /// There are too many arguments.
-    #[error("ERR Protocol error: a request may have at most {ARGUMENTS_MAX} arguments")]
-    TooManyArguments,
+    /// An argument is longer than any cluster allows.
+    #[error("ERR Protocol error: invalid bulk length, above the largest --request-max of {BULK_BYTES_MAX} bytes")]
+    BulkTooLong,
     /// An inline request is too long.
     #[error("ERR Protocol error: too big inline request")]
     InlineTooLong,
@@ -109,13 +134,33 @@ pub struct RequestParser {
     request_bytes_max: usize,
     authenticated: bool,
     parts: Vec<Range<usize>>,
-    /// Words of an inline request, without quotes.
+    /// Words of an inline request without quotes, or the first words of a request that is too large.
     line: Vec<u8>,
     is_line: bool,
-    /// State of the incomplete request; `None` between requests.
-    progress: Option<Progress>,
+    state: State,
     /// Offset up to which the end of the current line was searched for, so that no byte is examined twice.
     searched: usize,
+}
+
+/// Position of a parser among the requests.
+#[derive(Debug, Clone, Copy)]
+enum State {
+    /// The buffer starts with a request of which no argument is parsed.
+    Between,
+    /// The buffer starts with an incomplete array. Followed by `Dropping` if that turns out to be too large.
+    Collecting(Progress),
+    /// The buffer starts within an array that is too large.
+    Dropping(Dropping),
+}
+
+/// Rest of an array that is too large.
+#[derive(Debug, Clone, Copy)]
+struct Dropping {
+    /// Number of arguments that have not begun.
+    left: usize,
+    /// Bytes up to the line end of the argument that has begun, if one has.
+    unread: Option<u32>,
+    excess: Excess,
 }
 
 /// Progress within an incomplete array.
@@ -139,7 +184,7 @@ impl RequestParser {
             parts: Vec::new(),
             line: Vec::new(),
             is_line: false,
-            progress: None,
+            state: State::Between,
             searched: 0,
         }
     }
@@ -156,9 +201,14 @@ impl RequestParser {
 
     /// Frees memory retained from a large request. Must be called only while the buffer is empty.
     pub fn rest(&mut self) {
-        if self.progress.is_none() {
+        if let State::Between = self.state {
             self.forget_request();
         }
+    }
+
+    /// Whether a request is incomplete although its bytes so far are consumed.
+    pub fn is_dropping(&self) -> bool {
+        matches!(self.state, State::Dropping(_))
     }
 
     /// Heap memory used by the parser, in bytes.
@@ -182,18 +232,12 @@ impl RequestParser {
         let Some(first) = buffer.first() else {
             return Ok(Parsed::Incomplete { missing: 1 });
         };
-        if *first == b'*' {
-            self.parse_array(buffer)
-        } else {
-            self.parse_line(buffer)
-        }
-    }
-
-    fn parse_array(&mut self, buffer: &[u8]) -> Result<Parsed, RequestError> {
-        self.is_line = false;
-        let mut progress = match self.progress {
-            Some(progress) => progress,
-            None => {
+        let progress = match self.state {
+            State::Collecting(progress) => progress,
+            State::Dropping(dropping) => return self.drop_arguments(buffer, 0, dropping),
+            State::Between if *first != b'*' => return self.parse_line(buffer),
+            State::Between => {
+                self.is_line = false;
                 self.forget_request();
                 match self.array_head(buffer)? {
                     Ok(progress) => progress,
@@ -201,17 +245,91 @@ impl RequestParser {
                 }
             }
         };
-        while progress.left > 0 {
-            match self.argument(buffer, &mut progress)? {
-                None => progress.left -= 1,
-                Some(missing) => {
-                    self.progress = Some(progress);
-                    return Ok(Parsed::Incomplete { missing });
-                }
+        self.collect_arguments(buffer, progress)
+    }
+
+    fn collect_arguments(&mut self, buffer: &[u8], mut progress: Progress) -> Result<Parsed, RequestError> {
+        let missing = loop {
+            if progress.left == 0 {
+                self.state = State::Between;
+                return Ok(Parsed::Request { consumed: progress.at });
             }
+            let Some(part) = self.bulk_head(buffer, progress.at)? else {
+                break 1;
+            };
+            let (bytes, end) = (progress.bytes + (part.end - part.start), part.end + 2);
+            if bytes > self.request_bytes_max {
+                let max = self.request_bytes_max.try_into().unwrap_or(u32::MAX);
+                return self.refuse(buffer, progress, Excess::Bytes { max });
+            }
+            // Only after the command's name.
+            if progress.left >= ARGUMENTS_MAX && !self.parts.is_empty() {
+                return self.refuse(buffer, progress, Excess::Arguments);
+            }
+            if !has_line_end(buffer, part.end)? {
+                break end - buffer.len();
+            }
+            self.parts.push(part);
+            (progress.left, progress.at, progress.bytes) = (progress.left - 1, end, bytes);
+        };
+        self.state = State::Collecting(progress);
+        Ok(Parsed::Incomplete { missing })
+    }
+
+    /// Begins to drop an array. Keeps the words that can name its command and subcommand.
+    #[cold]
+    fn refuse(
+        &mut self,
+        buffer: &[u8],
+        Progress { left, at, .. }: Progress,
+        excess: Excess,
+    ) -> Result<Parsed, RequestError> {
+        let words = std::mem::take(&mut self.parts)
+            .into_iter()
+            .filter_map(|part| buffer.get(part));
+        for word in words.take(2).take_while(|word| word.len() <= NAME_BYTES_MAX) {
+            self.parts.push(self.line.len()..self.line.len() + word.len());
+            self.line.extend_from_slice(word);
         }
-        self.progress = None;
-        Ok(Parsed::Request { consumed: progress.at })
+        self.is_line = true;
+        let unread = None;
+        self.drop_arguments(buffer, at, Dropping { left, unread, excess })
+    }
+
+    /// Drops what has arrived of an array after the first `consumed` bytes. Checks its syntax all the same.
+    #[cold]
+    fn drop_arguments(
+        &mut self,
+        buffer: &[u8],
+        mut consumed: usize,
+        mut rest: Dropping,
+    ) -> Result<Parsed, RequestError> {
+        loop {
+            let end = if let Some(unread) = rest.unread.take() {
+                consumed + unread as usize
+            } else if rest.left == 0 {
+                self.state = State::Between;
+                let excess = rest.excess;
+                return Ok(Parsed::TooLarge { consumed, excess });
+            } else if let Some(part) = self.bulk_head(buffer, consumed)? {
+                rest.left -= 1;
+                part.end
+            } else {
+                break;
+            };
+            if !has_line_end(buffer, end)? {
+                consumed = end.min(buffer.len());
+                rest.unread = Some((end - consumed).try_into().map_err(|_| RequestError::BulkTooLong)?);
+                break;
+            }
+            consumed = end + 2;
+        }
+        self.state = State::Dropping(rest);
+        self.searched = self.searched.saturating_sub(consumed);
+        Ok(match consumed {
+            0 => Parsed::Incomplete { missing: 1 },
+            _ => Parsed::Empty { consumed },
+        })
     }
 
     /// Returns the offset of `end`, the byte that ends a line. Returns `None` if it has not arrived, or if it is behind
@@ -282,50 +400,39 @@ impl RequestParser {
         if left > ARGUMENTS_MAX_BEFORE_AUTH && !self.authenticated {
             return Err(RequestError::UnauthenticatedMultibulkLength);
         }
-        if left > ARGUMENTS_MAX {
-            return Err(RequestError::TooManyArguments);
-        }
         if left == 0 {
             return Ok(Err(Parsed::Empty { consumed: at }));
         }
         Ok(Ok(Progress { left, at, bytes: 0 }))
     }
 
-    /// Parses the next argument. Returns the number of missing bytes if it is incomplete.
-    fn argument(&mut self, buffer: &[u8], progress: &mut Progress) -> Result<Option<usize>, RequestError> {
-        let Some(first) = buffer.get(progress.at) else {
-            return Ok(Some(1));
+    /// Parses the header of an argument, such as `$5`, and returns the range that it announces. Returns `None` if it is incomplete.
+    #[inline(always)]
+    fn bulk_head(&mut self, buffer: &[u8], at: usize) -> Result<Option<Range<usize>>, RequestError> {
+        let Some(first) = buffer.get(at) else {
+            return Ok(None);
         };
         if *first != b'$' {
             return Err(RequestError::ExpectedDollar { got: *first });
         }
-        let Some((length, start)) = self.number(buffer, progress.at + 1, progress.at + LINE_BYTES_MAX) else {
-            if buffer.len() - progress.at > LINE_BYTES_MAX {
+        let Some((length, start)) = self.number(buffer, at + 1, at + LINE_BYTES_MAX) else {
+            if buffer.len() - at > LINE_BYTES_MAX {
                 return Err(RequestError::BulkCountTooLong);
             }
-            return Ok(Some(1));
+            return Ok(None);
         };
         let length = length.and_then(|length| usize::try_from(length).ok());
         let length = length.ok_or(RequestError::InvalidBulkLength)?;
         if length > BULK_BYTES_MAX_BEFORE_AUTH && !self.authenticated {
             return Err(RequestError::UnauthenticatedBulkLength);
         }
-        let max = self.request_bytes_max;
-        if progress.bytes.saturating_add(length) > max {
-            return Err(RequestError::TooLarge { max });
+        if length > BULK_BYTES_MAX {
+            return Err(RequestError::BulkTooLong);
         }
-        let end = start + length + 2;
-        if buffer.len() < end {
-            return Ok(Some(end - buffer.len()));
-        }
-        // Redis checks no line ends, and stores a truncated value if a client has miscounted.
-        if buffer.get(start - 1) != Some(&b'\n') || buffer.get(end - 2..end) != Some(b"\r\n") {
+        if buffer.get(start - 1) != Some(&b'\n') {
             return Err(RequestError::InvalidLineEnd);
         }
-        self.parts.push(start..start + length);
-        progress.at = end;
-        progress.bytes += length;
-        Ok(None)
+        Ok(Some(start..start + length))
     }
 
     fn parse_line(&mut self, buffer: &[u8]) -> Result<Parsed, RequestError> {
@@ -372,6 +479,15 @@ pub fn peek_key<'b>(buffer: &mut &'b [u8]) -> Option<&'b [u8]> {
     }
     *buffer = buffer.get(at..)?;
     key
+}
+
+/// Whether the line end after an argument has arrived. Redis doesn't check it, and stores a truncated value if a client has miscounted.
+fn has_line_end(buffer: &[u8], at: usize) -> Result<bool, RequestError> {
+    match buffer.get(at..at + 2) {
+        None => Ok(false),
+        Some(b"\r\n") => Ok(true),
+        Some(_) => Err(RequestError::InvalidLineEnd),
+    }
 }
 
 /// Parses the number at `start` and returns it with the offset of the next line. The inner error is the offset at which

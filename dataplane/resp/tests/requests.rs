@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proptest::prelude::*;
-use tenure_resp::{Parsed, RequestError, RequestParser, encode_request};
+use tenure_resp::{Excess, Parsed, RequestError, RequestParser, encode_request};
 
 type Words = Vec<Vec<u8>>;
 
@@ -10,7 +10,12 @@ const REQUEST_BYTES_MAX: usize = 8 << 20;
 
 /// Parses all requests in `bytes`, which arrive in pieces that end at the offsets `ends`.
 fn parse_in_pieces(bytes: &[u8], ends: &[usize]) -> (Vec<Words>, Option<RequestError>) {
-    let mut parser = RequestParser::new(REQUEST_BYTES_MAX);
+    parse_within(REQUEST_BYTES_MAX, bytes, ends)
+}
+
+/// Does the same with this limit. A request that is too large has no words.
+fn parse_within(request_bytes_max: usize, bytes: &[u8], ends: &[usize]) -> (Vec<Words>, Option<RequestError>) {
+    let mut parser = RequestParser::new(request_bytes_max);
     let mut requests = Vec::new();
     let mut start = 0;
     for end in ends.iter().copied().chain([bytes.len()]) {
@@ -21,6 +26,10 @@ fn parse_in_pieces(bytes: &[u8], ends: &[usize]) -> (Vec<Words>, Option<RequestE
                     let source = parser.source(buffer);
                     let words = parser.parts().iter().map(|part| source[part.clone()].to_vec());
                     requests.push(words.collect());
+                    start += consumed;
+                }
+                Ok(Parsed::TooLarge { consumed, .. }) => {
+                    requests.push(Vec::new());
                     start += consumed;
                 }
                 Ok(Parsed::Empty { consumed }) => start += consumed,
@@ -105,17 +114,16 @@ fn quotes_and_escapes_are_those_of_redis() {
 fn invalid_requests_get_the_errors_of_redis() {
     let long = [&b"*"[..], &vec![b'1'; 70_000]].concat();
     let long_bulk = [&b"*1\r\n$"[..], &vec![b'1'; 70_000]].concat();
-    let cases: [(&[u8], &str); 18] = [
+    let cases: [(&[u8], &str); 17] = [
         (b"*x\r\n", "invalid multibulk length"),
         (b"*99999999999999999999999\r\n", "invalid multibulk length"),
         (b"*3000000000\r\n", "invalid multibulk length"),
-        (b"*2097153\r\n", "a request may have at most 2097152 arguments"),
         (b"*1\r\n:3\r\n", "expected '$', got ':'"),
         (b"*1\r\n$x\r\n", "invalid bulk length"),
         (b"*1\r\n$-1\r\n", "invalid bulk length"),
         (
             b"*1\r\n$1000000000\r\n",
-            "a request of this cluster may have at most 8388608 bytes of arguments",
+            "invalid bulk length, above the largest --request-max of 536870912 bytes",
         ),
         (b"*1\r\n$999999999999999999999\r\n", "invalid bulk length"),
         (b"*1\rx$1\r\na\r\n", "invalid CRLF in request"),
@@ -175,10 +183,34 @@ fn lower_limits_apply_before_login() {
 }
 
 #[test]
-fn the_total_length_of_arguments_is_limited() {
-    let mut parser = RequestParser::new(10);
-    let error = parser.parse(b"*2\r\n$6\r\n123456\r\n$6\r\n").unwrap_err();
-    assert_eq!(error, RequestError::TooLarge { max: 10 });
+fn nothing_of_a_request_that_is_too_large_runs_however_it_is_split() {
+    let start = "*4\r\n$3\r\nSET\r\n$14\r\n*1\r\n$4\r\nQUIT\r\n\r\n$0\r\n\r\n";
+    let next = vec![Vec::new(), words("0123456789")];
+    for (end, expected) in [
+        ("$6\r\nQUIT\r\n\r\n*1\r\n$10\r\n0123456789\r\n", (next, None)),
+        ("$1\r\nabcQUIT\r\n", (Vec::new(), Some(RequestError::InvalidLineEnd))),
+        ("$xyz\r\nQUIT\r\n", (Vec::new(), Some(RequestError::InvalidBulkLength))),
+    ] {
+        let bytes = [start, end].concat().into_bytes();
+        for first in 0..bytes.len() {
+            for second in first..bytes.len() {
+                assert_eq!(
+                    parse_within(10, &bytes, &[first, second]),
+                    expected,
+                    "cut at {first} and {second}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn too_many_arguments_take_no_memory() {
+    let bytes = [&b"*2097153\r\n"[..], &b"$0\r\n\r\n".repeat(2_097_153)].concat();
+    let (mut parser, consumed, excess) = (RequestParser::new(REQUEST_BYTES_MAX), bytes.len(), Excess::Arguments);
+    assert_eq!(parser.parse(&bytes), Ok(Parsed::TooLarge { consumed, excess }));
+    assert_eq!(parser.parts().len(), 1, "the command's name is kept");
+    assert!(parser.memory_bytes() < 1000);
 }
 
 #[test]

@@ -146,6 +146,7 @@ impl Interpreter {
         let [redis, standard] = BUILT_IN.each_ref().map(|code| code.as_deref().map_err(Error::runtime));
         let standard = load_bytecode(&lua, STANDARD_SOURCE, standard?)?;
         let natives = natives(&lua, options, &limits)?;
+        natives.set("RESULTS_MAX", crate::libraries::RESULTS_MAX)?;
         let parts: Table = load_bytecode(&lua, GLOBALS_SOURCE, redis?)?.call((natives, standard))?;
         let (globals, helpers): (Table, _) = (parts.get("globals")?, parts.get::<Table>("helpers")?);
         lua.set_globals(globals.clone())?;

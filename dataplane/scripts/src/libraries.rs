@@ -20,8 +20,8 @@ use mlua::{Error, FromLua, Lua, LuaString, Result, Value};
 use crate::answer::whole;
 use crate::limits::Limits;
 
-/// Number of values that a function returns, at most. Redis has a similar limit.
-const RESULTS_MAX: usize = 7_900;
+/// Number of values that a function returns, at most. In Redis it is about 8,000.
+pub(crate) const RESULTS_MAX: usize = 32_768;
 /// Depth to which JSON is read and written and MessagePack is read, at most. In Redis it is 1000 by default, for which the stack of a worker
 /// is too small: a level takes up to 6 KiB in a debug build.
 const DEPTH_MAX: i32 = 128;

@@ -6,8 +6,9 @@
 local natives, standard = ...
 local info, running = debug.info, coroutine.running
 
--- Maximum number of arguments of a function in Rust. Redis accepts about 8,000.
-local ARGUMENTS_MAX = 32768
+-- Maximum number of arguments of a function in Rust: the results of any built-in function, after as many values as a call can name.
+-- Programs try how much `unpack` returns, and pass that on.
+local ARGUMENTS_MAX = natives.RESULTS_MAX + 256
 -- Number of arguments of a function up to which their length isn't checked.
 local FEW_ARGUMENTS = 8
 -- Maximum length of more arguments together, in bytes. They may all be the same long string, which is read each time.
@@ -161,7 +162,7 @@ local function ask(name, kind, ...)
     return host[1](kind, ...)
 end
 
-local globals, helpers = standard(guarded_library(natives.search), check_arguments, natives.cjson.null)
+local globals, helpers = standard(guarded_library(natives.search), check_arguments, natives.cjson.null, natives.RESULTS_MAX)
 local text, sha1hex = helpers.text, guarded(natives.sha1hex)
 
 -- `redis`, and `server` as Valkey also names it. The name appears in messages.

@@ -5,7 +5,7 @@
 -- each call and each iteration in Lua, and at each position where it tries a pattern.
 -- Leaves to `redis.luau` the functions that catch errors or load code. As there, global variables are those of Luau.
 
-local search, check_arguments, null = ...
+local search, check_arguments, null, RESULTS_MAX = ...
 
 -- Maximum product of the lengths of a text and a pattern for which any search is quick.
 local QUICK_SEARCH_MAX = 2 ^ 26
@@ -119,7 +119,11 @@ function lua.tostring(...)
 end
 
 function lua.unpack(list, from, to)
-    return unpack(list, int(from), int(to))
+    from, to = int(from), int(to)
+    if type(list) == "table" and (tonumber(to) or rawlen(list)) - (tonumber(from) or 1) >= RESULTS_MAX then
+        error("too many results to unpack")
+    end
+    return unpack(list, from, to)
 end
 
 ---- math
@@ -189,7 +193,12 @@ for _, name in { "len", "lower", "reverse", "upper" } do
 end
 
 function lua.string.byte(value, from, to)
-    return string.byte(text(value), position(from), position(to))
+    value, from, to = text(value), position(from), position(to)
+    local is_long = type(to) == "number" and type(value) == "string" and #value > RESULTS_MAX
+    if is_long and #string.sub(value, from or 1, to) > RESULTS_MAX then
+        error("stack overflow (string slice too long)")
+    end
+    return string.byte(value, from, to)
 end
 
 function lua.string.char(...)

@@ -354,6 +354,32 @@ fn a_script_that_exceeds_a_limit_ends_with_an_error_and_others_run_on() {
     assert_eq!(reply(&interpreter, "return 1"), "(integer) 1");
 }
 
+/// Dramatiq finds the size of its batches like this.
+#[test]
+fn functions_accept_as_many_values_as_others_return() {
+    let code = "
+        local list, text = {}, ('a'):rep(2^16)
+        for index = 1, #text do list[index] = 97 end
+        for _, values in ipairs({
+            function(count) return unpack(list, 1, count) end,
+            function(count) return text:byte(-count, -1) end,
+        }) do
+            local most = #text
+            while not pcall(values, most) do most = most / 2 end
+            assert(not pcall(values, most + 1))
+            redis.call('x', 'key', 'option', values(most))
+            assert(string.char(cmsgpack.unpack(cmsgpack.pack(values(most)))) == text:sub(1, most))
+            local format = ('b'):rep(most)
+            assert(select('#', struct.unpack(format, struct.pack(format, values(most)))) == most + 1)
+        end
+        return select(2, pcall(unpack, list))";
+    let reply = reply(&interpreter(), code);
+    assert!(
+        !reply.starts_with("(error)") && reply.contains("too many results to unpack"),
+        "{reply}"
+    );
+}
+
 #[test]
 fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
     let interpreter = interpreter();
@@ -364,9 +390,11 @@ fn a_script_can_not_fill_memory_outside_of_the_interpreter() {
     }
     let (result, _) = run(&interpreter, &" ".repeat(9 << 20));
     assert_eq!(result, Err(ScriptError::TooLong { bytes: 9 << 20 }));
+    let more = "1, ".repeat(200);
+    let too_many = format!("return (function(...) return cmsgpack.pack({more}...) end)({more}unpack({{}}, 1, 32768))");
     for (code, expected) in [
         ("return select(2, loadstring((' '):rep(2^23 + 1)))", "code is longer"),
-        ("return cmsgpack.pack(unpack({}, 1, 40000))", "too many arguments"),
+        (&too_many, "too many arguments"),
         // An error of Rust would contain a traceback of any length.
         (
             "return type(select(2, coroutine.resume(coroutine.create(cjson.new().decode), '')))",

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tenure_lobby::Lobby;
+use tenure_lobby::{Closer, Lobby};
 use tenure_types::TenantId;
 use tokio::sync::Semaphore;
 
@@ -149,6 +149,8 @@ pub(crate) struct Pools {
     uncommitted_bytes: Arc<Pool>,
     /// Connections that have not logged in, on all ports, by source address.
     pub(crate) lobby: Lobby,
+    /// Connections that have ended, and whose clients may still send.
+    pub(crate) closer: Closer,
     pub(crate) quotas: Quotas,
 }
 
@@ -191,15 +193,16 @@ const SEATS_MAX: usize = 8192;
 
 impl Pools {
     /// Creates the pools. The lobby gets a sixteenth of the connections, as long as they need no more than half as much memory again.
-    /// Uncommitted effects get half as much, too.
+    /// As many connections may linger. Uncommitted effects get half as much memory, too.
     pub(crate) fn new(connections_max: usize, memory_bytes_max: usize) -> Self {
         let seats = (connections_max / 16).min(memory_bytes_max / 2 / SEAT_BYTES);
         let seats = seats.clamp(SEATS_MIN, SEATS_MAX);
         Self {
-            connections: Pool::new(connections_max.saturating_sub(seats), CONNECTIONS_GUARANTEED),
+            connections: Pool::new(connections_max.saturating_sub(2 * seats), CONNECTIONS_GUARANTEED),
             memory_bytes: Pool::new(memory_bytes_max, MEMORY_BYTES_GUARANTEED),
             uncommitted_bytes: Pool::new(memory_bytes_max / 2, UNCOMMITTED_BYTES_GUARANTEED),
             lobby: Lobby::new(seats),
+            closer: Closer::new(seats),
             quotas: Quotas::default(),
         }
     }
@@ -260,6 +263,7 @@ mod tests {
                 memory_bytes: Pool::new(memory_bytes, 0),
                 uncommitted_bytes: Pool::new(memory_bytes / 2, 0),
                 lobby: Lobby::new(Self::TEST_SEATS),
+                closer: Closer::new(Self::TEST_SEATS),
                 quotas: Quotas::default(),
             }
         }

@@ -391,6 +391,25 @@ impl Clients {
         self.all.borrow().len()
     }
 
+    /// Returns the number of clients with a property.
+    pub(crate) fn count(&self, which: impl Fn(&ClientInfo) -> bool) -> usize {
+        self.all
+            .borrow()
+            .values()
+            .filter(|client| which(&client.info.borrow()))
+            .count()
+    }
+
+    /// Returns the largest of a size that each client has.
+    pub(crate) fn max(&self, size: impl Fn(&ClientInfo) -> usize) -> usize {
+        self.all
+            .borrow()
+            .values()
+            .map(|client| size(&client.info.borrow()))
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Adds a client that has not logged in yet.
     pub(crate) fn add(&self, client: &Rc<Client>) {
         self.all.borrow_mut().insert(client.id, Rc::clone(client));

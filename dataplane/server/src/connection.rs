@@ -35,11 +35,11 @@ use tracing::debug;
 
 pub(crate) use buffers::Buffers;
 use ended::Ended;
+pub(crate) use login::TOO_MANY_CLIENTS;
 use run::{Run, Stop};
 
 use crate::client::{Client, Departure, End, Tracker};
 use crate::layout::limit;
-use crate::linger::linger;
 use crate::output::Output;
 use crate::replica::Replica;
 use crate::session::{Routes, Session, SyncState, Table};
@@ -59,6 +59,9 @@ const PARKED_BYTES_AHEAD: usize = 64 << 10;
 /// Time without progress of its replies after which more requests of a client are read. Many clients send all of a pipeline before they
 /// read a reply, so each side would wait for the other for ever. A client that only reads slowly is slowed down instead.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
+
+/// Last reply to a client that is closed for its memory.
+const EVICTED: &str = "-ERR connections exceed 'maxmemory-clients', and this one is among the largest, so it is closed: send less at once\r\n";
 
 /// Connection of a client. The future ends when the client disconnects, or when the server closes the connection.
 #[derive(Debug)]
@@ -159,15 +162,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             wake_up_for_backlog: Ticket::default(),
             stop: Stop::Drained,
             waits_since: None,
-        }
-    }
-
-    /// Serves the client until the connection ends. After a planned end it waits for the client to close its side, too.
-    pub(crate) async fn serve(&mut self) {
-        (&mut *self).await;
-        if let Departure::Leaving | Departure::Told = self.client.departure.replace(Departure::Left) {
-            self.close();
-            Box::pin(linger(&mut self.socket)).await;
         }
     }
 
@@ -543,7 +537,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// more, so it would never be between two requests, and one of its pipelines would be cut.
     fn delays_replies(&self) -> bool {
         let has_requests = || {
-            let is_unfinished = !self.input.is_empty() || self.output.first_ticket().is_some();
+            let is_unfinished = self.has_input() || self.output.first_ticket().is_some();
             matches!(self.stop, Stop::LimitReached | Stop::Backlogged { .. })
                 || self.stop == Stop::Drained && is_unfinished
                 || self.session.blocked().is_some_and(|request| !request.has_keys())
@@ -552,6 +546,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             && self.phase == Phase::Serving
             && has_requests()
             && !self.output.is_full(0)
+    }
+
+    /// Whether a part of a request has arrived that has not run.
+    fn has_input(&self) -> bool {
+        !self.input.is_empty() || self.parser.is_dropping()
     }
 
     fn is_in_transaction(&self) -> bool {
@@ -566,7 +565,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Whether the client has no request that an end of the connection would cut. One that is blocked on keys has had no effect yet.
     fn is_between_requests(&self) -> bool {
-        let is_idle = self.stop == Stop::Drained && self.input.is_empty();
+        let is_idle = self.stop == Stop::Drained && !self.has_input();
         let awaits_keys = self.session.blocked().is_some_and(|request| request.has_keys());
         (is_idle || awaits_keys) && self.output.is_empty() && !self.is_in_transaction()
     }
@@ -593,6 +592,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.session.subscriber = None;
         self.replica.frontend.clients.remove_monitor(&self.client);
         self.replica.frontend.tracking.disable(&self.client);
+    }
+
+    /// Tells a client that it is closed for its memory. Only if no reply is missing: it takes the error for that of its next request.
+    #[cold]
+    fn report_eviction(&mut self, cx: &mut Context<'_>) {
+        add(&self.replica.counters.evicted_clients, 1);
+        let may_have_run = self
+            .session
+            .blocked()
+            .map_or(self.has_begun_request(), |request| request.is_served());
+        if self.output.is_empty() && !may_have_run && !self.session.is_exporting() {
+            let _ = Pin::new(&mut self.socket).poll_write(cx, EVICTED.as_bytes());
+        }
     }
 
     /// Shuts the socket down, which sends `close_notify` over TLS. Tried only once: a client that doesn't read could
@@ -687,6 +699,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
                 Poll::Pending
             }
             Err(ended) => {
+                if let Ended::ByServer {
+                    reason: End::KeepsMostMemory,
+                } = ended
+                {
+                    self.report_eviction(cx);
+                }
                 self.shut_down(cx);
                 self.end_export(&ended);
                 debug!(client = self.client.id, reason = %ended, "connection ended");

@@ -32,9 +32,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ipnet::IpNet;
-use tenure_lobby::{Lobby, Seat};
+use tenure_lobby::{Closer, Lobby, Seat};
 use tenure_types::{GroupId, StreamId};
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -52,7 +51,6 @@ use crate::client::MOVE_TIMEOUT;
 use crate::forwarded::{Forwarded, Purpose};
 use crate::layout::{GatewayLayout, ReplicaLayout};
 use crate::leases::Watchers;
-use crate::linger::LINGER_TIMEOUT;
 use crate::listener::{BACKLOG, canonical, pause_after, set_options};
 
 /// Timeout of the first bytes of a client.
@@ -60,9 +58,6 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between checks whether all connections have ended.
 const STOP_INTERVAL: Duration = Duration::from_millis(5);
-
-/// TLS alert `unrecognized_name`: a fatal alert in a record of its own.
-const UNRECOGNIZED_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
 /// Ports of all stable addresses on this node.
 #[derive(Debug)]
@@ -84,6 +79,7 @@ struct Forwarding {
     destinations: Destinations,
     /// Seats clients until a primary has taken them. That replica seats them again, until their login.
     lobby: Lobby,
+    closer: Closer,
     /// Networks whose PROXY headers are believed.
     load_balancers: watch::Sender<Vec<IpNet>>,
     counters: Arc<Counters>,
@@ -106,6 +102,7 @@ impl Gateway {
             arriving: Arc::default(),
             destinations: Destinations::new(watchers, pools),
             lobby: pools.lobby.clone(),
+            closer: pools.closer.sibling(),
             load_balancers: watch::Sender::default(),
             counters: Arc::default(),
         };
@@ -245,9 +242,10 @@ impl Gateway {
         let has_connections = || self.counters().connections() > 0;
         self.forwarding.origin.set_stopping(true);
         wait_while(|| Arc::strong_count(&self.forwarding.arriving) > 1, GRACE * 2).await;
-        wait_while(has_connections, MOVE_TIMEOUT + LINGER_TIMEOUT).await;
+        wait_while(has_connections, MOVE_TIMEOUT + GRACE).await;
         self.forwarding.destinations.replace(GatewayLayout::default(), None);
         wait_while(has_connections, GRACE * 2).await;
+        self.forwarding.closer.finish().await;
     }
 }
 
@@ -341,12 +339,10 @@ impl Forwarding {
                 },
                 hello,
                 destination,
+                closer: self.closer.clone(),
             })),
             Err(refusal) => {
-                if hello.is_tls {
-                    // The buffer of a new socket has space.
-                    let _ = socket.write_all(&UNRECOGNIZED_NAME).await;
-                }
+                hello::refuse_name(&mut socket, &hello).await;
                 Err(refusal)
             }
         }

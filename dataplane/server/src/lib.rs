@@ -31,7 +31,6 @@ mod gateway;
 mod generated;
 mod layout;
 mod leases;
-mod linger;
 mod listener;
 mod meter;
 mod metrics;

@@ -2,7 +2,7 @@
 //!
 //! Guarantees that every new connection is accepted, and has a seat in the node's lobby until its login. Handshakes have a timeout. Errors
 //! of `accept` never cause a busy loop. After a stop it accepts no more connections, sends its clients away, and ends once they have left.
-//! Data nodes, and nobody else, can name the client whose connection they forward.
+//! Data nodes, and nobody else, can name the client whose connection they forward. Every socket of a client lingers after its end.
 //!
 //! Leaves to `Connection`: everything after the handshake. Leaves to the caller: the port, and how long a stop may take.
 
@@ -22,7 +22,7 @@ use std::time::Duration;
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
-use tenure_lobby::{Lobby, Replayed, Seat};
+use tenure_lobby::{Closer, Lingering, Lobby, Replayed, Seat};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
@@ -35,10 +35,9 @@ use tracing::{debug, error, warn};
 use self::heartbeats::{Forwarder, Heartbeats};
 use crate::access::{Context, Reason, log_in_by_certificate};
 use crate::client::{Client, ClientIds, Endpoint, Via};
-use crate::connection::{Buffers, Connection};
+use crate::connection::{Buffers, Connection, TOO_MANY_CLIENTS};
 use crate::forwarded::{ACCEPTED, Entrance, Forwarded, ForwarderId, Forwarders, Header, Offer, Purpose, read_header};
 use crate::frontend::Change;
-use crate::linger::{LINGER_TIMEOUT, linger};
 use crate::replica::Incumbent;
 use crate::session::Table;
 
@@ -51,6 +50,9 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of the header with the client's address on a port without TLS, after which the connection counts as that of a
 /// client. A data node sends the header at once, so this is the time to repeat a lost packet.
 pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Timeout of sending the error to a client that is refused.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause after an error that the next `accept` would return as well, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -76,6 +78,7 @@ pub(crate) struct Listener {
     pub(crate) forwarders: Forwarders,
     /// Shared by all ports of a process.
     pub(crate) lobby: Lobby,
+    pub(crate) closer: Closer,
 }
 
 /// TLS configuration for new connections to the ports of a cluster. `None`: without TLS.
@@ -101,8 +104,8 @@ struct Arrival {
     address: SocketAddr,
     /// Address to which the client has connected.
     local_address: SocketAddr,
-    /// `None`: the client only gets the reason why the shard isn't served.
-    endpoint: Option<Endpoint>,
+    /// Endpoint that serves it, or the error that it gets instead.
+    endpoint: Result<Endpoint, String>,
     /// Process that says that it forwards the client.
     forwarder_id: Option<ForwarderId>,
     /// The same, if it is a known data node.
@@ -130,7 +133,7 @@ enum Source {
     Offered(Box<Offer>),
 }
 
-type Socket = Replayed<TcpStream>;
+type Socket = Replayed<Lingering>;
 
 impl Port {
     /// Waits for a connection. Returns it with its two addresses. `earlier`: the entrance of the predecessor.
@@ -164,14 +167,12 @@ pub(crate) fn prepared(accepted: io::Result<(TcpStream, SocketAddr)>) -> io::Res
 }
 
 /// Sends an error, and closes the connection without reading a request.
-async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, arrival: Arrival, error: String) {
+async fn refuse(mut stream: impl AsyncWrite + Unpin, arrival: Arrival, error: String) {
     let sending = async {
         stream.write_all(error.as_bytes()).await?;
-        stream.shutdown().await?;
-        linger(&mut stream).await;
-        io::Result::Ok(())
+        stream.shutdown().await
     };
-    arrival.seat.unless_evicted(timeout(2 * LINGER_TIMEOUT, sending)).await;
+    arrival.seat.unless_evicted(timeout(REFUSAL_TIMEOUT, sending)).await;
 }
 
 /// Tasks of a listener. `None` as a result: the connection has ended.
@@ -241,6 +242,7 @@ impl Listener {
         while let Some(ended) = running.connections.join_next().await {
             log_panic(ended);
         }
+        self.closer.finish().await;
     }
 
     fn accepted(self: &Rc<Self>, source: Source, addresses: Forwarded, running: &mut Running) {
@@ -248,7 +250,7 @@ impl Listener {
         let mut arrival = Arrival {
             address: addresses.client,
             local_address: addresses.to,
-            endpoint: Some(self.replica.get().endpoint()),
+            endpoint: Ok(self.replica.get().endpoint()),
             forwarder_id: None,
             forwarder: None,
             server_name: None,
@@ -267,7 +269,7 @@ impl Listener {
             }
             // Nobody forwards clients here. A header would end the connection: it contains the request QUIT.
             (None, Source::Accepted(stream)) if self.forwarders.is_empty() => {
-                self.arrived(Ok(Some((Socket::from(stream), arrival))), running);
+                self.arrived(Ok(Some((self.socket(stream), arrival))), running);
             }
             (None, source) => {
                 running.headers.spawn_local(async move {
@@ -276,7 +278,7 @@ impl Listener {
                             Source::Accepted(stream)
                                 if timeout(HEADER_TIMEOUT, stream.peek(&mut [0])).await.is_err() =>
                             {
-                                Some(stream.into())
+                                Some(this.socket(stream))
                             }
                             source @ (Source::Accepted(_) | Source::Offered(_)) => {
                                 this.identify(source, &mut arrival, &heartbeats).await
@@ -288,6 +290,10 @@ impl Listener {
                 });
             }
         }
+    }
+
+    fn socket(&self, stream: TcpStream) -> Socket {
+        self.closer.guard(stream).into()
     }
 
     /// Serves a connection after its header and its handshake.
@@ -302,11 +308,13 @@ impl Listener {
         };
         let replica = self.replica.get();
         replica.counters.connections_received.update(|count| count + 1);
-        let Some(endpoint) = arrival.endpoint else {
-            running
-                .connections
-                .spawn_local(refuse(stream, arrival, format!("-{}\r\n", replica.not_served())));
-            return;
+        let endpoint = match &arrival.endpoint {
+            Ok(endpoint) => *endpoint,
+            Err(error) => {
+                let error = format!("-{error}\r\n");
+                running.connections.spawn_local(refuse(stream, arrival, error));
+                return;
+            }
         };
         let now = replica.clock().boot();
         let client = Client::new(self.ids.next(), arrival.address, arrival.local_address, now);
@@ -341,7 +349,7 @@ impl Listener {
         replica.frontend.involve(&client);
         let (replica, forwarder) = (self.replica.clone(), (arrival.forwarder, arrival.is_open));
         running.connections.spawn_local(async move {
-            replica.metered(|| !client.is_admitted(), connection.serve()).await;
+            replica.metered(|| !client.is_admitted(), &mut connection).await;
             drop(forwarder);
         });
     }
@@ -361,26 +369,29 @@ impl Listener {
                 let (received, stream) = (handed.socket.received, TcpStream::from_std(handed.socket.stream).ok()?);
                 return match header.filter(|header| header.forwarded.is_none()) {
                     Some(header) => self.hear(&header, stream, heartbeats),
-                    None => Some(Replayed { received, stream }),
+                    None => Some(Replayed {
+                        received,
+                        stream: self.closer.guard(stream),
+                    }),
                 };
             }
         };
         // Errors are found again by whoever reads next.
         let Ok(Some(header)) = read_header(&mut stream).await else {
-            return Some(stream.into());
+            return Some(self.socket(stream));
         };
         if header.forwarded.is_none() {
             return self.hear(&header, stream, heartbeats);
         }
         self.admit(&header, arrival, heartbeats)?;
         stream.write_u8(ACCEPTED).await.ok()?;
-        Some(stream.into())
+        Some(self.socket(stream))
     }
 
     /// Takes a connection whose header names no client. Returns it unless it carries the heartbeats of a node.
     fn hear(&self, header: &Header, stream: TcpStream, heartbeats: &Heartbeats) -> Option<Socket> {
         if *header == Header::naming(self.replica.get().stream()) {
-            return Some(stream.into());
+            return Some(self.socket(stream));
         }
         self.forwarders.sender_of(header)?;
         heartbeats.connect(header.forwarder, stream);
@@ -400,9 +411,12 @@ impl Listener {
         };
         arrival.endpoint = match forwarded.purpose {
             _ if header.stream != replica.stream() && Some(header.stream) != partner() => return None,
-            Purpose::Reader => Some(replica.accept_reader().then_some(Endpoint::Reader)?),
-            Purpose::Primary => Some(replica.accept_forwarded().then_some(Endpoint::Primary)?),
-            Purpose::Refusal => None,
+            Purpose::Reader => Ok(replica.accept_reader().then_some(Endpoint::Reader)?),
+            Purpose::Primary => Ok(replica.accept_forwarded().then_some(Endpoint::Primary)?),
+            Purpose::Refusal => Err(replica.not_served().to_string()),
+            Purpose::OverLimit => Err(format!(
+                "{TOO_MANY_CLIENTS}: the tenant has used its share of this node"
+            )),
         };
         arrival.forwarder_id = Some(header.forwarder);
         let node = self.forwarders.sender_of(header);

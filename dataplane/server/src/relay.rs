@@ -475,6 +475,7 @@ impl Link {
                     }
                     return Ok(taken);
                 }
+                Parsed::TooLarge { .. } => return Err(LinkError::Unexpected),
                 Parsed::Empty { consumed } => self.input.advance(consumed),
                 Parsed::Incomplete { missing } => {
                     // Subscribers take their messages before more arrive.

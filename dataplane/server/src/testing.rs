@@ -195,6 +195,7 @@ async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Optio
         tls: Rc::new(TlsSettings::new(tls)),
         forwarders: forwarders.clone(),
         lobby: Pools::for_tests().lobby,
+        closer: Pools::for_tests().closer,
     };
     let port = crate::listener::Port {
         listener: Some(socket),

@@ -434,9 +434,10 @@ impl Importing {
             .map_err(|source| RdbError::Io { at: 0, source })
             .and_then(|from| rdb::read_within(limits, from, &mut image, wanted))
             .map_err(|error| self.refused(error))?;
+        // The export of a full shard must fit into one of the same size.
         if order
             .memory_bytes_max
-            .is_some_and(|max| image.memory_bytes() as u64 > max)
+            .is_some_and(|max| image.memory_bytes() as u64 > Image::full_bytes(max))
         {
             return Err(self.shard_full());
         }

@@ -30,6 +30,9 @@ const READER_IDS: [u8; 3] = [0xe1, 0, 56];
 /// The same for a client that only gets an error. Version 0.1.0 closes the connection.
 const REFUSED_IDS: [u8; 3] = [0xe2, 0, 56];
 
+/// The same for a client above the limit of connections.
+const OVER_LIMIT_IDS: [u8; 3] = [0xe3, 0, 56];
+
 /// Size of the proof.
 const PROOF_BYTES: usize = 32;
 
@@ -78,6 +81,8 @@ pub enum Purpose {
     Reader,
     /// No replica has taken the client in time. It gets the reason as an error, which the sender can't encrypt.
     Refusal,
+    /// The tenant has too many connections at the sender. The client gets that as an error.
+    OverLimit,
 }
 
 impl Forwarded {
@@ -142,6 +147,7 @@ impl Header {
             None | Some(Purpose::Primary) => IDS,
             Some(Purpose::Reader) => READER_IDS,
             Some(Purpose::Refusal) => REFUSED_IDS,
+            Some(Purpose::OverLimit) => OVER_LIMIT_IDS,
         };
         [SIGNATURE, &command, &addresses, &kind, ids.as_flattened()].concat()
     }
@@ -164,6 +170,7 @@ impl Header {
                     IDS => Purpose::Primary,
                     READER_IDS => Purpose::Reader,
                     REFUSED_IDS => Purpose::Refusal,
+                    OVER_LIMIT_IDS => Purpose::OverLimit,
                     _ => return None,
                 },
             }),
@@ -217,7 +224,11 @@ mod tests {
             \xe0\x00\x38\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05pppppppppppppppppppppppppppppppp";
         assert_eq!(header.encode(), expected);
         assert_eq!(Header::parse(expected), Some(header));
-        for (purpose, kind) in [(Purpose::Reader, 0xe1), (Purpose::Refusal, 0xe2)] {
+        for (purpose, kind) in [
+            (Purpose::Reader, 0xe1),
+            (Purpose::Refusal, 0xe2),
+            (Purpose::OverLimit, 0xe3),
+        ] {
             header.forwarded.as_mut().unwrap().purpose = purpose;
             assert_eq!(header.encode()[52], kind);
             assert_eq!(Header::parse(&header.encode().try_into().unwrap()), Some(header));

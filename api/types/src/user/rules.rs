@@ -10,7 +10,7 @@ use super::{Allowed, KeyPattern, PasswordHash, Selector, User};
 const PATTERN_BYTES_MAX: usize = 1 << 10;
 
 /// Maximum number of rules in one change, with those in selectors. Each is compared with those before it.
-const RULES_MAX: usize = 1024;
+const RULES_MAX: usize = 2048;
 
 /// Functions that rules need, and that this package doesn't have.
 #[derive(Debug, Clone, Copy)]

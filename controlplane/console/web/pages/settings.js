@@ -25,7 +25,7 @@ const SETTINGS = {
   },
   replicas: { label: "Replicas", field: "replicas", parse: Number, options: [0, 1, 2, 3, 4, 5], hint: "Of each shard, in addition to its primary." },
   eviction: { label: "Eviction", field: "eviction_policy", options: POLICIES, hint: "For when the memory is full. tenure cluster advise finds the best policy for your traffic." },
-  "request-max": { label: "Largest request", field: "request_bytes_max", show: exactSize, parse: parseSize, hint: "Also the largest value." },
+  "request-max": { label: "Largest request", field: "request_bytes_max", show: exactSize, parse: parseSize, hint: "Also the largest value that a client can send." },
   mode: { label: "Mode", field: "mode", absent: "standalone", options: ["standalone", "cluster"], hint: "The kind of Redis server that clients see. Several shards need cluster." },
   "restore-window": {
     label: "Restore window", field: "restore_window_seconds", show: exactDuration, parse: parseWindow,

@@ -24,8 +24,10 @@ use crate::settings::{PASSWORD, hash};
 use crate::show::{self, data_node, time_of};
 use crate::view::View;
 
-/// Maximum size of a user as JSON, in bytes. It bounds the time to check a key.
-const USER_BYTES_MAX: usize = 16 << 10;
+/// Maximum size of the rules of a user, in bytes, and their maximum number. Both bound the time to check a key. Both are below the limits of
+/// one change, so that ACL SETUSER and the API accept what they have shown.
+const USER_BYTES_MAX: usize = 48 << 10;
+const USER_RULES_MAX: usize = 2000;
 
 /// Maximum size of the authorities of a cluster, in bytes.
 const AUTHORITIES_BYTES_MAX: usize = 16 << 10;
@@ -92,7 +94,7 @@ const NAME: Field = Field {
 const RULES: Field = Field {
     name: "rules",
     optional: true,
-    rule: "at most 16384 bytes of rules of ACL SETUSER, separated by spaces, such as ~cache:* +@read",
+    rule: "at most 49152 bytes of rules of ACL SETUSER, separated by spaces, such as ~cache:* +@read",
     is_valid: |value| value.as_str().is_some_and(|rules| rules.len() <= USER_BYTES_MAX),
 };
 
@@ -296,10 +298,16 @@ pub(crate) fn decide(view: &View, before: &Cluster, after: Cluster, answer: Answ
     }
     let changed = after.users.iter().find(|user| before.user(&user.name) != Some(user));
     let too_large = |detail| Err(ApiError::new(Code::TooManyUsers, detail));
-    if let Some(bytes) = changed.map(json_bytes).filter(|bytes| *bytes > USER_BYTES_MAX) {
-        return too_large(format!(
-            "the user would take {bytes} bytes, and may take {USER_BYTES_MAX}: give it fewer rules or passwords"
-        ));
+    if let Some(user) = changed {
+        let (rules, bytes) = rules_and_bytes(user);
+        // A user of an earlier version may have more rules, and must remain revocable.
+        let rules_before = before.user(&user.name).map_or(0, |user| rules_and_bytes(user).0);
+        if rules > USER_RULES_MAX.max(rules_before) || bytes > USER_BYTES_MAX {
+            return too_large(format!(
+                "the user would have {rules} rules with {bytes} bytes, and may have {USER_RULES_MAX} with {USER_BYTES_MAX}: give it fewer \
+                 rules or passwords"
+            ));
+        }
     }
     let size = |cluster: &Cluster| json_bytes(&(&cluster.users, &cluster.client_certificates));
     let bytes = view.clusters_of(before.tenant).map(size).sum::<usize>() - size(before) + size(&after);
@@ -422,6 +430,16 @@ fn expiry(field: Option<&str>, now: WallTime) -> Result<Option<Option<WallTime>>
         Some(Some(at)) if at <= now => Err(ApiError::invalid_field("/expires_at", "a time in the future, or never")),
         requested => Ok(requested),
     }
+}
+
+/// Returns the number of a user's passwords and rules as ACL LIST shows them, and their size in a request.
+fn rules_and_bytes(user: &User) -> (usize, usize) {
+    const PASSWORD_BYTES: usize = " #".len() + 64;
+    let (permissions, passwords) = (user.permissions(), user.passwords.items().len());
+    (
+        permissions.split(' ').count() + passwords,
+        json_bytes(&permissions) + passwords * PASSWORD_BYTES,
+    )
 }
 
 fn json_bytes(value: &impl serde::Serialize) -> usize {

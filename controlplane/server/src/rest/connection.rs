@@ -15,7 +15,7 @@ use axum::http::{HeaderValue, header};
 use axum::middleware::AddExtension;
 use axum::response::Response;
 use axum_server::accept::Accept;
-use tenure_lobby::{Lobby, Seat, Seated};
+use tenure_lobby::{Closer, Lingering, Lobby, Seat, Seated};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
@@ -26,7 +26,7 @@ use crate::service::rate::Caller;
 /// Limits on connections.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Maximum number of connections that have shown no API key, and of those that have.
+    /// Maximum number of connections that have shown no API key, and of those that have. An eighth as many may linger after their end.
     pub connections_max: usize,
     /// Maximum age of a connection.
     pub life_max: Duration,
@@ -49,6 +49,7 @@ impl Default for Bounds {
 pub(super) struct ConnectionLimiter {
     bounds: Bounds,
     strangers: Lobby,
+    closer: Closer,
     callers: Lobby<Caller>,
 }
 
@@ -58,13 +59,14 @@ impl ConnectionLimiter {
         Self {
             bounds,
             strangers: Lobby::new(bounds.connections_max),
+            closer: Closer::new(bounds.connections_max / 8),
             callers: Lobby::new(bounds.connections_max),
         }
     }
 }
 
 impl<S> Accept<TcpStream, S> for ConnectionLimiter {
-    type Stream = BoundedStream<Seated<TcpStream>>;
+    type Stream = BoundedStream<Seated<Lingering>>;
     type Service = AddExtension<S, Connection>;
     type Future = Ready<io::Result<(Self::Stream, Self::Service)>>;
 
@@ -76,6 +78,7 @@ impl<S> Accept<TcpStream, S> for ConnectionLimiter {
                 callers: self.callers.clone(),
                 retires_at: Instant::now() + self.bounds.life_max / 2,
             };
+            let stream = self.closer.guard(stream);
             let stream = BoundedStream::new(Seated { stream, seat }, &self.bounds);
             (stream, Extension(connection).layer(service))
         }))

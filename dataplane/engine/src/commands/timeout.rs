@@ -16,8 +16,8 @@ pub(crate) fn parse_timeout(text: &[u8]) -> Result<Option<Duration>, CommandErro
     checked(timeout)
 }
 
-/// Reads a timeout in whole milliseconds, as [`parse_timeout`] does.
-pub(crate) fn parse_timeout_millis(text: &[u8]) -> Result<Option<Duration>, CommandError> {
+/// Reads a timeout in whole milliseconds. Returns `None` for 0, which means no timeout.
+pub fn parse_timeout_millis(text: &[u8]) -> Result<Option<Duration>, CommandError> {
     let millis = parse_i64(text).ok_or(CommandError::TimeoutNotAnInteger)?;
     let millis = u64::try_from(millis).map_err(|_| CommandError::TimeoutNegative)?;
     checked(Some(Duration::from_millis(millis)))

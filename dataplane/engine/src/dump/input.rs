@@ -22,6 +22,9 @@ pub(crate) trait Input {
     /// Error of bytes that end too soon or are malformed.
     type Error;
 
+    /// Whether a wrong count is repaired from the elements. Not in a payload: the log carries that to engines which would refuse it.
+    const REPAIRS: bool = false;
+
     /// Reads the next bytes.
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Self::Error>;
 

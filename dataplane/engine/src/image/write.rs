@@ -122,6 +122,11 @@ impl Image {
         Some(limit.saturating_add(margin.min(limit)))
     }
 
+    /// Bytes of memory that a shard with this limit can reach under every policy. One that evicts nothing stays there.
+    pub fn full_bytes(limit: u64) -> u64 {
+        limit.saturating_add(limit.min(MARGIN_BYTES as u64))
+    }
+
     /// Bytes by which the data may still grow.
     pub fn room_bytes(&self) -> usize {
         let ceiling = self.ceiling_bytes().unwrap_or(usize::MAX);

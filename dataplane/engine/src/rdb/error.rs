@@ -41,6 +41,16 @@ pub enum RdbError {
         /// Description of the damage.
         what: &'static str,
     },
+    /// A value is malformed.
+    #[error("the key \"{key}\" of the RDB file is damaged before byte {at}: {what}")]
+    DamagedValue {
+        /// Key, or its first bytes.
+        key: String,
+        /// Position up to which the file was read.
+        at: u64,
+        /// Description of the damage.
+        what: &'static str,
+    },
     /// The content is well-formed, but its checksum is wrong.
     #[error("the RDB file is damaged: the stored checksum is {written:016x}, the computed one {computed:016x}")]
     Checksum {

@@ -212,6 +212,15 @@ impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
 
     fn key(&mut self, kind: u8, expires_at: Option<WallTime>) -> Result<(), RdbError> {
         self.key_name()?;
+        let read = self.value(kind, expires_at);
+        if let Err(RdbError::Damaged { at, what }) = read {
+            let key = self.shown_key();
+            return Err(RdbError::DamagedValue { key, at, what });
+        }
+        read
+    }
+
+    fn value(&mut self, kind: u8, expires_at: Option<WallTime>) -> Result<(), RdbError> {
         let layout = types::layout(kind).filter(|_| self.dialect.unsupported(kind).is_none());
         let layout = layout.ok_or_else(|| self.refused(kind))?;
         let database = DatabaseNumber::new(self.database).ok_or_else(|| RdbError::NoSuchDatabase {

@@ -45,6 +45,8 @@ pub(super) struct Source<R> {
 impl<R: Read> Input for Source<R> {
     type Error = RdbError;
 
+    const REPAIRS: bool = true;
+
     fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
         if let Some(bytes) = self.here().first_chunk() {
             let bytes = *bytes;

@@ -118,6 +118,22 @@ fn a_stream_that_valkey_saved_is_the_one_that_its_commands_create() {
 }
 
 #[test]
+fn a_wrong_length_in_a_file_is_repaired_and_other_damage_names_the_key() {
+    let image = filled(3, options()).primary;
+    let mut file = file_of(&image);
+    file.last_chunk_mut::<8>().unwrap().fill(0);
+    // The end of the node, the length, and the last ID.
+    let length = file.windows(4).position(|bytes| bytes == [0xff, 3, 3, 0]).unwrap() + 1;
+    for wrong in [0, 2, 60] {
+        file[length] = wrong;
+        assert_eq!(loaded(&file).unwrap().digest(), image.digest());
+    }
+    file[length + 1] = 2;
+    let error = loaded(&file).unwrap_err().to_string();
+    assert!(error.starts_with("the key \"s\" of the RDB file is damaged"), "{error}");
+}
+
+#[test]
 fn a_damaged_stream_is_refused_or_consistent() {
     let file = include_bytes!("golden/rdb/valkey-9.1.0-stream.rdb");
     let mut refused = 0;

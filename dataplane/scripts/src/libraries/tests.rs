@@ -105,7 +105,7 @@ cmsgpack.unpack_one('\1\2\3',-1) => Invalid request to unpack with offset of -1 
 cmsgpack.unpack_limit('\1\2\3',2) => 2 1 2
 cmsgpack.unpack_limit('\1\2\3',0) => 1 2 3
 cmsgpack.unpack_limit('\1\2\3',-1,1) => Invalid request to unpack with offset of 1 and limit of 3.
-select('#',cmsgpack.unpack(string.rep('\1',9000))) => stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)
+select('#',cmsgpack.unpack(string.rep('\1',40000))) => stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)
 cmsgpack._VERSION => lua-cmsgpack 0.4.0
 cmsgpack.pack(string.rep('a', 32)) => \xd9 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
 cmsgpack.pack({[3]='c'}, {a=false}) => \x81\x03\xa1c\x81\xa1a\xc2
@@ -132,7 +132,7 @@ struct.unpack('s','abc\0') => abc 5
 struct.unpack('b','a',0) => bad argument #3 to 'unpack' (offset must be 1 or greater)
 struct.unpack('c2147483647','a') => bad argument #2 to 'unpack' (data string too short)
 struct.unpack('b\0b','ab') => 97 2
-select('#',struct.unpack(string.rep('b',9000),string.rep('a',9000))) => stack overflow (too many results)
+select('#',struct.unpack(string.rep('b',40000),string.rep('a',40000))) => stack overflow (too many results)
 struct.pack('!4 b i > h ! b d', 1, 2, 3, 4, 5.5) => \x01\x00\x00\x00\x02\x00\x00\x00\x00\x03\x04\x00\x00\x00\x00\x00@\x16\x00\x00\x00\x00\x00\x00
 struct.unpack('<i3 >i3 I3 f d', struct.pack('<i3 >i3 I3 f d', -2, -3, -4, 1.5, 0.1)) => -2 -3 16777212 1.5 0.10000000000000001 22
 struct.unpack('c2xs', 'ab\0cd\0e') => ab cd 7

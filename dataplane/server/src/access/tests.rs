@@ -281,7 +281,10 @@ async fn a_user_without_a_password_accepts_any() {
 #[tokio::test(flavor = "local")]
 async fn nothing_that_is_pipelined_behind_a_failed_login_runs() {
     let (served, mut admin, _) = start("+@all ~*").await;
-    let failures: [&[&str]; 9] = [
+    let long = "x".repeat(crate::layout::limit(served.replica.cluster().spec.request_bytes_max));
+    let failures: [&[&str]; 11] = [
+        &[&format!("AUTH ann {long}")],
+        &[&format!("HELLO 2 SETNAME {long} AUTH ann secret")],
         &["AUTH ann wrong"],
         &["AUTH bob secret", "RESET"],
         &["AUTH ann wrong", "AUTH wrong"],

@@ -1,7 +1,6 @@
 //! Parsing of arguments: integers, keywords, and lists of names with a limited length.
 
-use std::time::Duration;
-
+pub(super) use tenure_engine::commands::parse_timeout_millis as timeout;
 pub(super) use tenure_engine::integer;
 use tenure_engine::{Args, CommandError};
 
@@ -17,13 +16,6 @@ pub(super) fn names(args: Args<'_>) -> Result<Args<'_>, SessionError> {
         return Err(SessionError::TooManyNames { names_max: NAMES_MAX });
     }
     Ok(args)
-}
-
-/// Parses a timeout in milliseconds.
-pub(super) fn timeout(word: &[u8]) -> Result<Duration, CommandError> {
-    let millis = integer(word).map_err(|_| CommandError::TimeoutNotAnInteger)?;
-    let millis = u64::try_from(millis).map_err(|_| CommandError::TimeoutNegative)?;
-    Ok(Duration::from_millis(millis))
 }
 
 /// Converts an argument to text for an error message. Truncated like in Redis.

@@ -2,7 +2,8 @@
 //!
 //! Settings of the cluster have their real values. The others are those of a Redis server that would behave like this
 //! one. Few can be changed: the thresholds of the command logs and of latency spikes and the size of the tracking table, which belong
-//! to this replica, and `notify-keyspace-events`, which is part of the shard's data.
+//! to this replica, and `notify-keyspace-events`, which is part of the shard's data. Each can be set to the value that it has, as programs
+//! do at their start.
 
 mod settings;
 
@@ -15,7 +16,7 @@ use tenure_ownership::Standing;
 use super::argument::{integer, is, names, to_text};
 use super::container::help;
 use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError};
-use settings::{OWN_SETTINGS, settings};
+use settings::{OWN_SETTINGS, is_same_value, settings};
 
 pub(super) const CONFIG: SessionCommand = SessionCommand::container(
     specs::CONFIG.doc("Commands about the configuration.", "O(1)"),
@@ -85,6 +86,7 @@ const SET: SessionCommand = SessionCommand::new(
 /// Changes all given settings, or none if there is an error.
 fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let args = names(call.args.from(2))?;
+    let current = settings(call.replica, call.turn.image().event_classes());
     let (mut changes, mut event_classes) = (Vec::new(), None);
     for at in (0..args.len()).step_by(2) {
         let (Some(name), Some(value)) = (args.get(at), args.get(at + 1)) else {
@@ -99,15 +101,15 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         }
         let own = OWN_SETTINGS.iter().find(|(known, _)| *known == name);
         let Some((_, own)) = own else {
-            let is_known = settings(call.replica, call.turn.image().event_classes())
-                .iter()
-                .any(|(known, _)| *known == name);
-            return Err(match is_known {
-                true => SessionError::NotForTenants {
-                    command: format!("CONFIG SET {name}"),
-                    reason: Reason::Settings,
-                },
-                false => SessionError::UnknownSetting { name },
+            let Some((_, current)) = current.iter().find(|(known, _)| *known == name) else {
+                return Err(SessionError::UnknownSetting { name });
+            };
+            if is_same_value(&name, value, current) {
+                continue;
+            }
+            return Err(SessionError::NotForTenants {
+                command: format!("CONFIG SET {name}"),
+                reason: Reason::Settings,
             });
         };
         let value = integer(value).ok().filter(|value| own.range().contains(value));
@@ -201,6 +203,34 @@ mod tests {
             ),
             ("CONFIG GET slowlog-max-len", r#"["slowlog-max-len" "5"]"#),
         ]);
+    }
+
+    #[test]
+    fn a_setting_can_be_set_to_the_value_that_it_has() {
+        Server::new().check(&[
+            (
+                "CONFIG SET maxmemory-policy NOEVICTION appendonly yes maxmemory 256mb slowlog-max-len 5",
+                "OK",
+            ),
+            ("CONFIG GET slowlog-max-len", r#"["slowlog-max-len" "5"]"#),
+            (
+                "CONFIG SET maxmemory 256m",
+                "(error) ERR CONFIG SET maxmemory is not for tenants: settings are changed in the control plane",
+            ),
+        ]);
+        for (value, is_same) in [
+            ("pubsub 1kb 0 0", true),
+            ("pubsub 1024 0 0 normal 0 0 0", true),
+            ("pubsub 0 0 0", false),
+            ("", false),
+        ] {
+            let (name, current) = ("client-output-buffer-limit", "normal 0 0 0 pubsub 1024 0 0");
+            assert_eq!(
+                super::is_same_value(name, value.as_bytes(), current),
+                is_same,
+                "{value}"
+            );
+        }
     }
 
     #[test]

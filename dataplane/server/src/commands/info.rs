@@ -131,6 +131,19 @@ mod tests {
     }
 
     #[test]
+    fn fields_by_which_tools_divide_are_positive_in_an_empty_shard() {
+        let text = Server::new().run("INFO");
+        for name in
+            "used_memory used_memory_peak used_memory_rss total_system_memory aof_base_size eventloop_cycles repl_backlog_size".split(' ')
+        {
+            let value = text
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse::<u64>().ok());
+            assert!(value > Some(0), "{name}");
+        }
+    }
+
+    #[test]
     fn info_hello_and_config_agree_on_the_mode() {
         for (mode, number, word) in [("standalone", 0, "no"), ("cluster", 1, "yes")] {
             let mut one = layout();

@@ -1,7 +1,8 @@
-//! ROLE. Offsets are 0: only the log knows the positions of replicas.
+//! ROLE. Offsets count the records of the shard's stream, not bytes.
 
 use tenure_engine::command::specs;
-use tenure_ownership::Standing;
+use tenure_ownership::{Standing, Ticket};
+use tenure_types::Address;
 
 use super::cluster::view::View;
 use crate::session::{Next, SessionCall, SessionCommand, SessionError};
@@ -16,17 +17,19 @@ pub(super) const ROLE: SessionCommand = SessionCommand::new(
 
 fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
+    let offset = call.turn.offset().records.cast_signed();
     if view.is_primary(call.turn.standing()) {
-        let others = view.own_replicas(&call.replica.frontend.acks);
+        let others = followers(call, &view);
         call.reply.array(3);
         call.reply.bulk(b"master");
-        call.reply.integer(0);
+        call.reply.integer(offset);
         call.reply.array(others.len());
         for other in others {
             call.reply.array(3);
             call.reply.bulk(other.host.to_string().as_bytes());
             call.reply.bulk(other.port.to_string().as_bytes());
-            call.reply.bulk(b"0");
+            let applied = call.replica.frontend.acks.progress(&other).applied;
+            call.reply.bulk(applied.records.to_string().as_bytes());
         }
     } else {
         let (ip, port) = match view.own_primary() {
@@ -39,9 +42,18 @@ fn role(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         call.reply.integer(port);
         let is_stale = call.turn.standing() == Standing::Replica && call.turn.following().is_none();
         call.reply.bulk(if is_stale { b"connect" } else { b"connected" });
-        call.reply.integer(0);
+        call.reply.integer(offset);
     }
     Ok(Next::Continue)
+}
+
+/// Returns the replicas of this primary, and has them asked for their offsets from now on.
+pub(super) fn followers(call: &SessionCall<'_, '_>, view: &View) -> Vec<Address> {
+    let acks = &call.replica.frontend.acks;
+    if call.turn.standing() == Standing::Primary {
+        acks.request(call.turn.covering(Ticket::default()));
+    }
+    view.own_replicas(acks)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) const WAITAOF: SessionCommand = SessionCommand::new(
 fn wait(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_primary(call, "WAIT")?;
     let needed = integer(&call.args[1])?;
-    let timeout = Some(timeout(&call.args[2])?).filter(|timeout| !timeout.is_zero());
+    let timeout = timeout(&call.args[2])?;
     if call.turn.is_spare() {
         call.reply.integer(0);
         return Ok(Next::Continue);
@@ -96,6 +96,7 @@ mod tests {
             ("WAIT a 0", "(error) ERR value is not an integer or out of range"),
             ("WAIT 0 a", "(error) ERR timeout is not an integer or out of range"),
             ("WAITAOF 0 -1 0", "(error) ERR value is out of range, must be positive"),
+            ("WAIT 0 9223372036854775807", "(error) ERR timeout is out of range"),
             ("WAIT 0 -1", "(error) ERR timeout is negative"),
             (
                 "WAITAOF 2 0 0",

@@ -10,7 +10,7 @@ use crate::output::{Output, Timed};
 use crate::replica::Replica;
 
 /// Reply to a client that exceeds the limit of connections.
-const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
+pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
 
 /// Whether one more client may log in. If not, the client gets an error, and the caller closes it.
 pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {

@@ -143,6 +143,12 @@ impl<'c> Run<'c> {
                     break behind.map_or(Stop::Drained, |behind| Stop::Backlogged { behind });
                 }
                 Ok(Parsed::Empty { consumed }) => input_bytes += consumed,
+                Ok(Parsed::TooLarge { consumed, excess }) => {
+                    input_bytes += consumed;
+                    let names = Args::new(parser.source(rest), parser.parts());
+                    let next = self.dispatch(&mut turn).refuse(names, excess);
+                    stop = self.finish(next, false, &mut turn);
+                }
                 Ok(Parsed::Request { consumed }) => {
                     // Any request of such a client may be its login.
                     let is_admitted = self.client.is_admitted();

@@ -1,6 +1,6 @@
 //! Acknowledgements of replicas, for WAIT: the newest turn of the primary that each of them has applied.
 //! Guarantees that a replica counts only while its link is open, and that nothing is kept from one role to the next. Leaves to
-//! `relay/acks.rs` to ask the replicas, which begins with the first WAIT of an epoch.
+//! `relay/acks.rs` to ask the replicas, which begins with the first WAIT, INFO or ROLE of an epoch.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use tenure_ownership::Ticket;
 use tenure_types::Address;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::{Awaited, Frontend};
 
@@ -16,9 +17,11 @@ use super::{Awaited, Frontend};
 pub(crate) struct Acks {
     /// Replicas to which links are kept.
     replicas: RefCell<BTreeMap<Address, Ack>>,
+    /// Progress of the same replicas, for INFO and ROLE.
+    progress: RefCell<BTreeMap<Address, Progress>>,
     /// Whether each link was tried once, or has had its time for that.
     is_complete: Cell<bool>,
-    /// Newest ticket that a WAIT has asked about. `None`: there was no WAIT in this role, so there are no links.
+    /// Newest ticket that a WAIT has asked about. `None`: nobody has asked in this role, so there are no links.
     wanted: watch::Sender<Option<Ticket>>,
     /// Newest offset about which this replica was asked while it showed no data. A WAIT for it may have ended since.
     pub(crate) promised: Cell<Offset>,
@@ -35,6 +38,14 @@ pub(crate) enum Ack {
     Behind,
     /// The replica has applied the turns up to this ticket, and all earlier epochs.
     Applied(Ticket),
+}
+
+/// Position of another replica, as far as it has confirmed it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Progress {
+    pub(crate) applied: Offset,
+    /// Time of the oldest question that it has not confirmed.
+    pub(crate) behind_since: Option<Instant>,
 }
 
 /// Position in a stream that replicas can compare. A later one includes all that the log still has of an earlier one.
@@ -54,6 +65,27 @@ impl Acks {
         )
     }
 
+    pub(crate) fn progress(&self, replica: &Address) -> Progress {
+        self.progress.borrow().get(replica).copied().unwrap_or_default()
+    }
+
+    /// Notes that a replica is asked about an offset.
+    pub(crate) fn note_asked(&self, replica: &Address) {
+        let mut progress = self.progress.borrow_mut();
+        progress
+            .entry(replica.clone())
+            .or_default()
+            .behind_since
+            .get_or_insert_with(Instant::now);
+    }
+
+    /// Notes that a replica has confirmed an offset.
+    pub(crate) fn note_confirmed(&self, replica: &Address, applied: Offset) {
+        if let Some(progress) = self.progress.borrow_mut().get_mut(replica) {
+            (progress.applied, progress.behind_since) = (applied, None);
+        }
+    }
+
     /// Has the replicas asked about a ticket as soon as it is released.
     pub(crate) fn request(&self, ticket: Ticket) {
         if *self.wanted.borrow() < Some(ticket) {
@@ -69,6 +101,7 @@ impl Acks {
     /// Forgets all replicas, and has their links closed.
     pub(super) fn reset(&self) {
         self.replicas.take();
+        self.progress.take();
         self.is_complete.set(false);
         self.wanted.send_replace(None);
     }
@@ -109,6 +142,7 @@ impl Frontend {
     /// Forgets a replica whose link is no longer kept.
     pub(crate) fn forget_ack(&self, replica: &Address) {
         self.acks.replicas.borrow_mut().remove(replica);
+        self.acks.progress.borrow_mut().remove(replica);
         self.answer_waits();
     }
 

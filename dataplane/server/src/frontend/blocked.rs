@@ -426,6 +426,11 @@ impl Blocked {
         }
     }
 
+    /// Number of requests that have a timeout.
+    pub(crate) fn with_deadline(&self) -> usize {
+        self.queues.borrow().by_deadline.len()
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
         self.queues.borrow().by_deadline.first().map(|(deadline, _)| *deadline)
     }

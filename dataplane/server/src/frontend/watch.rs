@@ -45,6 +45,13 @@ impl Watches {
     }
 }
 
+impl Frontend {
+    /// Returns the number of watched keys. One counts for each client that watches it.
+    pub(crate) fn watched_keys(&self) -> usize {
+        self.watches.borrow().keys.len()
+    }
+}
+
 /// Keys that one session watches, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Watch {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
+use tenure_lobby::Closer;
 use tenure_preface::Hello;
 use tenure_types::{NodeId, StreamId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -54,6 +55,7 @@ pub(super) struct Arrived {
     pub(super) addresses: Forwarded,
     pub(super) hello: Hello,
     pub(super) destination: Arc<Destination>,
+    pub(super) closer: Closer,
 }
 
 /// Client that is connected with its primary.
@@ -72,13 +74,16 @@ pub(super) struct Connected {
 impl Arrived {
     /// Connects the client with the primary. Waits while there is none or it can't be reached.
     pub(super) async fn connect(self, origin: &Arc<Origin>, counters: &Counters) -> Result<Connected, Refusal> {
-        let files = self.destination.connections.take(FILES).ok_or(Refusal::Limit)?;
+        let Some(files) = self.destination.connections.take(FILES) else {
+            Box::pin(self.refuse(Purpose::OverLimit, origin, counters)).await;
+            return Err(Refusal::Limit);
+        };
         let reached = tokio::select! {
             reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached,
             () = self.left() => Ok(None),
         };
         let Ok(reached) = reached else {
-            Box::pin(self.refuse(origin, counters)).await;
+            Box::pin(self.refuse(Purpose::Refusal, origin, counters)).await;
             return Err(Refusal::NoPrimary);
         };
         let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
@@ -86,7 +91,7 @@ impl Arrived {
         let is_reader = self.addresses.purpose == Purpose::Reader;
         Ok(Connected {
             is_reader,
-            route: Route::new(self.socket, self.hello.bytes, primary).map_err(|_| Refusal::Limit)?,
+            route: Route::new(self.socket, self.hello.bytes, primary, self.closer).map_err(|_| Refusal::Limit)?,
             node: replica.node,
             known,
             heartbeat: heartbeats.join(origin, stream, replica, self.destination.location(), is_reader),
@@ -96,18 +101,16 @@ impl Arrived {
     }
 
     /// Lets the first replica that answers tell the client why it isn't served.
-    async fn refuse(mut self, origin: &Origin, counters: &Counters) -> Option<()> {
-        self.addresses.purpose = Purpose::Refusal;
+    async fn refuse(mut self, purpose: Purpose, origin: &Origin, counters: &Counters) -> Option<()> {
+        self.addresses.purpose = purpose;
         let known = self.destination.location().borrow().clone();
         for replica in known.all_replicas() {
             if let Ok(Ok(reached)) = timeout(ATTEMPT_TIMEOUT, self.open(&replica, known.stream, origin)).await {
-                let mut route = Route::new(self.socket, self.hello.bytes, reached).ok()?;
-                timeout(REFUSAL_TIMEOUT, route.forward(counters)).await.ok()?;
-                route.linger().await;
-                break;
+                let mut route = Route::new(self.socket, self.hello.bytes, reached, self.closer).ok()?;
+                return timeout(REFUSAL_TIMEOUT, route.forward(counters)).await.ok();
             }
         }
-        Some(())
+        None
     }
 
     /// Resolves when the client has given up. Otherwise the primary would have to do handshakes for nobody, just when it is new.
@@ -241,7 +244,7 @@ impl Connected {
                 _ = location.wait_for(|location| !location.exists_for(self.is_reader)) => false,
             };
             if has_ended {
-                return self.route.linger().await;
+                return;
             }
         }
         self.route.finish(counters, GRACE).await;

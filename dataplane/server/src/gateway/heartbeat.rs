@@ -16,12 +16,12 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
+use super::client::GRACE;
 use super::destinations::Location;
 use super::origin::Origin;
 use crate::client::MOVE_TIMEOUT;
 use crate::forwarded::{ALIVE, ASKING, HEARTBEAT_INTERVAL, STOPPING};
 use crate::layout::ReplicaLayout;
-use crate::linger::LINGER_TIMEOUT;
 
 /// Number of intervals without an answer after which a replica is lost: while its shard sleeps, and otherwise. The second time is longer
 /// than a command may take, and matters only if the other replicas have missed the end of sleep.
@@ -171,7 +171,7 @@ impl Heartbeat {
     }
 
     fn note_moving(&self) {
-        let until = Instant::now() + MOVE_TIMEOUT + LINGER_TIMEOUT;
+        let until = Instant::now() + MOVE_TIMEOUT + GRACE;
         *self.moving_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(until);
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tenure_preface::{Balanced, Hello, HelloParser};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -14,6 +14,9 @@ const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 /// Interval between two looks at an incomplete header. Load balancers send theirs in one piece.
 const PEEK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// TLS alert `unrecognized_name`: a fatal alert in a record of its own.
+const UNRECOGNIZED_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
 /// Reads the PROXY header of a load balancer, and no byte more. Returns the client, if there is a header that names one.
 pub(super) async fn read_balanced(socket: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
@@ -55,5 +58,13 @@ pub(crate) async fn read(client: &TcpStream) -> io::Result<Hello> {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
         }
+    }
+}
+
+/// Tells a TLS client that its server name leads to no cluster.
+pub(crate) async fn refuse_name(client: &mut TcpStream, hello: &Hello) {
+    if hello.is_tls {
+        // The buffer of a new socket has space.
+        let _ = client.write_all(&UNRECOGNIZED_NAME).await;
     }
 }

@@ -14,7 +14,6 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::counters::Counters;
-use crate::linger::linger;
 
 /// Maximum number of bytes that are read at once, after which other connections have their turn. The buffer for them exists only during a
 /// poll. Larger ones cost less processor time, but a few busy connections would delay all others.
@@ -29,7 +28,7 @@ pub(super) const STALLED_MAX: Duration = Duration::from_secs(30);
 /// Sockets of a client and of the primary.
 #[derive(Debug)]
 pub(super) struct Pipes<S> {
-    client: S,
+    pub(super) client: S,
     primary: S,
     requests: Pipe,
     replies: Pipe,
@@ -110,12 +109,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
                 return;
             }
         }
-    }
-
-    /// Keeps the client's socket open until the client has read the last replies. The primary has ended the connection.
-    pub(super) async fn linger(mut self) {
-        drop(self.primary);
-        linger(&mut self.client).await;
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {

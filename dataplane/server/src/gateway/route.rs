@@ -6,9 +6,10 @@ use std::io;
 use std::net::{self, Shutdown};
 use std::time::Duration;
 
-use tenure_lobby::Replayed;
+use tenure_lobby::{Closer, Replayed};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::timeout;
 
 use super::counters::Counters;
@@ -24,67 +25,63 @@ pub(super) enum Reached {
     Local(oneshot::Sender<Handed>),
 }
 
-/// Route of a connection.
+/// Route of a connection, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) enum Route {
-    Copied(Pipes<TcpStream>),
+    Copied(Pipes<TcpStream>, Closer),
     Direct {
-        /// Second handle of the client's socket. Ends the connection when it is dropped.
-        _socket: Closing,
+        /// Second handle of the client's socket.
+        socket: net::TcpStream,
         /// Closed when the replica has ended the connection.
         is_open: oneshot::Receiver<Infallible>,
     },
 }
 
-/// Socket that is shut down when it is dropped.
-#[derive(Debug)]
-pub(super) struct Closing(net::TcpStream);
-
-impl Drop for Closing {
+impl Drop for Route {
     fn drop(&mut self) {
-        // Fails if the connection has ended.
-        let _ = self.0.shutdown(Shutdown::Both);
+        match self {
+            Self::Copied(pipes, closer) => closer.close(&pipes.client),
+            // A replica that has ended the connection lets the socket linger.
+            Self::Direct { socket, is_open } => {
+                if is_open.try_recv() == Err(TryRecvError::Empty) {
+                    // Fails if the client is gone.
+                    let _ = socket.shutdown(Shutdown::Both);
+                }
+            }
+        }
     }
 }
 
 impl Route {
     /// Connects a client, from which these bytes were read.
-    pub(super) fn new(client: TcpStream, received: Vec<u8>, reached: Reached) -> io::Result<Self> {
+    pub(super) fn new(client: TcpStream, received: Vec<u8>, reached: Reached, closer: Closer) -> io::Result<Self> {
         let replica = match reached {
-            Reached::Remote(primary) => return Ok(Self::Copied(Pipes::new(client, primary))),
+            Reached::Remote(primary) => return Ok(Self::Copied(Pipes::new(client, primary), closer)),
             Reached::Local(replica) => replica,
         };
         let (stream, (sender, is_open)) = (client.into_std()?, oneshot::channel());
-        let _socket = Closing(stream.try_clone()?);
-        let socket = Replayed { received, stream };
+        let socket = stream.try_clone()?;
         // If the replica has stopped meanwhile, the connection ends at once.
         let _ = replica.send(Handed {
-            socket,
+            socket: Replayed { received, stream },
             is_open: sender,
         });
-        Ok(Self::Direct { _socket, is_open })
+        Ok(Self::Direct { socket, is_open })
     }
 
     /// Returns when the connection has ended. Can be cancelled and continued.
     pub(super) async fn forward(&mut self, counters: &Counters) {
         match self {
-            Self::Copied(pipes) => pipes.forward_taken(counters).await,
+            Self::Copied(pipes, _) => pipes.forward_taken(counters).await,
             Self::Direct { is_open, .. } if is_open.is_terminated() => {}
             Self::Direct { is_open, .. } => drop(is_open.await),
-        }
-    }
-
-    /// Keeps the client's socket open until the client has read the last replies. The primary has ended the connection.
-    pub(super) async fn linger(self) {
-        if let Self::Copied(pipes) = self {
-            pipes.linger().await;
         }
     }
 
     /// Gives outstanding replies this time at most.
     pub(super) async fn finish(&mut self, counters: &Counters, within: Duration) {
         match self {
-            Self::Copied(pipes) => pipes.finish(counters, within).await,
+            Self::Copied(pipes, _) => pipes.finish(counters, within).await,
             Self::Direct { .. } => drop(timeout(within, self.forward(counters)).await),
         }
     }

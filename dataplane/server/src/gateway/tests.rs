@@ -7,7 +7,7 @@ use rustls::crypto::ring;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_types::{Epoch, GroupId, Incarnation, LeaseLength, NodeId, Owner, StreamId, TenantId};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::pipes::STALLED_MAX;
 use super::*;

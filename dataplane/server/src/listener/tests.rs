@@ -100,7 +100,7 @@ async fn every_tls_connection_ends_with_close_notify() {
         peer.ask("GET a", "$-1\r\n").await;
         served.newest_client().end(reason);
         let read = tokio::io::AsyncReadExt::read_to_end(&mut peer.0, &mut Vec::new()).await;
-        assert_eq!(read.ok(), Some(0), "{reason:?}");
+        assert_eq!(read.unwrap() > 0, reason == End::KeepsMostMemory, "{reason:?}");
     }
 }
 
@@ -268,6 +268,35 @@ async fn a_connection_that_exceeds_the_limit_is_refused_with_an_error() {
     drop(first);
     until(|| served.replica.frontend.clients.len() == 1).await;
     served.connect().await.ask("GET a", "$-1\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_refusal_reaches_a_client_that_sends_much_more_before_it_reads() {
+    for (connections_max, start, error) in [
+        (0, "T.LOGIN\r\n", "-ERR max number of clients reached"),
+        (
+            1,
+            "*1\r\n$20000000\r\n",
+            "-ERR Protocol error: unauthenticated bulk length",
+        ),
+        (1, "PING\r\n", NO_AUTH),
+        (
+            1,
+            "T.LOGIN\r\n*1\r\n$600000000\r\n",
+            "+OK\r\n-ERR Protocol error: invalid bulk length",
+        ),
+    ] {
+        let (served, connector) = with_tls_for(with_password(connections_max)).await;
+        let mut peer = connect(&served, &connector).await;
+        // More than the buffers of the sockets take.
+        peer.send([start, &"PING\r\n".repeat(3 << 20)].concat()).await;
+        peer.expect(error).await;
+        assert_eq!(
+            served.replica.frontend.clients.len(),
+            0,
+            "the tenant pays nothing meanwhile"
+        );
+    }
 }
 
 #[test]

@@ -96,7 +96,12 @@ impl Router {
             Some(stream) => (stream, Vec::new()),
             None => {
                 let hello = hello::read(&socket).await.ok()?;
-                (self.gateway.upgrade()?.stream_named(&hello.server_name?)?, hello.bytes)
+                let name = hello.server_name.as_deref();
+                let Some(stream) = name.and_then(|name| self.gateway.upgrade()?.stream_named(name)) else {
+                    hello::refuse_name(&mut socket, &hello).await;
+                    return None;
+                };
+                (stream, hello.bytes)
             }
         };
         let replica = self.entrances.offer(stream, header, addresses).await?;

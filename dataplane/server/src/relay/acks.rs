@@ -1,5 +1,5 @@
-//! Links on which a primary asks the other replicas of its shard what they have applied, for WAIT.
-//! Guarantees that a shard has none before the first WAIT of its epoch, and that writes without WAIT cause at most one request a second.
+//! Links on which a primary asks the other replicas of its shard what they have applied, for WAIT, INFO and ROLE.
+//! Guarantees that a shard has none before the first of these in its epoch, and that writes without WAIT cause at most one request a second.
 //! A link has one request in flight, which serves all clients that wait. Leaves the counting to [`crate::frontend::Acks`].
 //!
 //! ```text
@@ -62,7 +62,7 @@ fn followers(replica: &Replica) -> BTreeSet<Peer> {
     peers_in(replica, replica.cluster().shard(replica.stream()).into_iter())
 }
 
-/// Keeps the links from the first WAIT of an epoch to its end. Never returns.
+/// Keeps the links from the first request of an epoch to its end. Never returns.
 pub(crate) async fn collect_acks(replica: &Replica) -> Infallible {
     let (mut requests, warned_at) = (replica.frontend.acks.requests(), Cell::new(None));
     loop {
@@ -126,6 +126,7 @@ impl Peer {
         loop {
             // Read together, so the offset includes each turn up to the ticket.
             let (ticket, offset) = (replica.released(), replica.offset());
+            replica.frontend.acks.note_asked(&self.address);
             // The same offset again: a replica that is always a second behind would never reach the newest one.
             let has_data = loop {
                 match timeout(CONNECT_TIMEOUT, link.ask(offset)).await?? {
@@ -135,6 +136,7 @@ impl Peer {
                 }
             };
             ack = if has_data {
+                replica.frontend.acks.note_confirmed(&self.address, offset);
                 Ack::Applied(ticket)
             } else {
                 Ack::Promised(ticket)

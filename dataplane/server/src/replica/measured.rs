@@ -80,9 +80,14 @@ pub(crate) struct Counters {
     pub(crate) reads: Cell<u64>,
     /// Number of socket writes that sent data.
     pub(crate) writes: Cell<u64>,
-    /// Last measurement of the command rate: its time, the number of commands processed until then, and the rate.
-    rate: Cell<Option<(BootTime, u64, u64)>>,
+    /// Number of clients that were closed for `maxmemory-clients`.
+    pub(crate) evicted_clients: Cell<u64>,
+    /// Last measurement of the rates: its time, the totals until then, and the rates.
+    rate: Cell<Option<(BootTime, Traffic, Traffic)>>,
 }
+
+/// Numbers of commands, input bytes, output bytes and socket reads.
+type Traffic = [u64; 4];
 
 impl Counters {
     /// Resets all counters to zero.
@@ -95,9 +100,10 @@ impl Counters {
             output_bytes,
             reads,
             writes,
+            evicted_clients,
             rate,
         } = self;
-        rate.set(Some((now, 0, 0)));
+        rate.set(Some((now, [0; 4], [0; 4])));
         for counter in [
             connections_received,
             connections_refused,
@@ -106,23 +112,31 @@ impl Counters {
             output_bytes,
             reads,
             writes,
+            evicted_clients,
         ] {
             counter.set(0);
         }
     }
 
-    /// Returns the number of commands per second since the last measurement. Measures at most once per second. `since` is the start of
-    /// the first measurement.
-    pub(crate) fn commands_per_second(&self, since: BootTime, now: BootTime) -> u64 {
-        let (taken_at, before, rate) = self.rate.get().unwrap_or((since, 0, 0));
-        let (processed, elapsed) = (self.commands_processed.get(), now.elapsed_since(taken_at));
+    /// Returns the traffic per second since the last measurement. Measures at most once per second. `since` is the start of the first
+    /// measurement.
+    pub(crate) fn per_second(&self, since: BootTime, now: BootTime) -> Traffic {
+        let (taken_at, before, rates) = self.rate.get().unwrap_or((since, [0; 4], [0; 4]));
+        let elapsed = now.elapsed_since(taken_at);
         if elapsed < Duration::from_secs(1) {
-            return rate;
+            return rates;
         }
-        let rate = u128::from(processed.saturating_sub(before)) * 1000 / elapsed.as_millis();
-        let rate = u64::try_from(rate).unwrap_or(u64::MAX);
-        self.rate.set(Some((now, processed, rate)));
-        rate
+        let totals = [
+            &self.commands_processed,
+            &self.input_bytes,
+            &self.output_bytes,
+            &self.reads,
+        ]
+        .map(Cell::get);
+        let rate = |at: usize| u128::from(totals[at].saturating_sub(before[at])) * 1000 / elapsed.as_millis();
+        let rates = std::array::from_fn(|at| rate(at).try_into().unwrap_or(u64::MAX));
+        self.rate.set(Some((now, totals, rates)));
+        rates
     }
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use tenure_engine::command::{BorrowedSpec, Flags};
 use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
 use tenure_ownership::{Standing, Ticket};
+use tenure_resp::Excess;
 
 pub(super) use self::throttle::Throttle;
 use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
@@ -56,13 +57,29 @@ pub(crate) struct Dispatch<'a, 'r> {
 impl Dispatch<'_, '_> {
     /// Runs a request and appends its reply to the output.
     pub(crate) fn request(&mut self, args: Args<'_>) -> Next {
+        self.reply(args, |this| {
+            this.answer(args)
+                .or_else(|rejection| this.retry(&rejection).ok_or(rejection))
+        })
+    }
+
+    /// Answers a request that was dropped for its size, and of which only the command's names are left. Never waits.
+    #[cold]
+    pub(crate) fn refuse(&mut self, names: Args<'_>, excess: Excess) -> Next {
+        // The limit may have been lowered while the request waited.
+        self.session.deferred = None;
+        let command = self.find(names.get(0).unwrap_or_default(), names).ok().flatten();
+        self.client.info.borrow_mut().command = command.as_ref().map(Registered::name).unwrap_or_default();
+        self.reply(names, |this| Err(this.reject(command.as_ref(), excess.into())))
+    }
+
+    /// Does what precedes and follows the answer to any request.
+    #[inline]
+    fn reply(&mut self, args: Args<'_>, answer: impl FnOnce(&mut Self) -> Result<Next, Rejection>) -> Next {
         if self.session.replies == Replies::SkipNext {
             self.session.replies = Replies::Skipping;
         }
-        let start = self.output.len();
-        let outcome = self
-            .answer(args)
-            .or_else(|rejection| self.retry(&rejection).ok_or(rejection));
+        let (start, outcome) = (self.output.len(), answer(self));
         if let Err(error) = &outcome {
             self.session.note_error(self.client, args, error);
         }

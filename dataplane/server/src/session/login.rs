@@ -23,10 +23,13 @@ impl Session {
     pub(super) fn note_error(&mut self, client: &Client, args: Args<'_>, error: &Rejection) {
         // The user accepts any password then, and some libraries go on after this error.
         let is_needless = matches!(error, Rejection::Session(SessionError::NoPasswordConfigured));
-        if self.login == Login::Settled && is_login(args) && client.has_user() && !is_needless {
+        // Its arguments are unknown then, and so is whether a pipeline goes on behind it.
+        let is_dropped = matches!(error, Rejection::RequestTooLarge(_));
+        let is_login = is_login(args) || is_dropped && is_named(args, b"hello");
+        if self.login == Login::Settled && is_login && client.has_user() && !is_needless {
             // A client that begins with a login does not mean the user that it has without one.
             let is_first = client.commands.get() <= 1;
-            self.login = if is_first || self.replies != Replies::On {
+            self.login = if is_first || is_dropped || self.replies != Replies::On {
                 Login::Failed
             } else {
                 Login::Failing

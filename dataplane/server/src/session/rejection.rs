@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use tenure_engine::{Args, CommandError, Slot};
+use tenure_resp::Excess;
 use tenure_scripts::ScriptError;
 use tenure_types::{Address, QuotaUse};
 
@@ -53,6 +54,8 @@ pub(crate) enum Rejection {
     Subscribed { command: CommandName },
     #[error("ERR Command '{command}' not allowed inside a transaction")]
     NotInTransaction { command: CommandName },
+    #[error("ERR {0}")]
+    RequestTooLarge(#[from] Excess),
     #[error("ERR the queued commands of a transaction can have at most {bytes_max} bytes")]
     TransactionTooLarge { bytes_max: usize },
     /// Not TRYAGAIN, which tells operators that the log is full.
@@ -162,6 +165,7 @@ impl Rejection {
             | Self::DeniedSinceQueued { .. }
             | Self::Subscribed { .. }
             | Self::NotInTransaction { .. }
+            | Self::RequestTooLarge(_)
             | Self::TransactionTooLarge { .. }
             | Self::Throttled { .. }
             | Self::CrossSlot

@@ -334,6 +334,7 @@ impl Hosting {
             tls,
             forwarders: self.shared.forwarders.clone(),
             lobby: self.shared.pools.lobby.clone(),
+            closer: self.shared.pools.closer.sibling(),
         };
         // Before the first client can subscribe.
         tokio::task::spawn_local(relay_until(Incumbent::new(replica), address.stop.subscribe()));

@@ -321,6 +321,8 @@ async fn an_import_that_needs_too_much_memory_is_refused_with_a_hint() {
     let cases = [
         (200_000, 100_000, None),
         (0, 100_000, None),
+        // The last write of a full shard has taken it beyond its limit.
+        (90_000, 100_000, None),
         (
             50_000,
             100_000,

@@ -68,7 +68,7 @@ spec:
                   description: Policy such as allkeys-lru, or plugin:NAME@VERSION. Default noeviction.
                   type: string
                 requestMax:
-                  description: Maximum size of a request and of a value, such as 64Mi. The default depends on the memory.
+                  description: Maximum size of a request, such as 64Mi. The default depends on the memory.
                   x-kubernetes-int-or-string: true
                   anyOf: [{ type: integer }, { type: string }]
                   pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|Ki|Mi|Gi|Ti)?$

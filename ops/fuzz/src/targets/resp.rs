@@ -13,25 +13,36 @@ pub(crate) const TARGET: Target = Target {
     words: "\r\n *1\r\n *-1\r\n $0\r\n $-1\r\n \\x00 \\\" \\' 16384 1048576 9223372036854775807 POST Host:",
 };
 
+const BYTES_MAX: usize = 1 << 20;
+
+/// Words of a request. One that is too large has none.
 type Request = Vec<Vec<u8>>;
 
 fn run(input: &[u8]) -> bool {
-    assert_eq!(parse([input], false), parse(pieces(input), false));
-    let whole = parse([input], true);
-    assert_eq!(whole, parse(pieces(input), true));
+    for (is_logged_in, bytes_max) in [(false, BYTES_MAX), (true, BYTES_MAX), (true, 3)] {
+        assert_eq!(
+            parse([input], is_logged_in, bytes_max),
+            parse(pieces(input), is_logged_in, bytes_max)
+        );
+    }
 
-    let (requests, error) = whole;
+    let (mut requests, error) = parse([input], true, BYTES_MAX);
+    requests.retain(|request| !request.is_empty());
     let mut encoded = BytesMut::new();
     for request in &requests {
         encode_request(&request.iter().map(Vec::as_slice).collect::<Vec<_>>(), &mut encoded);
     }
-    assert_eq!(parse([&*encoded], true).0, requests);
+    assert_eq!(parse([&*encoded], true, BYTES_MAX).0, requests);
     error.is_none() && !requests.is_empty()
 }
 
 /// Returns the requests in bytes that arrive in these pieces, up to the first error.
-fn parse<'i>(pieces: impl IntoIterator<Item = &'i [u8]>, is_logged_in: bool) -> (Vec<Request>, Option<RequestError>) {
-    let mut parser = RequestParser::new(1 << 20);
+fn parse<'i>(
+    pieces: impl IntoIterator<Item = &'i [u8]>,
+    is_logged_in: bool,
+    bytes_max: usize,
+) -> (Vec<Request>, Option<RequestError>) {
+    let mut parser = RequestParser::new(bytes_max);
     parser.set_authenticated(is_logged_in);
     let (mut requests, mut arrived, mut start, mut promised) = (Vec::new(), Vec::new(), 0, 0);
     for piece in pieces {
@@ -50,6 +61,10 @@ fn parse<'i>(pieces: impl IntoIterator<Item = &'i [u8]>, is_logged_in: bool) -> 
                     );
                     start += consumed;
                     assert!(start >= promised, "fewer bytes were missing than the parser has said");
+                }
+                Ok(Parsed::TooLarge { consumed, .. }) => {
+                    requests.push(Vec::new());
+                    start += consumed;
                 }
                 Ok(Parsed::Empty { consumed }) => start += consumed,
                 Ok(Parsed::Incomplete { missing }) => {

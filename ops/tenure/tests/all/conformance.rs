@@ -116,6 +116,37 @@ fn log_folder() -> TempDir {
 }
 
 #[tokio::test]
+async fn info_has_every_field_that_both_redis_and_valkey_have() {
+    let (Some(redis), Some(valkey)) = (redis_8(), program("TENURE_VALKEY_SERVER", "valkey-server 9.1")) else {
+        return;
+    };
+    let shards = Shards::start_plain(ClusterMode::Standalone).await;
+    let (_, address) = shards.addresses()[0];
+    let fields = |server: SocketAddr| {
+        let mut client = redis::Client::open(format!("redis://{server}")).unwrap();
+        redis::cmd("CONFIG")
+            .arg(&["SET", "appendonly", "yes"])
+            .exec(&mut client)
+            .unwrap();
+        let info: String = redis::cmd("INFO").query(&mut client).unwrap();
+        BTreeSet::from_iter(info.lines().filter_map(|line| Some(line.split_once(':')?.0.to_owned())))
+    };
+    let missing = tokio::task::spawn_blocking(move || {
+        let [redis, valkey] = [redis, valkey].map(|program| {
+            fields(
+                Reference::start_program(&program, Mode::Alone)
+                    .unwrap()
+                    .target()
+                    .address,
+            )
+        });
+        &(&redis & &valkey) - &fields(address)
+    });
+    let missing = missing.await.unwrap();
+    assert!(missing.iter().all(|name| name == "module"), "{missing:?}");
+}
+
+#[tokio::test]
 async fn redis_exporter_shows_every_family_that_it_shows_for_redis() {
     let shards = Shards::start_plain(ClusterMode::Standalone).await;
     let (_, address) = shards.addresses()[0];

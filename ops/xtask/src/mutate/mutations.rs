@@ -741,11 +741,19 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "lingering-close",
-        file: "dataplane/server/src/connection.rs",
-        text: "Box::pin(linger(&mut self.socket)).await;",
+        file: "net/lobby/src/linger.rs",
+        text: "self.closer.close(&self.socket);",
         without: "",
         target: "--package tenure-server --lib",
         test: "connection::tests::departure::clients_behind_a_stopping_node_are_closed_between_requests_and_lose_no_reply",
+    },
+    Mutation {
+        name: "refused-request-aborts",
+        file: "dataplane/server/src/session/dispatch.rs",
+        text: "this.reject(command.as_ref(), excess.into())",
+        without: "Rejection::from(excess)",
+        target: "--package tenure-server --lib",
+        test: "connection::tests::limits::a_request_that_is_too_large_fails_like_any_other_and_is_not_buffered",
     },
     Mutation {
         name: "silent-forwarder",

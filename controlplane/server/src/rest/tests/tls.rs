@@ -247,6 +247,21 @@ async fn a_busy_connection_ends_by_a_response_that_says_so_and_not_by_its_maximu
 }
 
 #[tokio::test]
+async fn a_refusal_reaches_a_caller_that_sends_all_of_a_large_body_first() {
+    let platform = TestPlatform::new().await;
+    let (served, body) = (Served::start(&platform), " ".repeat(16 << 20));
+    for (key, status) in [(platform.owner.as_str(), 413), ("wrong", 401)] {
+        let request = format!(
+            "POST /v1/tenants HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key}\r\n\
+             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let answer = exchange(&mut served.connect().await, &request).await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn an_endless_head_is_refused() {
     let platform = TestPlatform::new().await;
     let served = Served::start(&platform);
@@ -259,9 +274,8 @@ async fn an_endless_head_is_refused() {
         let answer = tokio::time::timeout(HEAD_TIME_MAX / 2, exchange(&mut stream, &head))
             .await
             .unwrap();
-        // Unread bytes may make the network drop the response.
         let is_refused = ["HTTP/1.1 431", "HTTP/1.1 414"].map(|status| answer.starts_with(status));
-        assert!(answer.is_empty() || is_refused.contains(&true), "{answer}");
+        assert!(is_refused.contains(&true), "{answer}");
     }
 }
 

@@ -75,7 +75,7 @@ async fn rules_replace_the_permissions_and_leave_the_rest_of_a_user() {
     for body in [
         json!({"enabled": true, "rules": "+nope"}),
         json!({"add_rules": "(+get"}),
-        json!({"add_rules": format!("({})", "+get ".repeat(1025))}),
+        json!({"add_rules": format!("({})", "+get ".repeat(2049))}),
         json!({"expires_at": "1970-01-01T00:00:00Z"}),
     ] {
         assert_eq!(platform.patch(ANN, &body).await.is(), (400, "invalid"), "{body}");
@@ -170,6 +170,25 @@ async fn a_node_changes_users_only_of_its_clusters_and_for_a_user_that_is_curren
 }
 
 #[tokio::test]
+async fn the_rules_of_the_largest_user_are_accepted_as_they_are_shown() {
+    let platform = TestPlatform::new().await;
+    shop_alone(&platform).await;
+    for (count, digits) in [(1998, 20), (49, 1000)] {
+        let patterns =
+            |range: std::ops::Range<usize>| Vec::from_iter(range.map(|at| format!("~{at:0digits$}"))).join(" ");
+        let created = platform
+            .post(USERS, &json!({"name": count.to_string(), "rules": patterns(0..count)}))
+            .await;
+        assert_eq!(created.status, 201);
+        let path = format!("{USERS}/{count}");
+        let again = json!({"rules": created.body["rules"].as_str().unwrap()});
+        assert_eq!(platform.patch(&path, &again).await.status, 200);
+        let more = json!({"add_rules": patterns(count..count + 1)});
+        assert_eq!(platform.patch(&path, &more).await.is(), (409, "too-many-users"));
+    }
+}
+
+#[tokio::test]
 async fn the_users_of_a_tenant_have_a_limit_that_never_prevents_a_revocation() {
     let platform = TestPlatform::with(crate::Options {
         requests_per_second: 1000,
@@ -183,7 +202,6 @@ async fn the_users_of_a_tenant_have_a_limit_that_never_prevents_a_revocation() {
             .post(USERS, &json!({"name": name.to_string(), "rules": patterns(count)}))
             .await
     };
-    assert_eq!(create(0, 16).await.is(), (409, "too-many-users"));
     let mut name = 0;
     while create(name, 15).await.status == 201 {
         name += 1;

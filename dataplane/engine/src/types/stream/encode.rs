@@ -88,20 +88,26 @@ impl FileFormat for Stream {
         for _ in 0..input.length()? {
             read_node(&mut stream, input)?;
         }
-        let (len, last_id) = (input.length()?, read_id(input)?);
+        let (stated_len, last_id, len) = (input.length()?, read_id(input)?, stream.entries.len() as u64);
+        // Redis 7.0.0 could write a wrong length.
+        let is_repaired = I::REPAIRS && stated_len != len;
         let (max_deleted_id, entries_added) = if version >= StreamVersion::Redis7_0 {
             let _first_id = read_id(input)?;
             (read_id(input)?, input.length()?.min(COUNTER_MAX))
         } else {
             (Id::MIN, len)
         };
-        if len != stream.entries.len() as u64 || stream.entries.last().is_some_and(|entry| entry.id > last_id) {
+        if (stated_len != len && !is_repaired) || stream.entries.last().is_some_and(|entry| entry.id > last_id) {
             return Err(input.damage("the length or last ID of a stream doesn't match its entries"));
         }
         *stream.counters_mut() = Counters {
             last_id,
             max_deleted_id,
-            entries_added,
+            entries_added: if is_repaired {
+                entries_added.max(len)
+            } else {
+                entries_added
+            },
         };
         for _ in 0..input.length()? {
             let name = read_name(input)?;

@@ -41,7 +41,7 @@ fn pause(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         }
         Some(_) | None => Paused::All,
     };
-    let duration = timeout(&call.args[2])?;
+    let duration = timeout(&call.args[2])?.unwrap_or_default();
     // No task would end the pause of a shard that has stopped.
     if call.turn.standing() == Standing::Broken {
         return Err(Refusal::Broken.into());

@@ -67,6 +67,23 @@ const FIXED: &[(&str, &str)] = &[
     ("zset-max-ziplist-value", "64"),
 ];
 
+/// Setting with four words for each class of clients. A change may name only some classes.
+const OUTPUT_LIMITS: &str = "client-output-buffer-limit";
+
+/// Length above which a text is the value of no setting, in bytes.
+const VALUE_BYTES_MAX: usize = 256;
+
+/// Units of sizes, as in `redis.conf`.
+const UNITS: [(&str, u64); 7] = [
+    ("b", 1),
+    ("k", 1_000),
+    ("kb", 1 << 10),
+    ("m", 1_000_000),
+    ("mb", 1 << 20),
+    ("g", 1_000_000_000),
+    ("gb", 1 << 30),
+];
+
 /// Settings of one replica that CONFIG SET changes. The slow log has the names of both Redis and Valkey.
 pub(super) const OWN_SETTINGS: [(&str, OwnSetting); 11] = [
     ("acllog-max-len", OwnSetting::AccessLogLength),
@@ -173,7 +190,7 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
     let cluster_enabled = if view.cluster().is_standalone() { "no" } else { "yes" };
     let own = [
         (
-            "client-output-buffer-limit",
+            OUTPUT_LIMITS,
             format!("normal 0 0 0 slave {link_bytes_max} 0 0 pubsub {UNREAD_BYTES_MAX} 0 0"),
         ),
         ("client-query-buffer-limit", spec.request_bytes_max.to_string()),
@@ -190,4 +207,30 @@ pub(super) fn settings(replica: &Replica, event_classes: EventClasses) -> Vec<(&
     let fixed = FIXED.iter().map(|(name, value)| (*name, (*value).to_owned()));
     let of_replica = OWN_SETTINGS.iter().map(|(name, own)| (*name, own.get(replica)));
     fixed.chain(own).chain(of_replica).collect()
+}
+
+/// Whether CONFIG SET would leave a setting as it is.
+pub(super) fn is_same_value(name: &str, value: &[u8], current: &str) -> bool {
+    if value.len() > VALUE_BYTES_MAX {
+        return false;
+    }
+    let (value, current) = (words(&String::from_utf8_lossy(value)), words(current));
+    let is_current = |class| current.chunks(4).any(|known| known == class);
+    value == current || (name == OUTPUT_LIMITS && !value.is_empty() && value.chunks(4).all(is_current))
+}
+
+/// Returns the words of a value in lower case, with sizes in bytes.
+fn words(value: &str) -> Vec<String> {
+    let canonical = |word: &str| {
+        let bytes = |(unit, bytes): (&str, u64)| word.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(bytes);
+        UNITS
+            .into_iter()
+            .find_map(bytes)
+            .map_or_else(|| word.to_owned(), |bytes| bytes.to_string())
+    };
+    value
+        .to_ascii_lowercase()
+        .split_ascii_whitespace()
+        .map(canonical)
+        .collect()
 }

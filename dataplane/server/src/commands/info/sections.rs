@@ -6,6 +6,7 @@ use tenure_ownership::Standing;
 
 use super::{Shown, VERSION};
 use crate::commands::cluster::view::View;
+use crate::commands::role;
 use crate::frontend::Paused;
 use crate::layout::limit;
 use crate::pubsub::Topic;
@@ -22,14 +23,14 @@ pub(super) struct Section {
     pub(super) shown: Shown,
     /// Function that adds the section's lines.
     write: fn(&mut SessionCall<'_, '_>, &mut String),
-    /// Fields of Redis that are always 0 here, since nothing forks or defragments. Exporters expect them.
-    zeros: &'static [&'static str],
+    /// Fields of Redis that are always 0 here, separated by spaces. Most are about forks or defragmentation. Tools expect them.
+    zeros: &'static str,
 }
 
 impl Section {
     pub(super) fn write(&self, call: &mut SessionCall<'_, '_>, text: &mut String) {
         (self.write)(call, text);
-        for name in self.zeros {
+        for name in self.zeros.split_ascii_whitespace() {
             line(text, name, 0);
         }
     }
@@ -46,96 +47,53 @@ const fn section(
         title,
         shown,
         write,
-        zeros: &[],
+        zeros: "",
     }
 }
 
 /// Sections in the order of Redis.
 pub(super) const SECTIONS: &[Section] = &[
     Section {
-        zeros: &["process_id", "io_threads_active"],
+        zeros: "process_id io_threads_active redis_git_dirty",
         ..section("server", "Server", Shown::ByDefault, server)
     },
     Section {
-        zeros: &[
-            "cluster_connections",
-            "client_recent_max_input_buffer",
-            "client_recent_max_output_buffer",
-            "clients_in_timeout_table",
-        ],
+        zeros: "cluster_connections",
         ..section("clients", "Clients", Shown::ByDefault, clients)
     },
     Section {
-        zeros: &[
-            "used_memory_overhead",
-            "used_memory_startup",
-            "used_memory_scripts",
-            "allocator_frag_bytes",
-            "allocator_rss_bytes",
-            "mem_fragmentation_bytes",
-            "mem_not_counted_for_evict",
-            "mem_replication_backlog",
-            "mem_clients_slaves",
-            "mem_aof_buffer",
-            "active_defrag_running",
-            "lazyfree_pending_objects",
-            "lazyfreed_objects",
-        ],
+        zeros: "used_memory_overhead used_memory_startup allocator_frag_bytes allocator_rss_bytes mem_fragmentation_bytes \
+                mem_not_counted_for_evict mem_replication_backlog mem_clients_slaves mem_aof_buffer active_defrag_running \
+                lazyfree_pending_objects lazyfreed_objects allocator_muzzy used_memory_vm_functions rss_overhead_bytes \
+                mem_total_replication_buffers mem_cluster_links mem_overhead_db_hashtable_rehashing",
         ..section("memory", "Memory", Shown::ByDefault, memory)
     },
     Section {
-        zeros: &[
-            "rdb_changes_since_last_save",
-            "rdb_bgsave_in_progress",
-            "rdb_last_cow_size",
-            "aof_rewrite_in_progress",
-            "aof_rewrite_scheduled",
-            "aof_last_cow_size",
-            "module_fork_in_progress",
-            "module_fork_last_cow_size",
-        ],
+        zeros: "rdb_changes_since_last_save rdb_bgsave_in_progress rdb_last_cow_size aof_rewrite_in_progress aof_rewrite_scheduled \
+                aof_last_cow_size module_fork_in_progress module_fork_last_cow_size current_cow_peak current_cow_size \
+                current_cow_size_age current_fork_perc current_save_keys_processed current_save_keys_total rdb_saves \
+                rdb_last_load_keys_expired rdb_last_load_keys_loaded aof_rewrites aof_rewrites_consecutive_failures \
+                aof_pending_rewrite aof_buffer_length aof_pending_bio_fsync aof_delayed_fsync",
         ..section("persistence", "Persistence", Shown::ByDefault, persistence)
     },
     Section {
-        zeros: &[
-            "sync_full",
-            "sync_partial_ok",
-            "sync_partial_err",
-            "expired_stale_perc",
-            "expired_time_cap_reached_count",
-            "latest_fork_usec",
-            "migrate_cached_sockets",
-            "slave_expires_tracked_keys",
-            "active_defrag_hits",
-            "active_defrag_misses",
-            "active_defrag_key_hits",
-            "active_defrag_key_misses",
-            "unexpected_error_replies",
-            "dump_payload_sanitizations",
-            "io_threaded_reads_processed",
-            "io_threaded_writes_processed",
-        ],
+        zeros: "sync_full sync_partial_ok sync_partial_err expired_stale_perc expired_time_cap_reached_count latest_fork_usec \
+                migrate_cached_sockets slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits \
+                active_defrag_key_misses unexpected_error_replies dump_payload_sanitizations io_threaded_reads_processed \
+                io_threaded_writes_processed total_net_repl_input_bytes total_net_repl_output_bytes instantaneous_input_repl_kbps \
+                instantaneous_output_repl_kbps expire_cycle_cpu_milliseconds total_eviction_exceeded_time \
+                current_eviction_exceeded_time total_forks total_active_defrag_time current_active_defrag_time \
+                io_threaded_total_prefetch_batches io_threaded_total_prefetch_entries client_query_buffer_limit_disconnections \
+                reply_buffer_shrinks reply_buffer_expands",
         ..section("stats", "Stats", Shown::ByDefault, stats)
     },
     Section {
-        zeros: &[
-            // Only the log knows the positions of the replicas.
-            "master_repl_offset",
-            "repl_backlog_active",
-            "repl_backlog_size",
-            "repl_backlog_first_byte_offset",
-            "repl_backlog_histlen",
-        ],
+        zeros: "repl_backlog_active repl_backlog_first_byte_offset repl_backlog_histlen",
         ..section("replication", "Replication", Shown::ByDefault, replication)
     },
     Section {
         // The CPU time of a shard isn't divided into user and system time.
-        zeros: &[
-            "used_cpu_sys",
-            "used_cpu_sys_children",
-            "used_cpu_user_children",
-            "used_cpu_sys_main_thread",
-        ],
+        zeros: "used_cpu_sys used_cpu_sys_children used_cpu_user_children used_cpu_sys_main_thread",
         ..section("cpu", "CPU", Shown::ByDefault, cpu)
     },
     section("modules", "Modules", Shown::ByDefault, nothing),
@@ -152,23 +110,37 @@ fn line(text: &mut String, name: &str, value: impl Display) {
     let _ = write!(text, "{name}:{value}\r\n");
 }
 
+/// Adds a number of bytes, and the same for people.
+fn size(text: &mut String, name: &str, bytes: usize) {
+    line(text, name, bytes);
+    line(text, &format!("{name}_human"), human(bytes));
+}
+
 fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let view = View::of(call.replica);
     let uptime = call.turn.now().elapsed_since(call.replica.started_at()).as_secs();
     line(text, "redis_version", VERSION);
     // As in a build of Redis outside of git.
     line(text, "redis_git_sha1", "00000000");
+    line(text, "redis_build_id", "0000000000000000");
     line(text, "tenure_version", env!("CARGO_PKG_VERSION"));
     line(text, "redis_mode", call.replica.cluster().mode());
     line(text, "os", "Linux");
     line(text, "arch_bits", usize::BITS);
+    line(text, "monotonic_clock", "POSIX clock_gettime");
+    line(text, "multiplexing_api", "epoll");
+    line(text, "atomicvar_api", "c11-builtin");
+    // As in a build of Redis by another compiler.
+    line(text, "gcc_version", "0.0.0");
+    line(text, "process_supervised", "no");
     line(text, "run_id", view.own_id());
-    line(text, "tcp_port", view.own_address().map_or(0, |address| address.port));
-    line(
-        text,
-        "server_time_usec",
-        call.replica.clock().wall().as_unix_millis().saturating_mul(1000),
-    );
+    let port = view.own_address().map_or(0, |address| address.port);
+    line(text, "tcp_port", port);
+    let transport = if view.cluster().tls.is_some() { "tls" } else { "tcp" };
+    line(text, "listener0", format_args!("name={transport},bind=*,port={port}"));
+    let millis = call.replica.clock().wall().as_unix_millis();
+    line(text, "server_time_usec", millis.saturating_mul(1000));
+    line(text, "lru_clock", millis / 1000 % (1 << 24));
     line(text, "uptime_in_seconds", uptime);
     line(text, "uptime_in_days", uptime / 86_400);
     line(text, "hz", 10);
@@ -179,7 +151,25 @@ fn server(call: &mut SessionCall<'_, '_>, text: &mut String) {
 }
 
 fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    line(text, "connected_clients", call.replica.frontend.clients.len());
+    let clients = &call.replica.frontend.clients;
+    line(text, "connected_clients", clients.count(|client| !client.is_link));
+    line(
+        text,
+        "client_recent_max_input_buffer",
+        clients.max(|client| client.input_bytes),
+    );
+    line(
+        text,
+        "client_recent_max_output_buffer",
+        clients.max(|client| client.output_bytes),
+    );
+    line(
+        text,
+        "clients_in_timeout_table",
+        call.replica.frontend.blocked.with_deadline(),
+    );
+    line(text, "watching_clients", clients.count(|client| client.watched > 0));
+    line(text, "total_watched_keys", call.replica.frontend.watched_keys());
     line(text, "blocked_clients", call.replica.frontend.blocked_clients());
     let (keys, keys_on_removal) = call.replica.frontend.blocked.keys();
     line(text, "total_blocking_keys", keys);
@@ -205,31 +195,52 @@ fn clients(call: &mut SessionCall<'_, '_>, text: &mut String) {
     );
 }
 
+/// Returns the memory of the keys, in bytes. Never 0: it includes their table. It reveals no key, so the reply doesn't depend on any.
+fn used_memory(call: &mut SessionCall<'_, '_>) -> usize {
+    call.turn.image().memory_bytes()
+}
+
 fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    // The memory in use reveals no key, so the reply doesn't depend on any.
-    let used = call.turn.image().memory_bytes();
-    let spec = call.replica.cluster().spec;
-    line(text, "used_memory", used);
-    line(text, "used_memory_human", human(used));
+    let (used, spec) = (used_memory(call), call.replica.cluster().spec);
+    size(text, "used_memory", used);
     let peak = call.replica.tallies.memory_peak(used);
-    line(text, "used_memory_peak", peak);
-    line(text, "used_memory_peak_human", human(peak));
-    // The memory of the process isn't shown, because tenants share it.
+    size(text, "used_memory_peak", peak);
+    let percent = used as f64 * 100.0 / peak as f64;
+    line(text, "used_memory_peak_perc", format_args!("{percent:.2}%"));
+    line(text, "used_memory_dataset_perc", "100.00%");
+    // The memory of the process and of the machine isn't shown, because tenants share it.
+    size(text, "used_memory_rss", used);
+    size(
+        text,
+        "total_system_memory",
+        limit(spec.memory_bytes.saturating_add(spec.clients_memory_bytes())),
+    );
     for name in [
         "used_memory_dataset",
-        "used_memory_rss",
         "allocator_allocated",
         "allocator_active",
         "allocator_resident",
     ] {
         line(text, name, used);
     }
-    for name in ["allocator_frag_ratio", "allocator_rss_ratio", "mem_fragmentation_ratio"] {
+    for name in [
+        "allocator_frag_ratio",
+        "allocator_rss_ratio",
+        "rss_overhead_ratio",
+        "mem_fragmentation_ratio",
+    ] {
         line(text, name, "1.00");
     }
+    // Scripts and functions share one interpreter.
     let scripts = &call.replica.scripts;
-    line(text, "used_memory_lua", scripts.memory_bytes());
-    line(text, "used_memory_vm_total", scripts.memory_bytes());
+    size(text, "used_memory_lua", scripts.memory_bytes());
+    line(text, "used_memory_vm_eval", scripts.memory_bytes());
+    size(text, "used_memory_vm_total", scripts.memory_bytes());
+    let image = call.turn.image();
+    let (of_scripts, of_functions) = (image.scripts().memory_bytes(), image.libraries().memory_bytes());
+    line(text, "used_memory_scripts_eval", of_scripts);
+    line(text, "used_memory_functions", of_functions);
+    size(text, "used_memory_scripts", of_scripts + of_functions);
     line(
         text,
         "number_of_cached_scripts",
@@ -237,8 +248,7 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
     );
     line(text, "number_of_functions", scripts.function_count());
     line(text, "number_of_libraries", call.turn.image().libraries().len());
-    line(text, "maxmemory", spec.memory_bytes);
-    line(text, "maxmemory_human", human(limit(spec.memory_bytes)));
+    size(text, "maxmemory", limit(spec.memory_bytes));
     line(text, "mem_clients_normal", call.replica.frontend.clients.memory_bytes());
     line(text, "maxmemory_policy", call.replica.eviction_policy());
     line(text, "mem_allocator", "shared");
@@ -267,6 +277,10 @@ fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
     line(text, "rdb_export_in_progress", u8::from(is_exporting));
     line(text, "rdb_last_export_error", failure.unwrap_or_default());
     line(text, "aof_enabled", 1);
+    // As just after a rewrite. Tools divide one by the other.
+    for name in ["aof_current_size", "aof_base_size"] {
+        line(text, name, used_memory(call));
+    }
     line(text, "aof_last_bgrewrite_status", "ok");
     let status = match standing {
         Standing::Lapsed | Standing::Outdated | Standing::Broken => "err",
@@ -291,8 +305,30 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let counters = &call.replica.counters;
     line(text, "total_connections_received", counters.connections_received.get());
     line(text, "total_commands_processed", counters.commands_processed.get());
-    let per_second = counters.commands_per_second(call.replica.started_at(), call.turn.now());
-    line(text, "instantaneous_ops_per_sec", per_second);
+    let [commands, input, output, reads] = counters.per_second(call.replica.started_at(), call.turn.now());
+    line(text, "instantaneous_ops_per_sec", commands);
+    for (name, bytes) in [
+        ("instantaneous_input_kbps", input),
+        ("instantaneous_output_kbps", output),
+    ] {
+        line(text, name, format_args!("{:.2}", bytes as f64 / 1024.0));
+    }
+    // A shard has no event loop of its own. Each read counts as a cycle, which takes as long as its commands.
+    let times = call
+        .replica
+        .statistics
+        .commands(|command| command.totals().time.as_micros());
+    let (cycles, micros) = (counters.reads.get().max(1), times.values().sum::<u128>().max(1));
+    line(text, "eventloop_cycles", cycles);
+    line(text, "eventloop_duration_sum", micros);
+    line(text, "eventloop_duration_cmd_sum", micros);
+    line(text, "instantaneous_eventloop_cycles_per_sec", reads);
+    line(
+        text,
+        "instantaneous_eventloop_duration_usec",
+        micros / u128::from(cycles),
+    );
+    line(text, "evicted_clients", counters.evicted_clients.get());
     line(text, "total_net_input_bytes", counters.input_bytes.get());
     line(text, "total_net_output_bytes", counters.output_bytes.get());
     line(text, "rejected_connections", counters.connections_refused.get());
@@ -329,9 +365,9 @@ fn stats(call: &mut SessionCall<'_, '_>, text: &mut String) {
 fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
     let view = View::of(call.replica);
     let standing = call.turn.standing();
-    let is_primary = view.is_primary(standing);
+    let (is_primary, offset) = (view.is_primary(standing), call.turn.offset().records);
     let followers = if is_primary {
-        view.own_replicas(&call.replica.frontend.acks)
+        role::followers(call, &view)
     } else {
         Vec::new()
     };
@@ -340,6 +376,8 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
         line(text, "master_host", &primary.host);
         line(text, "master_port", primary.port);
         let staleness = call.turn.following().map(|time| time.as_secs().cast_signed());
+        // Sleep must raise no alert.
+        let staleness = staleness.or((call.replica.shown(standing) == Standing::Asleep).then_some(0));
         line(
             text,
             "master_link_status",
@@ -347,20 +385,30 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
         );
         line(text, "master_last_io_seconds_ago", staleness.unwrap_or(-1));
         line(text, "master_sync_in_progress", u8::from(standing == Standing::Loading));
-        line(text, "slave_read_repl_offset", 0);
-        line(text, "slave_repl_offset", 0);
+        line(text, "slave_read_repl_offset", offset);
+        line(text, "slave_repl_offset", offset);
         line(text, "slave_priority", 100);
         line(text, "slave_read_only", 1);
+        line(text, "replica_announced", 1);
     }
     line(text, "connected_slaves", followers.len());
     for (at, address) in followers.iter().enumerate() {
         let (ip, port) = (&address.host, address.port);
-        let follower = format!("ip={ip},port={port},state=online,offset=0,lag=0");
+        let progress = call.replica.frontend.acks.progress(address);
+        let (applied, lag) = (
+            progress.applied.records,
+            progress.behind_since.map_or(0, |since| since.elapsed().as_secs()),
+        );
+        let follower = format!("ip={ip},port={port},state=online,offset={applied},lag={lag}");
         line(text, &format!("slave{at}"), follower);
     }
     line(text, "master_failover_state", "no-failover");
     line(text, "master_replid", view.own_shard_id());
+    line(text, "master_replid2", "0".repeat(40));
+    line(text, "master_repl_offset", offset);
     line(text, "second_repl_offset", -1);
+    // The default of Redis, which shows it without a backlog, too. Tools divide by it.
+    line(text, "repl_backlog_size", 1 << 20);
 }
 
 fn cpu(call: &mut SessionCall<'_, '_>, text: &mut String) {

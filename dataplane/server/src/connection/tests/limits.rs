@@ -285,9 +285,8 @@ async fn the_largest_connection_is_closed_when_all_exceed_their_memory() {
         [&request(&format!("WATCH{watched}")), &half[..2_000_000]].concat(),
     ] {
         let mut peer = served.connect().await;
-        // The server may close the connection before everything is sent.
-        let _ = tokio::io::AsyncWriteExt::write_all(&mut peer.0, &sent).await;
-        peer.rest().await;
+        peer.send(sent).await;
+        assert!(peer.rest().await.ends_with(super::super::EVICTED.as_bytes()));
         until(|| served.replica.frontend.clients.len() == 1).await;
         small.ask("EXEC", "*1\r\n+OK\r\n").await;
         small.ask("MULTI", "+OK\r\n").await;
@@ -470,9 +469,54 @@ async fn another_limit_of_requests_applies_to_open_connections() {
     served.replica.topology().set_layout(with_limit(1000).into());
     peer.ask(&large, "+OK\r\n").await;
     served.replica.topology().set_layout(with_limit(100).into());
-    peer.ask(
-        &large,
-        "-ERR Protocol error: a request of this cluster may have at most 100 bytes",
-    )
-    .await;
+    peer.ask(&large, "-ERR a request of this cluster may have at most 100 bytes")
+        .await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_request_that_is_too_large_fails_like_any_other_and_is_not_buffered() {
+    let mut layout = with_three_mebibytes_for_replies();
+    layout.spec.request_bytes_max = 100;
+    let (_served, mut peer) = serve_peer(layout).await;
+    let large = format!("SET a {}", "v".repeat(16 << 20));
+    let error = "-ERR a request of this cluster may have at most 100 bytes of arguments: send less at once, or raise --request-max\r\n";
+    let pipeline = [
+        ("INCR n", ":1\r\n"),
+        (&large, error),
+        ("CLIENT REPLY SKIP", ""),
+        (&large, ""),
+        ("MULTI", "+OK\r\n"),
+        (&large, error),
+        ("INCR n", "+QUEUED\r\n"),
+        (
+            "EXEC",
+            "-EXECABORT Transaction discarded because of previous errors.\r\n",
+        ),
+        ("INCR n", ":2\r\n"),
+        ("CLIENT TRACKING ON OPTOUT", "+OK\r\n"),
+        ("CLIENT CACHING NO", "+OK\r\n"),
+        (&large, error),
+        ("CLIENT TRACKINGINFO", "*6\r\n$5\r\nflags\r\n*2\r\n"),
+    ];
+    peer.send(pipeline.map(|(words, _)| request(words)).concat()).await;
+    peer.expect(pipeline.map(|(_, reply)| reply).concat()).await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_error_of_an_eviction_never_stands_for_a_write_that_has_run() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    served.hold();
+    peer.request("INCR n").await;
+    until(|| served.replica.pending_wake_ups() == 1).await;
+    served.newest_client().end(crate::client::End::KeepsMostMemory);
+    peer.expect_end().await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_blocked_client_is_told_of_its_eviction() {
+    let (served, mut peer) = serve_peer(cluster()).await;
+    peer.request("BLPOP queue 0").await;
+    until(|| served.replica.frontend.blocked_clients() == 1).await;
+    served.newest_client().end(crate::client::End::KeepsMostMemory);
+    peer.expect(super::super::EVICTED).await;
 }

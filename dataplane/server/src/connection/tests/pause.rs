@@ -85,7 +85,7 @@ async fn the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes() {
 #[tokio::test(flavor = "local")]
 async fn a_new_connection_can_end_a_pause_of_all_requests() {
     let (served, mut admin) = serve_peer(cluster()).await;
-    admin.ask("CLIENT PAUSE 9223372036854775807", "+OK\r\n").await;
+    admin.ask("CLIENT PAUSE 4611686018427387903", "+OK\r\n").await;
     let mut reader = waiting(&served, request("PING")).await;
     let mut other = served.connect().await;
     other.request("HELLO 2").await;

@@ -13,6 +13,13 @@ use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_peer, un
 
 /// Returns a primary, a client, and the links that its first WAIT has opened. Each replica has confirmed the empty stream.
 async fn with_replicas<const N: usize>() -> (Served, Peer<TcpStream>, [Peer<TcpStream>; N]) {
+    let (served, mut peer, links) = linked_by(&format!("WAIT {N} 0")).await;
+    peer.expect(format!(":{N}\r\n")).await;
+    (served, peer, links)
+}
+
+/// Does the same with another request, whose reply is left unread.
+async fn linked_by<const N: usize>(words: &str) -> (Served, Peer<TcpStream>, [Peer<TcpStream>; N]) {
     let (mut layout, mut ports) = (cluster(), Vec::new());
     layout.spec.replicas = N.try_into().unwrap();
     for node in (2..).take(N) {
@@ -25,13 +32,12 @@ async fn with_replicas<const N: usize>() -> (Served, Peer<TcpStream>, [Peer<TcpS
         ports.push(port);
     }
     let ((served, mut peer), mut links) = (serve_peer(layout).await, Vec::new());
-    peer.request(&format!("WAIT {N} 0")).await;
+    peer.request(words).await;
     for port in ports {
         let mut link = Peer(port.accept().await.unwrap().0);
         answer(&mut link, 0, 1).await;
         links.push(link);
     }
-    peer.expect(format!(":{N}\r\n")).await;
     (served, peer, links.try_into().ok().unwrap())
 }
 
@@ -203,4 +209,25 @@ async fn the_old_replica_of_a_move_counts_only_if_the_new_one_has_answered_since
     peer.ask("WAIT 1 50", ":0\r\n").await;
     drop(new);
     peer.ask("WAIT 1 50", ":0\r\n").await;
+}
+
+#[tokio::test(flavor = "local")]
+async fn info_shows_how_far_a_replica_is_without_any_wait() {
+    let (served, mut peer, [mut link]) = linked_by("INFO replication").await;
+    peer.skip_until("\r\n\r\n").await;
+    peer.ask("SET k v", "+OK\r\n").await;
+    let mut expect_info = async |replica: &str| {
+        peer.request("INFO replication").await;
+        let info = peer.skip_until("\r\n\r\n").await;
+        assert!(
+            info.contains(replica) && info.contains("master_repl_offset:1\r\n"),
+            "{info}"
+        );
+    };
+    expect_question(&mut link, 1).await;
+    expect_info(",offset=0,").await;
+    link.send(":1\r\n").await;
+    let address = link.0.local_addr().unwrap().into();
+    until(|| served.replica.frontend.acks.progress(&address).behind_since.is_none()).await;
+    expect_info(",offset=1,lag=0").await;
 }

@@ -125,6 +125,36 @@ async fn a_client_at_the_node_of_its_primary_is_served_without_a_copy() {
 }
 
 #[tokio::test]
+async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
+    for is_forwarded in [false, true] {
+        let (world, cluster) = (World::new(), named("c", 1));
+        let (address, gateway) = stable(&[&cluster]);
+        let (node, empty) = (
+            world.start(NODE, Vec::new()).await,
+            world.start(EMPTY, Vec::new()).await,
+        );
+        let mut layouts = [&gateway, &without_routes(&gateway)];
+        layouts.rotate_left(is_forwarded.into());
+        apply_all(&node, vec![cluster.clone()], layouts[0]).await;
+        apply_all(&empty, Vec::new(), layouts[1]).await;
+        let expect_refusal = async |error: &str| {
+            let mut peer = connect(address).await;
+            // More than the buffers of the sockets take.
+            peer.send(["*1\r\n$600000000\r\n", &"x".repeat(32 << 20)].concat())
+                .await;
+            peer.expect(error).await;
+        };
+        expect_refusal("-ERR Protocol error: invalid bulk length").await;
+        let entry = if is_forwarded { &empty } else { &node };
+        let budget = crate::budget::Budget::of(&entry.shared.pools, cluster.tenant);
+        let _all = budget.connections.take_anyway(2 * budget.connections.max());
+        expect_refusal("-ERR max number of clients reached: the tenant has used its share of this node").await;
+        empty.stop().await;
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn clients_are_told_apart_by_server_name_or_by_port() {
     let world = World::new();
     let (certificate, trusted) = certificate_of(&["red.test", "red-ro.test", "blue.test", "green.test", "127.0.0.1"]);

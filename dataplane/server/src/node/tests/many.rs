@@ -85,7 +85,10 @@ async fn replicas_that_share_a_port_are_reached_by_name_through_a_gateway_and_by
         peer.request(&format!("PUBLISH news {name}")).await;
         subscriber.expect(request(&format!("message news {name}"))).await;
     }
-    assert!(connect_tls_to("127.0.0.1", primary, &trusted).await.is_err());
+    for name in ["green.test", "127.0.0.1"] {
+        let error = connect_tls_to(name, primary, &trusted).await.err().unwrap();
+        assert!(error.to_string().contains("UnrecognisedName"), "{error}");
+    }
     // Only the node without the primary has a gateway now.
     let no_routes = crate::layout::GatewayLayout {
         routes: Vec::new(),

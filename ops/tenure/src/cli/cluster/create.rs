@@ -50,7 +50,7 @@ pub(super) struct ClusterSettings {
     /// value of the source cluster.
     #[arg(long, value_name = "SIZE|off", value_parser = memory_max)]
     memory_max: Option<u64>,
-    /// Maximum size of a request, and of a value, up to 512MiB. Default 32MiB, an eighth of the memory if that is
+    /// Maximum size of a request, up to 512MiB. Default 32MiB, an eighth of the memory if that is
     /// more, and less below 128MiB of memory; or the value of the source cluster.
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     request_max: Option<u64>,

@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     /// sieve or gdsf; volatile-ttl; or a plugin, such as plugin:gdsf.
     #[arg(long, group = "settings", visible_alias = "eviction", value_name = "POLICY")]
     eviction_policy: Option<String>,
-    /// Maximum size of a request, and of a value, up to 512MiB. Less memory lowers it as far as necessary.
+    /// Maximum size of a request, up to 512MiB. Less memory lowers it as far as necessary.
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = size::parse)]
     request_max: Option<u64>,
     /// Kind of Redis server that clients see: standalone or cluster. Cluster clients don't work with standalone, and

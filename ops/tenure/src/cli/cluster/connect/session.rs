@@ -188,7 +188,7 @@ impl Session {
         loop {
             let reply = connection.send(command).and_then(|()| connection.receive());
             let reply = reply.context("the connection was lost, and with it any transaction and WATCH");
-            let reply = reply.or_hint("check whether the command was run before you repeat it; a request above --request-max also ends a connection")?;
+            let reply = reply.or_hint("check whether the command was run before you repeat it")?;
             match moved_to(&reply).filter(|_| redirections.next().is_some()) {
                 Some(address) => connection = connect(address)?,
                 None => return Ok((connection, reply)),
