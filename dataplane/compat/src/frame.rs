@@ -61,12 +61,33 @@ impl Frame {
     /// Whether two replies agree under the rule.
     pub(crate) fn agrees(&self, other: &Self, rule: Rule) -> bool {
         match rule {
-            Rule::Exact => self == other,
-            Rule::Unordered => self.sorted() == other.sorted(),
+            Rule::Exact => self.is_like(other),
+            Rule::Unordered => self.sorted().is_like(&other.sorted()),
             Rule::SameType => self.kind() == other.kind(),
             Rule::SameErrorCode => self.error_code().is_some() && self.error_code() == other.error_code(),
             Rule::Silent => false,
         }
+    }
+
+    /// Whether two replies are equal, except for the last digits of a long number. Redis does not always find the shortest form of a score.
+    fn is_like(&self, other: &Self) -> bool {
+        let mut children = self.children.iter().zip(&other.children);
+        (&self.head, &self.body) == (&other.head, &other.body) && children.all(|(own, other)| own.is_like(other))
+            || self.long_float().is_some_and(|number| other.float() == Some(number))
+            || other.long_float().is_some_and(|number| self.float() == Some(number))
+    }
+
+    /// Returns the type, the notation and the bits of a number that is not written as an integer.
+    fn float(&self) -> Option<(u8, bool, u64)> {
+        let text = Some(self.text()).filter(|text| text.contains(['.', 'e']))?;
+        Some((self.kind()?, text.contains('e'), text.parse::<f64>().ok()?.to_bits()))
+    }
+
+    /// Returns the same if it has 16 or 17 significant digits. Two shorter ones never give the same double, and no score is longer.
+    fn long_float(&self) -> Option<(u8, bool, u64)> {
+        let digits = self.text().split('e').next()?.replace(['-', '.'], "");
+        self.float()
+            .filter(|_| (16..=17).contains(&digits.trim_matches('0').len()))
     }
 
     /// Whether the reply is an error.
@@ -280,5 +301,18 @@ mod tests {
             frame("*3\r\n$3\r\na\"b\r\n$-1\r\n_\r\n").to_string(),
             r#"*3 $3 "a\"b" $-1 _"#
         );
+    }
+
+    #[test]
+    fn only_the_last_digits_of_a_long_score_may_differ() {
+        for (one, other, agrees) in [
+            ("83.77770643013869", "83.7777064301387", true),
+            ("83.77770643013859", "83.7777064301387", false),
+            ("1.5", "1.5000000000000000", false),
+            ("9007199254740993", "9007199254740992", false),
+        ] {
+            let reply = |text: &str| frame(&format!("*2\r\n,{text}\r\n${}\r\n{text}\r\n", text.len()));
+            assert_eq!(reply(one).agrees(&reply(other), Rule::Exact), agrees, "{one} {other}");
+        }
     }
 }

@@ -20,8 +20,8 @@ pub(crate) struct Options {
     minutes: u64,
 }
 
-/// Programs that the parts run.
-const PACKAGES: &str = "--release --locked -p tenure -p tenure-log-model -p tenure-log-sim -p tenure-evidence";
+/// Packages with the programs and the tests. Each build names all: with fewer it would choose other features, and compile for minutes.
+const PACKAGES: &str = "-p tenure -p tenure-log-model -p tenure-log-sim -p tenure-evidence";
 
 /// Options of the test harness. Each test takes all the time of its part, so all must run at once.
 const HARNESS: &str = "--include-ignored --nocapture --test-threads 16";
@@ -37,28 +37,28 @@ enum Part {
     Histories,
     /// Coverage-guided fuzzers.
     Fuzzers,
-    /// Tests of a package that match a filter, ignored ones included.
+    /// Tests that match a filter, ignored ones included. Of [`PACKAGES`], unless the arguments begin with another package.
     Test(&'static str),
 }
 
 /// All parts, with their shares of the time. A part without a share takes as long as it needs.
 const PARTS: [(Part, u32); 18] = [
     (Part::Model, 0),
-    (Part::Test("-p tenure --test all beside_busy_processes"), 0),
-    (Part::Test("-p tenure --test all planned_changes_stay"), 0),
-    (Part::Test("-p tenure --test all follow_twenty_failovers"), 0),
-    (Part::Test("-p tenure --test all a_million_commands"), 0),
-    (Part::Test("-p tenure --test all schemathesis"), 0),
-    (Part::Test("-p tenure --test all five_times_the_cap"), 0),
-    (Part::Test("-p tenure --test all certificates_of_a_minute"), 0),
-    (Part::Test("-p tenure --test all misses_as_many"), 0),
-    (Part::Test("-p tenure-log-model --test searches is_needed"), 0),
+    (Part::Test("--test all beside_busy_processes"), 0),
+    (Part::Test("--test all planned_changes_stay"), 0),
+    (Part::Test("--test all follow_twenty_failovers"), 0),
+    (Part::Test("--test all a_million_commands"), 0),
+    (Part::Test("--test all schemathesis"), 0),
+    (Part::Test("--test all five_times_the_cap"), 0),
+    (Part::Test("--test all certificates_of_a_minute"), 0),
+    (Part::Test("--test all misses_as_many"), 0),
+    (Part::Test("--test searches is_needed"), 0),
     (Part::Histories, 5),
     (Part::Simulation, 4),
     (Part::Fuzzers, 4),
-    (Part::Test("-p tenure --test all random_commands"), 4),
-    (Part::Test("-p tenure --test all random_code"), 1),
-    (Part::Test("-p tenure --test all generated_programs"), 1),
+    (Part::Test("--test all random_commands"), 4),
+    (Part::Test("--test all random_code"), 1),
+    (Part::Test("--test all generated_programs"), 1),
     (Part::Test("-p tenure-server --lib replay::"), 2),
     (Part::Test("-p tenure-server --lib ceiling::"), 1),
 ];
@@ -67,10 +67,13 @@ const PARTS: [(Part, u32); 18] = [
 pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
     // Use the time in seconds as the first seed. Runs on different nights then use different seeds.
     let from = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    command::run(cargo(repo, &format!("build {PACKAGES}")))?;
+    command::run(cargo(
+        repo,
+        &format!("build --release --locked {PACKAGES} --bins --test all"),
+    ))?;
     for (part, _) in PARTS {
         if let Part::Test(arguments) = part {
-            command::run(cargo(repo, &format!("test --release --locked --no-run {arguments}")))?;
+            command::run(cargo(repo, &format!("{} --no-run", test_line(arguments))))?;
         }
     }
     fuzz::build(repo)?;
@@ -89,6 +92,11 @@ pub(crate) fn run(repo: &Repo, options: &Options) -> Result<ExitCode> {
     } else {
         ExitCode::FAILURE
     })
+}
+
+fn test_line(arguments: &str) -> String {
+    let packages = if arguments.starts_with("-p ") { "" } else { PACKAGES };
+    format!("test --release --locked {packages} {arguments}")
 }
 
 /// Returns the share of a part in the time that is left, so that later parts make up for one that was late.
@@ -118,7 +126,7 @@ impl Part {
             )),
             Self::Fuzzers => fuzz::run_all(repo, Duration::from_mins(minutes)),
             Self::Test(arguments) => {
-                let arguments = format!("test --release --locked {arguments} -- {HARNESS}");
+                let arguments = format!("{} -- {HARNESS}", test_line(arguments));
                 let mut test = cargo(repo, &arguments);
                 test.env("TENURE_SEED", from.to_string());
                 test.env("TENURE_MINUTES", minutes.to_string());

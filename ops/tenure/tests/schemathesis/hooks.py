@@ -24,6 +24,7 @@ RELATIONS = [
     ("/password", "16 to 128 printable"),  # absent, although the action needs it
     ("/password", "another one than"),
     ("/own_port", ""),  # depends on the ports of the platform
+    ("/reader", ""),  # depends on the mode, the name and the ports
     ("/eviction_policy", "plugin"),
     ("/restore/lsns", "the newest record"),
     ("retain_seconds", "only with a final snapshot"),
@@ -82,7 +83,7 @@ def filter_failure(context, failure, case, response):
     problem = response.json()
     if case.method == "DELETE" and case.formatted_path.endswith("/users/default"):
         return problem["code"] != "invalid"
-    if "the user accepts any password" in problem["detail"]:
+    if any(part in problem["detail"] for part in ("the user accepts any password", "name the ports by")):
         return False
     errors = problem.get("errors", [])
     return not (problem["code"] in BY_STATE or (errors and all(map(is_relation, errors))))
