@@ -15,6 +15,9 @@ pub struct StreamId {
 }
 
 impl StreamId {
+    /// Stream in which the control plane notes its generation, and the users for nodes that it can't reach.
+    pub const BULLETIN: Self = Self::new(GroupId::new(0), 4_000_000_001);
+
     /// Creates the id of stream `number` in `group`.
     pub const fn new(group: GroupId, number: u32) -> Self {
         Self { group, number }
@@ -26,9 +29,9 @@ impl StreamId {
         Self::new(group, 4_000_000_000)
     }
 
-    /// Whether this is the [probe](Self::probe) of its group.
-    pub const fn is_probe(self) -> bool {
-        self.number == Self::probe(self.group).number
+    /// Whether this is a [probe](Self::probe) or the [bulletin](Self::BULLETIN), which have no data of a tenant.
+    pub fn is_internal(self) -> bool {
+        self == Self::probe(self.group) || self == Self::BULLETIN
     }
 
     /// Returns the log group that stores the stream.

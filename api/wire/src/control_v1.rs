@@ -513,6 +513,29 @@ pub struct StoredChanges {
     #[prost(message, repeated, tag = "15")]
     pub changes: ::prost::alloc::vec::Vec<DesiredChange>,
 }
+/// Record of the stream `StreamId::BULLETIN` in the log, which a node reads while it has no session. Since 0.2.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Bulletin {
+    /// Generation that these users are from. A node whose Desired is as new ignores them.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub clusters: ::prost::alloc::vec::Vec<ClusterUsers>,
+}
+/// Fields of a Cluster that say which one it is, and who can log in.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterUsers {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub tenant: u64,
+    #[prost(fixed64, tag = "3")]
+    pub seed: u64,
+    #[prost(string, tag = "4")]
+    pub users: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub client_certificates: ::prost::alloc::string::String,
+}
 /// Loads that the other live nodes have reported for the tenants in the node's Report. Sent after every change; valid until the session ends.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Loads {
@@ -647,6 +670,9 @@ pub struct Cluster {
     /// Shards that were replaced. Their streams may be deleted, and their replicas only redirect clients.
     #[prost(message, repeated, tag = "13")]
     pub retired: ::prost::alloc::vec::Vec<Shard>,
+    /// Generation of `users` and `client_certificates`, if the node has them from a Bulletin. The control plane sends 0. Since 0.2.
+    #[prost(uint64, tag = "14")]
+    pub users_generation: u64,
 }
 /// Replacement of the shards of a cluster (the parents) by new ones (the children), which inherit their data.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -107,6 +107,7 @@ impl World {
                 self.control_planes.put(revised!(row, expect), |row| row.name.clone())
             }
             Write::DeleteControlPlane(name, _) => self.control_planes.delete(|row| row.name == *name),
+            Write::PutLoggedGeneration(generation) => self.logged_generation = self.logged_generation.max(*generation),
             Write::BeginTimeline(timeline) => self.generation = self.generation.max(timeline.first_generation()),
             Write::PutRecovery(recovery) => {
                 self.recovery = *recovery;

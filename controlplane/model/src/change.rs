@@ -46,6 +46,8 @@ pub enum Write {
     DeleteControlPlane(String, Revision),
     /// Raises the generation to the first of a timeline, and skips the numbers of tenants and streams that earlier ones may have used.
     BeginTimeline(Timeline),
+    /// Raises [`World::logged_generation`](crate::World::logged_generation).
+    PutLoggedGeneration(u64),
     /// Begins or changes a recovery. `None` ends it, and deletes the recalled states.
     PutRecovery(Option<Recovery>),
     /// Replaces the state that the node has returned before. Ignored without a recovery.
@@ -227,6 +229,7 @@ impl Write {
             | Self::PutControlPlane(..)
             | Self::DeleteControlPlane(..)
             | Self::BeginTimeline(_)
+            | Self::PutLoggedGeneration(_)
             | Self::PutRecovery(_)
             | Self::PutRecalled(_)
             | Self::PutTenant(_, Expect::Absent)

@@ -74,7 +74,7 @@ pub use tenant::{Crash, Tenant};
 pub use tenure_types::size;
 pub use upgrade::LeftBehind;
 pub use usage::{Hour, StreamUsage, Sweep, Usage, UsageSum, oldest_usage, sweep};
-pub use world::{StreamSeen, World};
+pub use world::{Ahead, StreamSeen, World};
 
 /// Number of hash slots of a cluster.
 pub const SLOTS: u16 = 16_384;

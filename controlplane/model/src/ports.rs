@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_types::{Host, WallTime};
+use tenure_types::{Host, NodeId, WallTime};
 
 use crate::table::Index::{First, Second};
 use crate::{Change, Cluster, ClusterId, Node, PortRange, READER_SUFFIX, Replica, Table, TenantKey, World, Write};
@@ -122,6 +122,19 @@ impl World {
             Some(foreign) => Err(foreign),
             None => Ok(after.resting_ports),
         }
+    }
+
+    /// Returns a port of a node's replicas that another tenant has or had at the node's new host. `None` if the host is not new.
+    pub fn foreign_port_at(&self, node: NodeId, host: &Host) -> Option<u16> {
+        self.node(node).filter(|known| known.host != *host)?;
+        let ports_of = |node| self.all_replicas_on(node).filter_map(|replica| self.port_of(replica));
+        let used = self.nodes_at(host).flat_map(|other| ports_of(other.id));
+        let used = BTreeMap::from_iter(used.map(|row| (row.port, row)));
+        let is_foreign = |own: &RestingPort| {
+            let earlier = used.get(&own.port).or(self.resting_port(Some(host.clone()), own.port));
+            earlier.is_some_and(|earlier| earlier.tenant() != own.tenant())
+        };
+        ports_of(node).find(is_foreign).map(|own| own.port)
     }
 
     /// Whether [`Write::AgePorts`] would change a port.

@@ -19,6 +19,8 @@ pub struct World {
     pub platform: String,
     /// Generation of the desired states. Increases with every change that affects a node.
     pub generation: u64,
+    /// Generation that the log had when it was found to be ahead of this database; 0 if it never was.
+    pub logged_generation: u64,
     /// Part of every node's desired state that does not follow from the rows below.
     pub gateway: Gateway,
     /// All tenants, ordered by id.
@@ -307,10 +309,43 @@ impl World {
         format!("{}/{}", cluster.as_deref().unwrap_or("?"), shard.name)
     }
 
-    /// Returns the report with the newest generation if this world's generation is older. The database is then an outdated copy.
-    pub fn outrun_by(&self) -> Option<&NodeReport> {
-        let newest = self.reports.iter().max_by_key(|report| report.generation)?;
-        (newest.generation > self.generation).then_some(newest)
+    /// Returns those who know a newer generation than this world. The database is then an outdated copy.
+    pub fn all_ahead(&self) -> impl Iterator<Item = Ahead> {
+        let of_nodes = self.reports.iter().map(|report| (Some(report.node), report.generation));
+        let all = of_nodes.chain([(None, self.logged_generation)]);
+        all.filter_map(|(node, generation)| (generation > self.generation).then_some(Ahead { node, generation }))
+    }
+
+    /// Returns the one of them with the newest generation.
+    pub fn outrun_by(&self) -> Option<Ahead> {
+        self.all_ahead().max_by_key(|ahead| ahead.generation)
+    }
+}
+
+/// Generation that is newer than that of the database. Is displayed as a clause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ahead {
+    /// Data node that has reported it; `None` if the log has it.
+    pub node: Option<NodeId>,
+    /// Its number.
+    pub generation: u64,
+}
+
+impl std::fmt::Display for Ahead {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.node {
+            Some(node) => write!(
+                f,
+                "data-{} has generation {} of its desired state",
+                node.get(),
+                self.generation
+            ),
+            None => write!(
+                f,
+                "the log has noted generation {} of the desired states",
+                self.generation
+            ),
+        }
     }
 }
 

@@ -41,6 +41,17 @@ pub(crate) fn change(before: &World, after: &World, node: NodeId) -> Option<wire
     })
 }
 
+/// Returns the part of a cluster's desired state that says who can log in.
+pub(crate) fn users(world: &World, cluster: &Cluster) -> wire::ClusterUsers {
+    wire::ClusterUsers {
+        name: cluster.name.to_string(),
+        tenant: world.tenant(cluster.tenant).map_or(0, |tenant| tenant.number.get()),
+        seed: cluster.seed,
+        users: json(&cluster.users),
+        client_certificates: cluster.client_certificates.as_ref().map(json).unwrap_or_default(),
+    }
+}
+
 /// Drops the items of `new` that `old` has, too. Returns the keys that only `old` has.
 fn subtract<T: PartialEq, K: Ord>(new: &mut Vec<T>, old: Vec<T>, key_of: impl Fn(&T) -> K) -> Vec<K> {
     let mut old = BTreeMap::from_iter(old.into_iter().map(|item| (key_of(&item), item)));
@@ -149,6 +160,7 @@ impl<'a> Hosted<'a> {
             plugins: plugins(self.world, self.row),
             tenant_name: self.tenant.name.to_string(),
             tenant_spec: json(&self.tenant.spec),
+            users_generation: 0,
         }
     }
 

@@ -12,6 +12,7 @@
 
 mod allocations;
 mod built_in;
+mod bulletin;
 mod clients;
 mod convert;
 mod desired;

@@ -132,6 +132,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
         vocabulary: parts.vocabulary,
         waits: parts.waits,
         history: Arc::default(),
+        awaits_bulletin: Arc::new(true.into()),
         stalls: Arc::default(),
         allocations: Arc::default(),
         wake: Arc::new(Notify::new()),
@@ -170,6 +171,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     tasks.spawn(async move { sessions.await.map_err(RunError::Sessions) });
     let observing = observe(shared.clone(), world.clone(), observed_sender, Arc::clone(&buffer));
     tasks.spawn(async move { Err(RunError::Superseded(observing.await)) });
+    tasks.spawn(forever(crate::bulletin::keep_bulletin(shared.clone(), world.clone())));
     tasks.spawn(forever(crate::history::record(shared.clone(), world.clone())));
     tasks.spawn(forever(store_reports(shared.clone(), world, buffer)));
     tasks.spawn(forever(

@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use prost::Message;
 use tenure_control_model::{
-    Change, Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, ReplicaSeen, Revision, Table, World, Write,
+    Change, Event, Expect, Node, NodePolicy, NodeReport, PortRange, Recalled, ReplicaSeen, Revision, Table, World,
+    Write,
 };
 use tenure_control_store::StoreError;
 use tenure_types::{Host, NodeId, NodeRole, StreamId, TenantLoad, Timeline};
@@ -38,6 +39,7 @@ use crate::identity::Peer;
 use crate::observed::is_recent;
 use crate::service::Service;
 use crate::shared::Shared;
+use crate::show::data_node;
 
 /// Timeout for the first message of a node.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -254,10 +256,28 @@ impl Sessions {
             });
         }
         let expect = known.map_or(Expect::Absent, |known| Expect::Revision(known.revision));
-        let blame = crashes::blame(&self.shared, &world, &registration.crashes);
+        let mut change = crashes::blame(&self.shared, &world, &registration.crashes);
+        // Not refused, because its replicas may be the only ones. Machines may have swapped their addresses.
+        if let Some(port) = world.foreign_port_at(node.id, &node.host) {
+            let message = format!(
+                "{} has a replica at {}, where another tenant had one: old clients of that tenant can reach it. Give the node \
+                 an address that no data node has had",
+                data_node(node.id),
+                node.host.at(port)
+            );
+            warn!(node = %node.id, port, "a node has come back at an address of another tenant");
+            let event = self
+                .shared
+                .view_of(world.clone(), Duration::ZERO)
+                .event("address-reused", None, message);
+            change = change.with(Write::AddEvent(Event {
+                node: Some(node.id),
+                ..event
+            }));
+        }
         self.shared
             .store
-            .apply(blame.with(Write::PutNode(node, expect)))
+            .apply(change.with(Write::PutNode(node, expect)))
             .await?;
         self.shared.wake.notify_one();
         Ok(())
@@ -375,6 +395,7 @@ impl Sessions {
         }
         replicas.clone_from(&report.replicas);
         report.generation = sent.effective_generation(report.generation);
+        report.applied_generation = sent.effective_generation(report.applied_generation);
         entry.receive(report);
         Ok(())
     }

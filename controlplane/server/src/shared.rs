@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tenure_control_model::World;
@@ -39,6 +40,8 @@ pub struct Shared {
     pub clock: Arc<dyn Clock>,
     /// Newest known state of the log.
     pub observed: watch::Receiver<Arc<Observed>>,
+    /// Whether the log has yet to confirm that the database is no older copy.
+    pub awaits_bulletin: Arc<AtomicBool>,
     /// State of the backups of the database.
     pub backups: watch::Receiver<BackupState>,
     /// Check of pushed plugin modules.
@@ -91,6 +94,7 @@ impl Shared {
         View {
             world,
             focus: None,
+            awaits_bulletin: self.awaits_bulletin.load(Ordering::Relaxed),
             allocations: Arc::clone(&self.allocations),
             stalled_from: self.stalls.from(now),
             observed: Arc::clone(&self.observed.borrow()),

@@ -59,6 +59,7 @@ impl View {
             silences: world.nodes.iter().map(silence).collect(),
             allocations: Arc::default(),
             focus: None,
+            awaits_bulletin: false,
             stalled_from: None,
         }
     }
@@ -105,6 +106,7 @@ pub(crate) fn owner(node: u64, shard: u32) -> Owner {
 
 pub(crate) fn world() -> World {
     World {
+        logged_generation: 0,
         resting_ports: tenure_control_model::Table::default(),
         plugins: Vec::new().into(),
         generation: 7,

@@ -36,6 +36,8 @@ pub(crate) struct View {
     pub(crate) stalled_from: Option<WallTime>,
     /// Newest known state of the log.
     pub(crate) observed: Arc<Observed>,
+    /// See [`Shared::awaits_bulletin`](crate::Shared::awaits_bulletin).
+    pub(crate) awaits_bulletin: bool,
     pub(crate) options: Arc<Options>,
     /// Certificate that the operator has supplied for clients.
     pub(crate) supplied: Option<Arc<Supplied>>,
@@ -112,11 +114,19 @@ impl View {
         !self.is_alive(node) && self.silence_of(node) > self.options.node_lease
     }
 
-    /// Whether there are nodes, and none has been alive since this process began to watch. Only they can tell that the database is an older
-    /// copy, and only until its generation has overtaken theirs.
-    pub(crate) fn awaits_first_node(&self) -> bool {
+    /// Returns why it is not known yet whether the database is an older copy. That shows only until its generation has overtaken the newest.
+    pub(crate) fn doubt(&self) -> Option<&'static str> {
         let within = self.watching_for.saturating_add(self.options.node_lease);
-        !self.nodes.is_empty() && self.nodes.iter().all(|node| since(node.seen_at, self.now) > within)
+        // The bulletin is empty after an upgrade from 0.1.0, and may be old after a recovery of the log.
+        if !self.nodes.is_empty() && self.nodes.iter().all(|node| since(node.seen_at, self.now) > within) {
+            return Some(
+                "no data node has connected since the control plane started, so its database may be an older copy: try again when one runs",
+            );
+        }
+        (self.awaits_bulletin && !self.nodes.iter().all(|node| self.is_alive(node.id))).then_some(
+            "a data node is silent, and the log has not answered since the control plane started, so its database may be an older copy: \
+             try again when the log runs",
+        )
     }
 
     /// Whether the node is alive, and accepts new replicas.

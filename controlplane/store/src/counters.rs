@@ -8,6 +8,7 @@ use crate::sql::{Transaction, read, read_one, values};
 use crate::{Counter, StoreError};
 
 const GENERATION: &str = "generation";
+const LOGGED_GENERATION: &str = "logged_generation";
 const TENANT: &str = "tenant";
 const STREAM: &str = "stream";
 
@@ -41,6 +42,17 @@ WHERE name NOT IN ($1, $2)";
 /// Returns the current generation of the desired states.
 pub(crate) async fn generation(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
     get(sql, GENERATION).await
+}
+
+/// Returns the generation with which the log was found to be ahead.
+pub(crate) async fn logged_generation(sql: &mut dyn Transaction) -> Result<u64, StoreError> {
+    get(sql, LOGGED_GENERATION).await
+}
+
+/// Raises that generation.
+pub(crate) async fn put_logged_generation(sql: &mut dyn Transaction, generation: u64) -> Result<(), StoreError> {
+    sql.change(RAISE, values![LOGGED_GENERATION, generation]).await?;
+    Ok(())
 }
 
 /// Returns the versions, of which one changes with every change of the world.

@@ -82,6 +82,11 @@ const MIGRATIONS: Migrations = &[
         "failed checks",
         include_str!("../migrations/postgres/0032_failed_checks.sql"),
     ),
+    (
+        33,
+        "logged generation",
+        include_str!("../migrations/postgres/0033_logged_generation.sql"),
+    ),
 ];
 
 /// All tables, each after those that it refers to. The counters are last, because triggers change them.

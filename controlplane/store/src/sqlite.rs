@@ -113,6 +113,11 @@ const MIGRATIONS: Migrations = &[
         "failed checks",
         include_str!("../migrations/sqlite/0032_failed_checks.sql"),
     ),
+    (
+        33,
+        "logged generation",
+        include_str!("../migrations/sqlite/0033_logged_generation.sql"),
+    ),
 ];
 
 impl SqliteStore {

@@ -260,6 +260,7 @@ async fn apply(sql: &mut dyn Transaction, write: &Write, reported: &mut Reported
         Write::ExpectLeader(process) => control_planes::expect_leader(sql, *process).await,
         Write::PutControlPlane(row, expect) => control_planes::put(sql, row, *expect).await,
         Write::DeleteControlPlane(name, revision) => control_planes::delete(sql, name, *revision).await,
+        Write::PutLoggedGeneration(generation) => counters::put_logged_generation(sql, *generation).await,
         Write::BeginTimeline(timeline) => counters::begin_timeline(sql, *timeline).await,
         Write::PutRecovery(row) => recovery::put(sql, *row).await,
         Write::PutRecalled(row) => recovery::put_recalled(sql, row).await,
@@ -332,6 +333,7 @@ macro_rules! world_tables {
         /// Updates a world that has the versions `known`.
         async fn read_changed(sql: &mut dyn Transaction, world: &mut World, known: &Versions, current: &Versions) -> Result<(), StoreError> {
             world.generation = counters::generation(sql).await?;
+            world.logged_generation = counters::logged_generation(sql).await?;
             $(if known.get($table).is_none_or(|known| current.get($table) != Some(known)) {
                 world.$field = $read(sql).await?.into();
             })*

@@ -356,6 +356,14 @@ impl Image {
         Ok(position.and_then(|position| self.keyspace.get(position, key)))
     }
 
+    /// Does the same for a command that reports on the key, such as TTL. That counts as a hit or a miss.
+    pub(crate) fn inspect(&mut self, key: &[u8]) -> Result<Option<&Entry>, CommandError> {
+        let found = self.look_up(key)?.and_then(|position| self.keyspace.get(position, key));
+        self.stats.hits += u64::from(self.counts_hits && found.is_some());
+        self.stats.misses += u64::from(self.counts_hits && found.is_none());
+        Ok(found)
+    }
+
     /// Returns the value of a key as a type, such as `&Hash` or `&[u8]`. Fails if the key holds another type.
     pub fn get<'a, T: TryFrom<ValueRef<'a>>>(&'a mut self, key: &[u8]) -> Result<Option<T>, CommandError> {
         let value = self.entry(key)?.map(Entry::value);

@@ -10,6 +10,7 @@
 //!      └───────── Report ◀── DataNode::report ◀────────────────────────────────┘
 //! ```
 
+mod bulletin;
 mod changes;
 mod crashes;
 mod desired;
@@ -44,6 +45,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tracing::{debug, error, warn};
 
+use self::bulletin::users_generation;
 use self::crashes::Unreported;
 use self::desired::{Converted, convert};
 pub use self::desired_file::{DesiredFile, DesiredFileError};
@@ -165,7 +167,7 @@ enum Acceptance {
     Same,
     /// The state is older than the current one, or differs from it in spite of the same generation.
     Refused,
-    /// The message is a change of a state that the node doesn't have.
+    /// The message is a change of a state that the node doesn't have, or is older than its users from the bulletin.
     OutOfStep,
 }
 
@@ -212,6 +214,7 @@ impl Control {
         tokio::select! {
             never = self.apply_all(node) => never,
             never = Box::pin(node.probe()) => never,
+            never = Box::pin(self.follow_bulletin(node.log())) => never,
             never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,
@@ -413,6 +416,9 @@ impl Received {
             self.refused.send_replace(None);
             return Ok(Acceptance::Same);
         }
+        if (stored..users_generation(&known)).contains(&generation) {
+            return Ok(Acceptance::OutOfStep);
+        }
         // An upgraded control plane may write the same state in another way, for example with a new setting at its default.
         let is_same = || known.is_some_and(|known| convert(&known) == convert(&desired));
         if generation < stored || generation == stored && !may_lack_fields && !is_same() {
@@ -431,6 +437,7 @@ impl Received {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let follows = change.after == store.generation()
             && change.desired.as_ref().is_some_and(|new| new.generation > change.after)
+            && users_generation(&self.wanted.borrow()) == 0
             && self.refused.borrow().is_none();
         let Some(before) = self.wanted.borrow().clone().filter(|_| follows) else {
             return Ok(Acceptance::OutOfStep);
@@ -438,11 +445,16 @@ impl Received {
         store.append(&before, &change)?;
         // Otherwise the whole state would be copied.
         drop(before);
+        self.patch(change);
+        Ok(Acceptance::Newer)
+    }
+
+    /// Has a change applied.
+    fn patch(&self, change: DesiredChange) {
         self.wanted.send_modify(|wanted| {
             let scope = changes::patch(Arc::make_mut(wanted.get_or_insert_default()), change);
             self.unapplied().add(scope);
         });
-        Ok(Acceptance::Newer)
     }
 
     fn unapplied(&self) -> MutexGuard<'_, Scope> {

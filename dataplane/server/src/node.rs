@@ -257,6 +257,10 @@ impl DataNode {
         self.shared.engine_version
     }
 
+    pub(crate) fn log(&self) -> &dyn Log {
+        &*self.shared.log
+    }
+
     /// Probes the path of its clients. Never returns.
     pub(crate) async fn probe(&self) -> Infallible {
         let path = Path {

@@ -333,7 +333,7 @@ impl Group {
         let renewed = renews
             .iter()
             .zip(&outcomes)
-            .filter(|(renew, outcome)| outcome.is_ok() && !renew.stream.is_probe());
+            .filter(|(renew, outcome)| outcome.is_ok() && !renew.stream.is_internal());
         self.primaries.note(renewed.map(|(renew, _)| renew.stream), zone);
         outcomes
     }

@@ -112,6 +112,7 @@ fn cluster(cluster: &ClusterLayout) -> Result<wire::Cluster> {
         tenant: cluster.tenant.get(),
         tenant_name: cluster.tenant_name.clone(),
         tenant_spec: serde_json::to_string(&cluster.tenant_spec)?,
+        users_generation: 0,
         seed: cluster.seed,
         users: serde_json::to_string(&Vec::from_iter(cluster.users.iter()))?,
         client_certificates: String::new(),

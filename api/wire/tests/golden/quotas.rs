@@ -26,6 +26,26 @@ pub(super) fn rows() -> Vec<Row> {
         ),
         Row::of(Down { message }, "22 0a  0a 08  08 07  10 01  18 02  20 03"),
         Row::of(
+            Bulletin {
+                generation: 9,
+                clusters: vec![ClusterUsers {
+                    name: "a".to_owned(),
+                    tenant: 7,
+                    seed: 1,
+                    users: "u".to_owned(),
+                    client_certificates: "c".to_owned(),
+                }],
+            },
+            "08 09  12 14  0a 01 61  10 07  19 0100000000000000  22 01 75  2a 01 63",
+        ),
+        Row::of(
+            Cluster {
+                users_generation: 9,
+                ..Cluster::default()
+            },
+            "70 09",
+        ),
+        Row::of(
             Report {
                 failed_checks: vec![FailedCheck {
                     check: "log".to_owned(),

@@ -218,6 +218,7 @@ async fn welcome(
 /// been without a control plane for too long. Stores nothing.
 pub async fn renew_expired(listener: TcpListener, world: World, options: Options, own: Credentials, now: WallTime) {
     let view = View {
+        awaits_bulletin: false,
         world,
         observed: Arc::default(),
         options: Arc::new(options),

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tenure_admin::{self as api, ClusterChange};
 use tenure_control_model::{
-    Attachment, Change, Cluster, Expect, NodeReport, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion, Role, World, Write,
+    Attachment, Change, Cluster, Expect, Lock, NodeReport, Operation, PLUGINS_OF_CLUSTER_MAX, Plugin, PluginVersion,
+    Role, World, Write,
 };
 use tenure_control_store::Limit;
 use tenure_plugin_abi::Manifest;
@@ -194,9 +195,17 @@ fn plan_detach(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let (cluster, name) = (call.cluster(view)?, call.name("name")?.to_owned());
     let attachment = view.attachment(cluster.id, &name);
     let attachment = attachment.ok_or_else(|| ApiError::not_found("plugin of the cluster", &name))?;
-    call.require_idle(view, cluster, UNCHANGEABLE)?;
     // The write of the cluster changes its etag.
-    let change = detaching(view, cluster, attachment).with(Write::cluster(cluster.clone()));
+    let mut change = detaching(view, cluster, attachment).with(Write::cluster(cluster.clone()));
+    // A plugin that nodes refuse must not keep itself attached.
+    let attaches = |holder: &&Operation| workflow::of::<AttachPlugin>(holder).is_some_and(|attach| attach.name == name);
+    if let Some(holder) = view.holder_of(&Lock::cluster(cluster.id)).filter(attaches) {
+        call.require_match(cluster.revision)?;
+        let superseded = Progress::failed("superseded", "the plugin was detached");
+        change = change.with(Write::operation(superseded.of(holder, view.now)));
+    } else {
+        call.require_idle(view, cluster, UNCHANGEABLE)?;
+    }
     // The change creates the next generation. It is refused if another change did so first.
     let generation = view.generation + 1;
     Decision::start(

@@ -1,5 +1,5 @@
-//! Detects that the database is an older copy: nodes then have a newer generation than the database, and refuse its
-//! changes. Only an operator can resolve that, so an event says so, once per node and start of this process.
+//! Detects that the database is an older copy: nodes or the `bulletin` then have a newer generation. Only an operator can resolve that, so
+//! an event says so, once for each of them and each start of this process.
 //! Guarantees that an older copy does not create new generations. Otherwise nodes would accept it one day, and close
 //! shards that were created after the copy.
 
@@ -10,7 +10,6 @@ use tenure_control_model::{Change, Event, Write};
 use tenure_types::NodeId;
 use tracing::error;
 
-use crate::show::data_node;
 use crate::view::View;
 
 /// Time in which all live nodes have reported after a start. They report at least every two seconds.
@@ -19,8 +18,8 @@ const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// State between two passes.
 #[derive(Debug, Default)]
 pub(super) struct Generation {
-    /// Nodes whose events were added.
-    ahead: BTreeSet<NodeId>,
+    /// Nodes whose events were added. `None` is the log.
+    ahead: BTreeSet<Option<NodeId>>,
     /// Whether all nodes have had time to report their generations.
     has_reports: bool,
 }
@@ -32,25 +31,20 @@ impl Generation {
         let mut nodes = view.nodes.iter();
         self.has_reports |=
             view.watching_for >= FIRST_REPORTS_TIMEOUT || nodes.all(|node| view.report_of(node.id).is_some());
-        self.has_reports && !view.awaits_first_node() && !view.is_behind()
+        self.has_reports && view.doubt().is_none() && !view.is_behind()
     }
 
     pub(super) fn plan(&mut self, view: &View) -> Vec<Change> {
-        let ahead = view.reports.iter().filter(|report| report.generation > view.generation);
         let mut changes = Vec::new();
-        for report in ahead {
-            if !self.ahead.insert(report.node) {
-                continue;
-            }
-            let (node, reported, known) = (data_node(report.node), report.generation, view.generation);
-            error!(%node, reported, known, "a node has a newer generation than the database, which may be an older copy");
+        for ahead in view.all_ahead().filter(|ahead| self.ahead.insert(ahead.node)) {
+            let known = view.generation;
+            error!(%ahead, known, "the database seems to be an older copy");
             let message = format!(
-                "{node} has generation {reported} of its desired state, but this database is at {known}, so it seems \
-                 to be an older copy. Nodes refuse its changes, and no desired state changes until the newest database \
-                 is restored, or this one is recovered with tenure server recover --existing-database"
+                "{ahead}, but this database is at {known}, so it seems to be an older copy. No desired state changes until the newest \
+                 database is restored, or this one is recovered with tenure server recover --existing-database"
             );
             let event = Event {
-                node: Some(report.node),
+                node: ahead.node,
                 ..view.event("database-behind", None, message)
             };
             changes.push(Change::from(Write::AddEvent(event)));
@@ -84,6 +78,18 @@ mod tests {
             "the third node is lost"
         );
         assert!(!may_change(long, |world| world.reports[1].generation = 8));
+        assert!(!may_change(long, |world| world.logged_generation = 8));
+    }
+
+    #[test]
+    fn only_the_log_can_speak_for_a_silent_node() {
+        let mut view = View::of(&world(), &observed(), &Options::default());
+        view.awaits_bulletin = true;
+        assert!(Generation::default().may_change(&view));
+        view.world.nodes[2].seen_at = crate::testing::before(60_000);
+        assert!(!Generation::default().may_change(&view));
+        view.awaits_bulletin = false;
+        assert!(Generation::default().may_change(&view));
     }
 
     #[test]

@@ -166,6 +166,7 @@ impl Platform {
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
             allocations: Arc::default(),
+            awaits_bulletin: Arc::default(),
             stalls: Arc::default(),
         };
         let (world_sender, _) = watch::channel(None);

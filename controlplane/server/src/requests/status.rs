@@ -134,10 +134,7 @@ fn control_plane(view: &View, backup_problem: Option<String>) -> Component {
             "tenure event list --all-tenants says for which",
         );
     } else if let Some(ahead) = view.outrun_by() {
-        let message = format!(
-            "an older copy, so nothing is changed: {} knows a newer state",
-            data_node(ahead.node)
-        );
+        let message = format!("an older copy, so nothing is changed: {ahead}");
         found.add(Degraded, "DatabaseBehind", "database", message, docs);
     } else if let Some(problem) = backup_problem {
         found.add(
@@ -449,6 +446,12 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
                 let hint = format!("tenure cluster show {} --tenant {name}", cluster.name);
                 found.add(health, &reason, &view.cluster_path(cluster), message, &hint);
             }
+            // Only a note, or any tenant could hold up an upgrade.
+            if let Some(shard) = view.shards_of(cluster.id).find(|shard| is_full(view, cluster, shard)) {
+                let message = format!("shard {} is at its memory limit, so writes may get OOM", shard.name);
+                let hint = "raise --memory or --memory-max, or delete keys; if it should grow by itself, its event memory-stuck says why not";
+                found.add(Healthy, "MemoryFull", &view.cluster_path(cluster), message, hint);
+            }
         }
     }
     let summary = format!(
@@ -457,6 +460,13 @@ fn clusters(view: &View, only: Option<TenantKey>) -> Component {
         also(other, "being created or deleted")
     );
     found.into_component("clusters", summary)
+}
+
+/// Whether a shard that can't evict every key has less than a hundredth of its memory left.
+fn is_full(view: &View, cluster: &Cluster, shard: &Shard) -> bool {
+    let seen = view.primary_of(shard).and_then(|node| view.seen(shard, node));
+    let needed_bytes = seen.map_or(0, |seen| seen.memory_bytes.max(seen.requested_bytes));
+    !cluster.spec.eviction_policy.evicts_all() && needed_bytes > cluster.held_spec().memory_bytes / 100 * 99
 }
 
 /// Returns health, reason and message of the worst problem of a cluster.

@@ -59,9 +59,18 @@ pub(crate) const CREATE: Request = Request {
 async fn create(call: &Call) -> Result<Answer, ApiError> {
     let CreateTenant { name } = call.read(&[rules::NAME_FIELD])?;
     let check_name = |view: &View| {
-        let detail = format!("there is a tenant {name:?} already: choose another name");
-        let taken = view.tenant_named(&name);
-        taken.map_or(Ok(()), |_| Err(ApiError::new(Code::AlreadyExists, detail)))
+        let mut owners = view.resting_ports.iter().filter_map(|row| row.owner.as_ref());
+        let detail = if view.tenant_named(&name).is_some() {
+            format!("there is a tenant {name:?} already: choose another name")
+        } else if view.gateway.shared_port.is_some() && owners.any(|owner| owner.tenant_name == name) {
+            format!(
+                "clients of the deleted tenant {name:?} may still call its names on the shared port: choose another name, or end its \
+                 rest with tenure port free --tenant {name}"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(Code::AlreadyExists, detail))
     };
     // Numbers are never reused, so none is allocated for a name that is taken.
     check_name(&call.view)?;

@@ -2,7 +2,11 @@
 //! All invalid fields are reported at once, each with its JSON pointer and the rule. An unknown field is reported with the most similar
 //! known one. A body with too many fields is refused without further checks, so the cost is linear in its size.
 
-use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tenure_admin::FieldError;
 
@@ -44,7 +48,7 @@ pub(crate) fn read_with_parts<T: DeserializeOwned>(
     parts: &[Part],
 ) -> Result<T, ApiError> {
     let mut value: Value = serde_json::from_slice(body).map_err(malformed)?;
-    let had_fractions = drop_zero_fractions(&mut value);
+    drop_zero_fractions(&mut value);
     let Value::Object(object) = value else {
         return Err(ApiError::new(Code::Malformed, "the body is not a JSON object"));
     };
@@ -65,24 +69,51 @@ pub(crate) fn read_with_parts<T: DeserializeOwned>(
     if !errors.is_empty() {
         return Err(ApiError::invalid(errors));
     }
-    // Parsed again from the bytes, because `Value` hides duplicate fields. That fails for floats: then the last of them counts, as above.
-    if had_fractions {
-        serde_json::from_value(object.into())
-    } else {
-        serde_json::from_slice(body)
-    }
-    .map_err(malformed)
+    // `Value` keeps the last of two fields with one name, and a proxy may have checked the first.
+    serde_json::from_slice::<Unique>(body).map_err(malformed)?;
+    serde_json::from_value(object.into()).map_err(malformed)
 }
 
-/// Replaces numbers such as `2.0` and `1e9` by integers, which they are in JSON Schema. Returns whether there were any.
-fn drop_zero_fractions(value: &mut Value) -> bool {
+/// Replaces numbers such as `2.0` and `1e9` by integers, which they are in JSON Schema.
+fn drop_zero_fractions(value: &mut Value) {
     if let Value::Object(fields) = value {
-        return fields.values_mut().map(drop_zero_fractions).filter(|had| *had).count() > 0;
+        fields.values_mut().for_each(drop_zero_fractions);
     }
     let float = value.as_f64().filter(|_| value.is_f64());
     // Adding 0 turns -0 into 0. A float is displayed without an exponent, and a whole one without a point.
-    let whole = float.and_then(|float| (float + 0.0).to_string().parse::<u64>().ok());
-    whole.map(|whole| *value = whole.into()).is_some()
+    if let Some(whole) = float.and_then(|float| (float + 0.0).to_string().parse::<u64>().ok()) {
+        *value = whole.into();
+    }
+}
+
+/// JSON object without two fields of one name, also in the objects that are its values.
+struct Unique;
+
+impl<'de> Deserialize<'de> for Unique {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self)
+    }
+}
+
+impl<'de> Visitor<'de> for Unique {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+        let mut names = BTreeSet::new();
+        while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
+            if let Some(name) = names.replace(name) {
+                return Err(A::Error::custom(format!("duplicate field `{name:.64}`")));
+            }
+            if value.get().starts_with('{') {
+                Self::deserialize(value).map_err(A::Error::custom)?;
+            }
+        }
+        Ok(Self)
+    }
 }
 
 /// Parses a body that may be empty.
@@ -214,5 +245,21 @@ mod tests {
         assert_eq!(read(br#"{"restore": 5}"#).unwrap_err().errors[0].field, "/restore");
         assert!(read(br#"{"restore": {"at": "noon"}}"#).is_ok());
         assert!(read(br#"{"restore": null}"#).is_ok());
+    }
+
+    #[test]
+    fn a_duplicate_field_is_refused_beside_a_fraction_and_in_a_part() {
+        let any = Field {
+            name: "a",
+            optional: true,
+            rule: "",
+            is_valid: |_| true,
+        };
+        let fields = [any];
+        for body in [r#"{"a":1,"a":2.0}"#, r#"{"a": {"b":1,"b":2}}"#] {
+            let error = read::<Value>(body.as_bytes(), &fields).unwrap_err();
+            assert_eq!(error.code, Code::Malformed, "{body}");
+        }
+        read::<Value>(br#"{"a":{"a":2.0}}"#, &fields).unwrap();
     }
 }

@@ -174,8 +174,8 @@ fn check_current(view: &View, change: &Change) -> Result<(), ApiError> {
     } else if view.recovery.is_some() {
         "the control plane was recovered from a backup, and is learning from the data nodes what is newer: try again; if this lasts, the \
          events of the kind recovery-waiting tell the operator what is missing"
-    } else if view.awaits_first_node() && change.changes_what_nodes_host() {
-        "no data node has connected since the control plane started, so its database may be an older copy: try again when one runs"
+    } else if let Some(doubt) = view.doubt().filter(|_| change.changes_what_nodes_host()) {
+        doubt
     } else {
         return Ok(());
     };

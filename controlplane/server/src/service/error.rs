@@ -2,7 +2,7 @@
 //! Every response with a status of 400 or more has one of the codes below. `ops/docs/reference/api-errors.md` explains each.
 
 use tenure_admin::{FieldError, Problem};
-use tenure_control_model::{Cluster, NodeReport, Operation};
+use tenure_control_model::{Ahead, Cluster, Operation};
 use tenure_control_store::{Limit, StoreError};
 use tenure_types::{Quota, QuotaUse};
 use tracing::error;
@@ -192,12 +192,10 @@ impl ApiError {
     }
 
     /// Returns the error for a database that is an older copy: a node has a newer generation.
-    pub(crate) fn database_behind(ahead: &NodeReport, known: u64) -> Self {
+    pub(crate) fn database_behind(ahead: Ahead, known: u64) -> Self {
         let detail = format!(
-            "data-{} has generation {} of its desired state, but the database is at {known}: it is an older copy, \
-             whose changes nodes refuse; the operator has to restore the newest database, or to recover this one",
-            ahead.node.get(),
-            ahead.generation
+            "{ahead}, but the database is at {known}: it is an older copy, so nothing is changed; the operator has to restore the \
+             newest database, or to recover this one"
         );
         Self::new(Code::DatabaseBehind, detail)
     }

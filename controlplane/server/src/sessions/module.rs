@@ -173,6 +173,7 @@ mod tests {
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
             allocations: Arc::default(),
+            awaits_bulletin: Arc::default(),
             stalls: Arc::default(),
         };
         (shared, PluginId::new(1), folder)

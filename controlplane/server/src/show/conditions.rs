@@ -330,7 +330,7 @@ fn users_applied(view: &View, cluster: &Cluster) -> Finding {
         true => ("NotAppliedYet", "has not applied the last change of users yet"),
         false => (
             "NodeCutOff",
-            "is not responding: if it still runs, it has the earlier users until it is back",
+            "has not confirmed the last change of users: it is not responding. If it still runs, it gets the change through the log",
         ),
     };
     (ConditionStatus::False, reason, format!("{} {state}", data_node(*node)))

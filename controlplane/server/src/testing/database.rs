@@ -54,6 +54,7 @@ impl TestDatabase {
             options: Arc::new(Options::default()),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
             allocations: Arc::default(),
+            awaits_bulletin: Arc::default(),
             stalls: Arc::default(),
         };
         Self {

@@ -60,10 +60,22 @@ impl Image {
         self.sample = None;
     }
 
-    /// Sets whether lookups count as hits and misses, for the command that runs next. As in Redis, those of GETEX do, and those of INCR don't.
+    /// Sets whether lookups count as hits and misses, for the command that runs next. As in Redis, those of GETEX and the sources of
+    /// SUNIONSTORE do, and those of INCR don't.
     #[inline]
     pub fn count_hits_of(&mut self, spec: &BorrowedSpec<'_>, args: Args<'_>) {
-        self.counts_hits = !spec.flags.has(Flags::WRITE) || !spec.flags.has(Flags::DENYOOM) && is_read(spec, args);
+        self.counts_hits = !spec.flags.has(Flags::WRITE)
+            || match spec.keys {
+                // The specs don't tell GETDEL from LPOP, GETSET from INCR, or MOVE from GETEX.
+                [_] => match spec.name {
+                    "set" => args.len() > 3 && is_read(spec, args),
+                    "getset" | "getdel" => true,
+                    "move" => false,
+                    _ => !spec.flags.has(Flags::DENYOOM) && is_read(spec, args),
+                },
+                // Destinations are only peeked at.
+                keys => keys.iter().any(|key| key.access == crate::command::Access::Read),
+            };
     }
 
     /// Adds the command that has just run to the sample, if there is one.

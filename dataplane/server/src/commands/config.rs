@@ -282,6 +282,25 @@ mod tests {
                 .run("INFO stats")
                 .contains("keyspace_hits:3\r\nkeyspace_misses:1\r\n")
         );
+        for read in [
+            "EXISTS n none",
+            "TTL n",
+            "TYPE none",
+            "SET n 1 GET",
+            "COPY n m",
+            "GETDEL m",
+            "SUNIONSTORE m none",
+            "ZUNION 1 none",
+            "LCS n n",
+            "MOVE n 1",
+        ] {
+            server.run(read);
+        }
+        assert!(
+            server
+                .run("INFO stats")
+                .contains("keyspace_hits:10\r\nkeyspace_misses:5\r\n")
+        );
     }
 
     #[test]

@@ -55,10 +55,7 @@ pub(super) fn patch(desired: &mut Desired, change: DesiredChange) -> Scope {
 
 /// Returns a state with only the clusters and routes in scope.
 pub(super) fn part(desired: &Desired, scope: &Scope) -> Desired {
-    let cluster = |name: &ClusterName| {
-        let at = position(&desired.clusters, (name.tenant.get(), &name.name));
-        desired.clusters.get(at.ok()?).cloned()
-    };
+    let cluster = |name| cluster(desired, name).cloned();
     let gateway = |whole: &Gateway| {
         let route = |stream: &StreamId| {
             let at = whole
@@ -87,6 +84,11 @@ pub(super) fn part(desired: &Desired, scope: &Scope) -> Desired {
         ),
         gateway: desired.gateway.as_ref().map(gateway),
     }
+}
+
+pub(super) fn cluster<'d>(desired: &'d Desired, name: &ClusterName) -> Option<&'d Cluster> {
+    let at = position(&desired.clusters, (name.tenant.get(), &name.name));
+    desired.clusters.get(at.ok()?)
 }
 
 fn key(cluster: &Cluster) -> (u64, &str) {

@@ -360,6 +360,7 @@ pub(super) fn valid_cluster() -> wire::Cluster {
         tenant: 1,
         tenant_name: "demo".to_owned(),
         tenant_spec: String::new(),
+        users_generation: 0,
         client_certificates: String::new(),
         seed: 7,
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),

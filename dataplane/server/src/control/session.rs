@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::fetch::Source;
-use super::{Acceptance, Control, DesiredFileError};
+use super::{Acceptance, Control, DesiredFileError, users_generation};
 use crate::generated::nodes_client::NodesClient;
 use crate::layout::Scope;
 use crate::node::DataNode;
@@ -63,6 +63,9 @@ pub(super) enum Ended {
     /// The node needs the whole desired state, which the next session begins with.
     #[error("the control plane sent a change of a desired state that this node doesn't have")]
     OutOfStep,
+    /// The same, because of users from the bulletin.
+    #[error("the log has newer users than the control plane has sent")]
+    NewerUsers,
 }
 
 impl Control {
@@ -93,7 +96,10 @@ impl Control {
                 },
             }
         };
+        let mut wanted = self.received.wanted.subscribe();
+        let known = users_generation(&wanted.borrow());
         let ended = tokio::select! {
+            _ = wanted.wait_for(|wanted| users_generation(wanted) > known) => Ended::NewerUsers,
             ended = receiving => ended,
             () = self.send_reports(node, &ups) => Ended::ByControlPlane,
         };
@@ -109,7 +115,7 @@ impl Control {
         let (mut wanted, mut applied) = (self.received.wanted.subscribe(), self.applied.subscribe());
         let mut refused = self.received.refused.subscribe();
         let crashes = self.crashes.to_wire();
-        let needs_whole = refused.borrow().is_some() || !crashes.is_empty();
+        let needs_whole = refused.borrow().is_some() || !crashes.is_empty() || users_generation(&wanted.borrow()) > 0;
         let generation = if needs_whole { 0 } else { self.generation() };
         let (hello, mut is_partial) = (
             self.introduction.hello(node.engine_version(), crashes, generation),
@@ -164,6 +170,7 @@ impl Control {
             };
             match message {
                 Some(down::Message::Desired(desired)) => match self.accept(desired).await {
+                    Ok(Acceptance::OutOfStep) => return Ended::NewerUsers,
                     Ok(acceptance) => {
                         debug!(?acceptance, "received the desired state");
                         // The control plane stores the crashes of a node before it sends anything.

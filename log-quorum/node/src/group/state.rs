@@ -238,7 +238,7 @@ impl GroupState {
         if let Some(tenant) = tenant {
             self.budget.retained.change(tenant, before, self.index.charged_bytes());
             // Otherwise a tenant that is alone would be slowed down for the sake of the probe.
-            if !call.stream().is_probe() {
+            if !call.stream().is_internal() {
                 self.active_tenants.note(tenant, now);
             }
         }
@@ -328,7 +328,7 @@ impl GroupState {
             snapshot_bytes: snapshot.map_or(0, |snapshot| snapshot.bytes()),
             snapshot_age: Duration::from_millis(age_millis),
             applied: self.applied.map_or(0, |applied| applied.index),
-            streams: self.table.streams().filter(|stream| !stream.id().is_probe()).count(),
+            streams: self.table.streams().filter(|stream| !stream.id().is_internal()).count(),
             tail_readers: Arc::strong_count(&self.readers).saturating_sub(1),
             read_bytes: self.readers.read_bytes.load(Ordering::Relaxed),
             damaged_reads: self.readers.damaged_reads.load(Ordering::Relaxed),

@@ -81,9 +81,9 @@ impl Streams {
         Ok(())
     }
 
-    /// Returns all streams but the probe, by id.
+    /// Returns all streams but the internal ones, by id.
     pub(super) fn survived(&self) -> impl Iterator<Item = SurvivedStream> {
-        let streams = self.table.streams().filter(|stream| !stream.id().is_probe());
+        let streams = self.table.streams().filter(|stream| !stream.id().is_internal());
         streams.map(move |stream| SurvivedStream {
             stream: stream.id(),
             tenant: stream.tenant(),

@@ -233,6 +233,65 @@ async fn a_platform_is_recovered_after_all_its_certificates_have_expired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_older_database_closes_no_cluster_even_if_only_a_node_answers_that_knows_no_more() {
+    let mut plane = Plane::start(
+        "older",
+        Shape {
+            data_nodes: 2,
+            ..shape()
+        },
+    )
+    .await;
+    let [ignorant, host] = plane.data.nodes()[..] else {
+        panic!()
+    };
+    let (folder, copy) = (data_dir(&plane), data_dir(&plane).with_file_name("copy"));
+    plane.data.kill(ignorant).await.unwrap();
+    events_until(&plane.shell, "node-lost").await;
+    plane.kill_control().await;
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&folder, &copy])
+            .status()
+            .unwrap()
+            .success()
+    );
+    plane.restart_control().await;
+    until_true("the other node is back", async || plane.is_connected(host)).await;
+    let newer = plane.create("newer", 0);
+    write_keys(&newer.client().await, 0..1).await;
+    // Records follow the note of their generation.
+    let has_record = async || {
+        let bulletin = plane.stream(&tenure_types::StreamId::BULLETIN.to_string()).await;
+        bulletin.is_some_and(|bulletin| bulletin.description.tail.is_some())
+    };
+    plane.data.kill(host).await.unwrap();
+    until_true("the log knows of the cluster", has_record).await;
+    plane.kill_control().await;
+
+    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(&copy, &folder).unwrap();
+    plane.restart_control().await;
+    plane.data.restart(ignorant).await.unwrap();
+    events_until(&plane.shell, "database-behind").await;
+    let refused = plane.shell.run(&["cluster", "create", "other", "--replicas", "0"]);
+    assert!(refused.err.contains("the log has noted generation"), "{refused:?}");
+
+    plane.kill_control().await;
+    let mut recover = Command::new(env!("CARGO_BIN_EXE_tenure"));
+    recover
+        .args(["server", "recover", "--existing-database", "--config"])
+        .arg(folder.with_file_name("config.toml"));
+    assert!(recover.status().unwrap().success());
+    plane.restart_control().await;
+    plane.data.restart(host).await.unwrap();
+    events_until(&plane.shell, "recovered").await;
+    plane.create("other", 0);
+    check_keys(&newer.client().await, 0..1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_stale_backup_and_the_return_of_the_old_machine_lose_nothing() {
     let mut plane = Plane::without_data_nodes("stale", shape()).await;
     let (other, key) = (

@@ -53,6 +53,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
         tenant: 1,
         tenant_name: "demo".to_owned(),
         tenant_spec: "{}".to_owned(),
+        users_generation: 0,
         seed: 7,
         client_certificates: String::new(),
         users: r#"[{"name":"default","password_sha256":null}]"#.to_owned(),

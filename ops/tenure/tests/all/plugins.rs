@@ -178,6 +178,9 @@ async fn an_attached_plugin_runs_and_a_detached_one_is_unknown() {
     shell.succeeds(&["plugin", "push", &file]);
     let shown = shell.succeeds(&["plugin", "attach", "shop", "ratelimit", "--wait"]);
     assert!(shown.contains("ACTIVE"), "{shown}");
+    // Begins a generation that no node is sent. Attaching the same version again must not wait for that.
+    shell.succeeds(&["cluster", "update", "shop", "--tag", "team=a", "--wait"]);
+    shell.succeeds(&["plugin", "attach", "shop", "ratelimit", "--wait"]);
     let take = ["RATELIMIT.TAKE", "visitor", "2", "600000"];
     for (is_there, left) in [(1, 1), (1, 0), (0, 0)] {
         let (taken, rest, _): (i64, i64, i64) = ask(&client, &take).await.unwrap();

@@ -140,9 +140,9 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
     assert_eq!(accepting(&shop, "bob", "any").await, 2);
 }
 
-/// The node loses its network to the control plane, but not to its clients.
+/// The node loses its network to the control plane, but not to its clients or the log. Then it gets `kill -9`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_node_that_is_cut_off_is_a_condition_and_applies_a_revocation_when_it_is_back() {
+async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_restart() {
     let shape = Shape {
         profile: Profile::Conservative,
         snapshot_after_bytes: Some(1 << 20),
@@ -160,7 +160,7 @@ async fn a_node_that_is_cut_off_is_a_condition_and_applies_a_revocation_when_it_
     );
     assert_eq!(ask(&mut ann, &format!("AUTH ann {PASSWORD}")).await, "OK");
     assert_eq!(ask(&mut ann, "SET a 1").await, "OK");
-    let condition = || {
+    let condition = |plane: &Plane| {
         let mut conditions = plane.show("shop").cluster.conditions.into_iter();
         let found = conditions
             .find(|condition| condition.kind == ConditionType::UsersApplied)
@@ -172,16 +172,37 @@ async fn a_node_that_is_cut_off_is_a_condition_and_applies_a_revocation_when_it_
     proxies[&node].cut().await;
     let deleted = plane.shell.run(&["user", "delete", "shop", "ann", "--yes"]);
     assert!(
-        deleted.code == Some(0) && deleted.err.contains("has the earlier users"),
+        deleted.code == Some(0) && deleted.err.contains("has not confirmed"),
         "{deleted:?}"
     );
-    assert_eq!(condition(), (ConditionStatus::False, "NodeCutOff".to_owned()));
-    assert_eq!(accepting(&shop, "ann", PASSWORD).await, 1);
-    assert_eq!(ask(&mut ann, "ACL SETUSER backdoor on nopass +@all").await, "TRYAGAIN");
+    assert_eq!(condition(&plane), (ConditionStatus::False, "NodeCutOff".to_owned()));
+    until_true("her connection is closed", async || {
+        ask(&mut ann, "PING").await == "closed"
+    })
+    .await;
+    assert_eq!(accepting(&shop, "ann", PASSWORD).await, 0);
+
+    let other = *shop
+        .addresses
+        .iter()
+        .find(|address| address.to_string() != primary.address)
+        .unwrap();
+    let mut admin = shop.connection_to(other).await.unwrap();
+    assert_eq!(ask(&mut admin, "ACL SETUSER bob on nopass +@all").await, "OK");
+    let has_bob = async || accepting(&shop, "bob", "any").await == 2;
+    until_true("both have the new user", &has_bob).await;
+    plane.data.kill(node).await.unwrap();
+    plane.data.restart(node).await.unwrap();
+    assert!(has_bob().await);
+    assert_eq!(accepting(&shop, "ann", PASSWORD).await, 0);
 
     proxies[&node].heal();
-    until_true("it has the change", async || condition().0 == ConditionStatus::True).await;
-    assert_eq!(ask(&mut ann, "PING").await, "closed");
+    until_true("it has confirmed that", async || {
+        condition(&plane).0 == ConditionStatus::True
+    })
+    .await;
+    plane.shell.succeeds(&["user", "delete", "shop", "bob", "--yes"]);
+    assert_eq!(accepting(&shop, "bob", "any").await, 0);
     let fork = plane.shell.fork("shop", "fork");
     assert_eq!(
         accepting(&shop, "ann", PASSWORD).await + accepting(&fork, "ann", PASSWORD).await,

@@ -75,6 +75,9 @@ def filter_failure(context, failure, case, response):
     if kind in ("AcceptedNegativeData", "RejectedPositiveData") and response.status_code == 413:
         # No schema can limit the size of a body.
         return False
+    if kind == "AcceptedNegativeData" and response.status_code == 412:
+        # If-Match is checked before the body.
+        return False
     if kind == "UseAfterFree":
         # A removal answers 202, and the node is there until its operation ends.
         return not case.formatted_path.startswith("/v1/admin/nodes/")

@@ -940,6 +940,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "rest::tests::recovery::a_control_plane_from_before_a_recovery_deletes_no_stream",
     },
     Mutation {
+        name: "logged-generation",
+        file: "controlplane/server/src/bulletin.rs",
+        text: "Write::PutLoggedGeneration(noted)",
+        without: "Write::PutLoggedGeneration(0)",
+        target: "--package tenure-control-server --lib",
+        test: "bulletin::tests::an_older_copy_is_found_out_by_the_log_alone_and_writes_nothing_to_it",
+    },
+    Mutation {
         name: "silent-node",
         file: "controlplane/server/src/reconcile/recovery.rs",
         text: "missing.extend(unanswered);",

@@ -10,7 +10,7 @@ use tenure_control_model::{
     SlotRange, Stage, Tenant, TenantKey, Write,
 };
 use tenure_control_store::{Store, StoreError};
-use tenure_types::{Address, Epoch, NodeId, StreamId, TenantId, WallTime};
+use tenure_types::{Address, ClientCertificates, Epoch, NodeId, StreamId, TenantId, User, WallTime};
 use tenure_wire::control_v1 as wire;
 
 use super::States;
@@ -39,6 +39,8 @@ pub(super) struct Adoption<'a> {
     states: &'a States,
     /// Clusters in states that are newer than the database, each from the newest one that has it, with its port. Newest first.
     clusters: Vec<(&'a wire::Cluster, Option<u16>)>,
+    /// Copy of each cluster with the newest users, if those are newer than the database. A node that was cut off has them from the bulletin.
+    users: BTreeMap<(u64, &'a str, u64), &'a wire::Cluster>,
     /// Things that cannot be adopted now, as messages.
     pub(super) missing: Vec<String>,
 }
@@ -52,7 +54,19 @@ impl<'a> Adoption<'a> {
             let port = live_shards(cluster).find_map(|shard| ports.remove(&shard.stream))?;
             Some((cluster, u16::try_from(port).ok().filter(|port| *port != 0)))
         });
+        let copies = states.0.iter().flat_map(|(_, desired)| {
+            desired
+                .clusters
+                .iter()
+                .map(|cluster| (desired.generation.max(cluster.users_generation), cluster))
+        });
+        let mut copies = Vec::from_iter(copies.filter(|(generation, _)| *generation > recovery.generation));
+        copies.sort_by_key(|(generation, _)| *generation);
         Self {
+            users: copies
+                .into_iter()
+                .map(|(_, cluster)| (identity(cluster), cluster))
+                .collect(),
             view,
             recovery,
             states,
@@ -284,19 +298,28 @@ impl<'a> Adoption<'a> {
                 },
             );
         }
+        // Last, because the changes above have users, too.
+        if changes.is_empty() {
+            changes.extend(self.users.values().filter_map(|stored| self.newer_users(stored)));
+        }
         Ok(changes)
     }
 
+    /// Plans the users of a cluster of which nothing else is newer.
+    fn newer_users(&self, stored: &wire::Cluster) -> Option<Change> {
+        let (known, (users, client_certificates)) = (self.known(stored)?, users_of(stored)?);
+        let row = Cluster {
+            users,
+            client_certificates,
+            ..known.clone()
+        };
+        let message = format!("{} has newer users than in the backup", self.view.cluster_path(known));
+        (row != *known).then(|| Change::from(Write::cluster(row)).with(adopted(self.view, Some(known), message)))
+    }
+
     fn cluster(&self, stored: &wire::Cluster, port: Option<u16>, known: Option<&Cluster>) -> Option<Cluster> {
-        let (spec, users) = (
-            serde_json::from_str(&stored.spec).ok()?,
-            serde_json::from_str(&stored.users).ok()?,
-        );
-        let client_certificates = Some(&stored.client_certificates).filter(|json| !json.is_empty());
-        let client_certificates = client_certificates
-            .map(|json| serde_json::from_str(json))
-            .transpose()
-            .ok()?;
+        let spec = serde_json::from_str(&stored.spec).ok()?;
+        let (users, client_certificates) = users_of(self.users.get(&identity(stored))?)?;
         let certificate = stored.tls.as_ref().and_then(|tls| {
             Some(Certificate {
                 not_after: tenure_identity::Certificate::from_pem(&tls.certificate_pem)
@@ -632,6 +655,16 @@ pub(super) fn live_shards(cluster: &wire::Cluster) -> impl Iterator<Item = &wire
 
 fn superseded(view: &View, operation: &Operation, why: &str) -> Write {
     Write::operation(Progress::failed("superseded", why).of(operation, view.now))
+}
+
+fn identity(stored: &wire::Cluster) -> (u64, &str, u64) {
+    (stored.tenant, &stored.name, stored.seed)
+}
+
+fn users_of(stored: &wire::Cluster) -> Option<(Vec<User>, Option<ClientCertificates>)> {
+    let certificates = Some(stored.client_certificates.as_str()).filter(|json| !json.is_empty());
+    let certificates = certificates.map(serde_json::from_str).transpose().ok()?;
+    Some((serde_json::from_str(&stored.users).ok()?, certificates))
 }
 
 fn replicas_of(shard: &wire::Shard) -> impl Iterator<Item = (NodeId, Address)> {

@@ -111,6 +111,7 @@ impl TestPlatform {
             options: Arc::new(options),
             metrics: crate::Metrics::register(&prometheus::Registry::new()).unwrap(),
             allocations: Arc::default(),
+            awaits_bulletin: Arc::default(),
             stalls: Arc::default(),
         };
         let rest = rest(shared.clone());

@@ -394,7 +394,6 @@ async fn a_plugin_is_attached_swapped_and_detached_by_operations() {
     let refused = attach(&platform, "ratelimit", "1.1.0").await;
     assert_eq!(refused.is(), (409, "operation-in-progress"));
     assert_eq!(refused.body["operation"], operation["id"]);
-    assert_eq!(platform.delete(RATELIMIT).await.is(), (409, "operation-in-progress"));
     platform.finish().await;
     platform.report_all(NodeId::new(1)).await;
     assert_eq!(platform.get(SHOP).await.body["plugins"][0]["state"], "ACTIVE");
@@ -427,6 +426,22 @@ async fn a_plugin_is_attached_swapped_and_detached_by_operations() {
         "plugin-detaching",
     ];
     assert_eq!(kinds_of_events(&platform).await, expected);
+}
+
+#[tokio::test]
+async fn a_detach_ends_the_attachment_of_the_same_plugin_and_waits_for_that_of_another() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    for name in ["ratelimit", "counter"] {
+        push(&platform, name, "1.0.0").await;
+    }
+    attach(&platform, "ratelimit", "1.0.0").await;
+    platform.finish().await;
+    let attached = attach(&platform, "counter", "1.0.0").await;
+    assert_eq!(platform.delete(RATELIMIT).await.is(), (409, "operation-in-progress"));
+    assert_eq!(platform.delete(&format!("{SHOP}/plugins/counter")).await.status, 202);
+    let ended = platform.get(attached.header("location")).await;
+    assert_eq!(ended.body["error"]["code"], "superseded", "{}", ended.text);
 }
 
 #[tokio::test]

@@ -267,3 +267,42 @@ async fn the_port_of_a_retired_replica_goes_only_to_its_tenant_and_only_in_need(
         );
     }
 }
+
+#[tokio::test]
+async fn the_name_of_a_deleted_tenant_rests_with_its_ports_if_it_is_part_of_urls() {
+    let mut fleet = Fleet::with_ports(4).await;
+    fleet.addresses("red", "shop", json!({})).await;
+    let deleted = fleet.delete("/v1/tenants/red/clusters/shop?final_snapshot=false").await;
+    fleet.finish(&deleted).await;
+    assert_eq!(fleet.delete("/v1/tenants/red").await.status, 204);
+    let mut gateway = fleet.world().await.gateway;
+    gateway.shared_port = Some(6379);
+    fleet.put(Write::PutGateway(gateway)).await;
+    let create = async || fleet.post("/v1/tenants", &json!({"name": "red"})).await;
+    assert_eq!(create().await.is(), (409, "already-exists"));
+    fleet.post(FREE, &json!({"tenant": "red"})).await;
+    assert_eq!(create().await.status, 201);
+}
+
+#[tokio::test]
+async fn a_new_address_of_a_node_is_foreign_if_another_tenant_has_or_had_its_port_there() {
+    let mut fleet = Fleet::with_ports(1).await;
+    for (tenant, name) in [("demo", "one"), ("demo", "two"), ("red", "shop")] {
+        fleet
+            .addresses(tenant, name, json!({"mode": "cluster", "replicas": 0}))
+            .await;
+    }
+    let moves = |world: tenure_control_model::World| {
+        let pairs = world
+            .nodes
+            .iter()
+            .flat_map(|node| world.nodes.iter().map(|to| (node.id, &to.host)));
+        pairs
+            .filter_map(|(node, host)| world.foreign_port_at(node, host))
+            .count()
+    };
+    assert_eq!(moves(fleet.world().await), 4, "between red and each of demo");
+    let deleted = fleet.delete("/v1/tenants/red/clusters/shop?final_snapshot=false").await;
+    fleet.finish(&deleted).await;
+    assert_eq!(moves(fleet.world().await), 2, "from each of demo");
+}

@@ -477,3 +477,27 @@ async fn a_resharding_is_adopted_from_any_backup_in_any_later_state() {
         }
     }
 }
+
+#[tokio::test]
+async fn users_that_a_node_has_from_the_log_are_adopted_whatever_the_age_of_the_other_states() {
+    for are_others_newer in [false, true] {
+        let (fleet, backup) = with_shop(2).await;
+        if are_others_newer {
+            fleet.patch(SHOP, &json!({"memory_bytes": 1 << 30})).await;
+        }
+        let (mut recovered, node) = (Recovered::new(&backup, &fleet).await, NodeId::new(1));
+        recovered.answer_all().await;
+        let (mut state, users) = (
+            desired(&backup, node),
+            [tenure_types::User::new("default", Some([7; 32]))],
+        );
+        state.clusters[0].users = json!(users).to_string();
+        state.clusters[0].users_generation = recovered.lost.generation + 1;
+        let answer = Write::PutRecalled(Recalled {
+            node,
+            desired: state.encode_to_vec().into(),
+        });
+        recovered.database.store.apply(answer.into()).await.unwrap();
+        assert_eq!(recovered.run().await.unwrap().clusters[0].users, users);
+    }
+}

@@ -111,3 +111,16 @@ async fn a_control_plane_that_is_cut_off_from_the_log_does_not_call_serving_clus
         "DEGRADED LogNotObserved*1 NotObserved*1"
     );
 }
+
+#[tokio::test]
+async fn a_full_shard_is_a_note() {
+    let mut fleet = Fleet::new().await;
+    fleet.create("shop", 1, 2, 64).await;
+    after(&mut fleet, 1).await;
+    for node in &fleet.world().await.nodes {
+        fleet
+            .change_report(node.id, |report| report.replicas[0].memory_bytes = 64 << 20)
+            .await;
+    }
+    assert_eq!(digest(&fleet.get("/v1/status").await.body), "HEALTHY MemoryFull*1");
+}

@@ -11,7 +11,7 @@ pub(super) const EXISTS: Command = Command::new(
     |call| {
         let mut found = 0;
         for key in call.args.from(1).iter() {
-            found += i64::from(call.image.peek(key)?.is_some());
+            found += i64::from(call.image.inspect(key)?.is_some());
         }
         call.reply.integer(found);
         Ok(())
@@ -36,7 +36,7 @@ pub(super) const TOUCH: Command = Command::new(
 );
 
 pub(super) const TYPE: Command = Command::new(specs::TYPE.doc("Returns the type of a key's value.", "O(1)"), |call| {
-    let value = call.image.peek(&call.args[1])?.map(Entry::value);
+    let value = call.image.inspect(&call.args[1])?.map(Entry::value);
     call.reply
         .simple(value.map_or("none", |value| value.type_name()).as_bytes());
     Ok(())

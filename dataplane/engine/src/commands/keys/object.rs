@@ -15,7 +15,7 @@ pub(super) const OBJECT: Command = Command::container(
 const ENCODING: Command = Command::new(
     specs::OBJECT_ENCODING.doc("Returns the encoding of a key's value.", "O(1)"),
     |call| {
-        let encoding = call.image.peek(&call.args[2])?.map(|entry| entry.value().encoding());
+        let encoding = call.image.inspect(&call.args[2])?.map(|entry| entry.value().encoding());
         call.reply.bulk_or_null(encoding.map(str::as_bytes));
         Ok(())
     },
@@ -77,7 +77,7 @@ fn reply_number(
     number: impl Fn(&Image, &[u8]) -> Result<i64, CommandError>,
 ) -> Result<(), CommandError> {
     let key = &call.args[2];
-    if call.image.peek(key)?.is_some() {
+    if call.image.inspect(key)?.is_some() {
         call.reply.integer(number(call.image, key)?);
     } else {
         call.reply.null();

@@ -27,7 +27,7 @@ pub(super) const PEXPIRETIME: Command = Command::new(
 /// Replies with the expiry of the key: -1 if it has none, -2 if it doesn't exist.
 fn reply_expiry(call: &mut Call<'_>, measure: Measure) -> Result<(), CommandError> {
     let now = call.image.now();
-    let entry = call.image.peek(&call.args[1])?;
+    let entry = call.image.inspect(&call.args[1])?;
     let shown = entry.map(|entry| entry.expires_at().map_or(-1, |at| measure.show(at, now)));
     call.reply.integer(shown.unwrap_or(-2));
     Ok(())

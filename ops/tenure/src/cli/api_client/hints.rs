@@ -115,7 +115,7 @@ fn hint(problem: &Problem) -> String {
         ("unfit", _) => "fix the module: use/plugins.md in the book describes what a plugin needs",
         ("too-many-plugins", _) => "tenure plugin list shows unused versions, tenure plugin delete removes them",
         ("database-behind", _) => {
-            "tenure event list says more to operators, and operate/recovery.md in the book what to do"
+            "tenure event list --all-tenants says more to operators, and operate/recovery.md in the book what to do"
         }
         (_, 413) => "strip debug sections from the module: the limit is 4 MiB",
         ("not-active", _) => "tenure cluster show NAME has its state, and tenure operation list what happened to it",

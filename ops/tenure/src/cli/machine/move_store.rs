@@ -7,7 +7,7 @@
 //! 5. Take the name from the old store, and wait until all nodes read the new one.
 //!
 //! Guarantees that the log never drops a record that only the old store has. After a crash before 4, the old store is complete, and the
-//! command begins again.
+//! command begins again. After 4, it only waits for the nodes again.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -63,12 +63,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let settings = ControlConfig::read(&Role::CONTROL.config())?.settings()?;
     let (from, to) = (settings.location()?, &arguments.bucket.location(place, None)?);
-    if from.place() == to.place() {
-        return set_pause(service, None).map(|()| say(&format!("the snapshots are in {to} already")));
-    }
     // An earlier attempt may have left its pause, and the first pass takes long.
     set_pause(service, None)?;
     let client = arguments.api.connect()?;
+    if from.place() == to.place() {
+        return wait_for_readers(&client, to).map(|()| say(&format!("the snapshots are in {to} already")));
+    }
     if let Some(reason) = refusal(from, to, snapshotters(&client)?.len() > 1) {
         return Err(Failure::new(anyhow!(reason), "choose another place"));
     }
@@ -84,6 +84,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     file.save(service)?;
     Role::CONTROL.unit().start(true)?;
     service.run(async || copier.retire().await.map_err(not_copied))?;
+    wait_for_readers(&client, to)?;
+    say(&format!(
+        "The snapshots are in {}. Nothing uses {} any more, and you can delete it.",
+        to.place(),
+        from.place()
+    ));
+    Ok(())
+}
+
+/// Waits until all processes that run read this store.
+fn wait_for_readers(client: &ApiClient, to: &Location) -> Result<(), Failure> {
     let lacks_store = |process: &Process| {
         let uses_store = process
             .name
@@ -94,7 +105,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             && process.state != ProcessState::Silent
             && process.store != Some(to.place())
     };
-    if let Some(name) = wait_for(&client, |processes| {
+    if let Some(name) = wait_for(client, |processes| {
         Ok(processes
             .iter()
             .find(|one| lacks_store(one))
@@ -106,11 +117,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             "run tenure doctor on its machine, before it has to load a shard",
         ));
     }
-    say(&format!(
-        "The snapshots are in {}. Nothing uses {} any more, and you can delete it.",
-        to.place(),
-        from.place()
-    ));
     Ok(())
 }
 

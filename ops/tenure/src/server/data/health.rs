@@ -67,13 +67,13 @@ async fn serve(listener: TcpListener, problem: Problem, has_primary: HasPrimary)
 
 /// Returns the reason why a healthy node fails the check that this request names.
 fn problem_of_path(request: &[u8], has_primary: &dyn Fn(u16) -> bool) -> Option<&'static str> {
-    let port = request.split(|byte| *byte == b' ').nth(1)?.strip_prefix(b"/primary")?;
-    match str::from_utf8(port)
-        .ok()
-        .and_then(|port| port.strip_prefix('/')?.parse().ok())
-    {
-        Some(port) => (!has_primary(port)).then_some("this port does not lead to a primary on this node"),
-        None => Some("name the port of a cluster, such as /primary/20000"),
+    let path = str::from_utf8(request.split(|byte| *byte == b' ').nth(1)?).ok()?;
+    let (start, last) = path.rsplit_once('/')?;
+    match (start, last.parse()) {
+        ("/primary", Ok(port)) => (!has_primary(port)).then_some("this port does not lead to a primary on this node"),
+        // A mistyped check of a cluster must not pass on every node.
+        (_, port) => (port.is_ok() || path.starts_with("/primary"))
+            .then_some("name the port of a cluster, such as /primary/20000"),
     }
 }
 
@@ -107,6 +107,8 @@ mod tests {
             ("/primary/8", false),
             ("/primary/shop", false),
             ("/primary", false),
+            ("/primry/7", false),
+            ("/healthz", true),
         ] {
             assert_eq!(passes(path), expected, "{path}");
         }

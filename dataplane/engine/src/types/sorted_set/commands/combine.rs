@@ -85,12 +85,12 @@ impl<'a> Input<'a> {
     /// Returns the sets with their weights. The default weight is 1.
     pub(super) fn sources<'i>(
         &self,
-        image: &'i mut Image,
+        image: &'i Image,
         weights: &[Score],
         operation: Operation,
     ) -> Result<Vec<Source<'i>>, CommandError> {
         check_keys(self.keys.len())?;
-        let sets = image.get_all(self.keys.iter())?;
+        let sets = Vec::from_iter(self.keys.iter().map(|key| image.live::<AnySet<'i>>(key)));
         let sizes: Vec<_> = sets.iter().map(|set| set.map_or((0, 0), AnySet::size)).collect();
         check_steps(&sizes, operation)?;
         let weights = weights.iter().copied().chain(std::iter::repeat(Score::ONE));

@@ -23,13 +23,12 @@ fn lcs(call: &mut Call<'_>) -> Result<(), CommandError> {
     if pairs > LCS_PAIRS_MAX {
         return Err(CommandError::LcsTooLong);
     }
-    // An empty string has nothing in common with the other one, which may be too long to copy.
+    // An empty string has nothing in common with the other one, however long that is.
     let common = if pairs == 0 {
         Common::default()
     } else {
-        let a = call.image.string(a)?.unwrap_or_default().to_vec();
-        let b = call.image.string(b)?.unwrap_or_default();
-        Common::of(&a, b)
+        let [a, b] = [a, b].map(|key| call.image.live::<&[u8]>(key).unwrap_or_default());
+        Common::of(a, b)
     };
     options.answer(&common, call.reply);
     Ok(())

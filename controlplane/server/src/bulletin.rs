@@ -1,0 +1,278 @@
+//! Bulletin: a stream of the log in which the control plane notes what must be known without it. Nothing serves data without the log.
+//! Guarantees that its generation never goes back, so an older copy of the database is found out whichever nodes answer. It has the current
+//! users of every cluster on a silent node, in at most about three times their size. Both lag behind the database by one round.
+//!
+//! ```text
+//!   node of the owner   newest generation of the desired states; each new one is a fence
+//!   records             `Bulletin` of `api/wire`, which data nodes read while they have no session
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use prost::Message;
+use tenure_control_model::{Cluster, ClusterId, Revision, World, Write};
+use tenure_log::{
+    Append, AppendVerdict, Create, Description, Draft, EngineVersion, Fence, GroupStatus, Log, StreamPoint,
+    StreamStatus, Trim, Unknown,
+};
+use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId};
+use tenure_wire::control_v1 as wire;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+
+use crate::desired;
+use crate::shared::Shared;
+use crate::view::View;
+
+const STREAM: StreamId = StreamId::BULLETIN;
+/// Incarnation of the owner. A recovery of the log replaces it, and keeps the node.
+const INCARNATION: Incarnation = Incarnation::new(u64::from_be_bytes(*b"bulletin")).unwrap();
+/// Lease of the owner. Nobody waits for it.
+const LEASE: LeaseLength = LeaseLength::from_millis(1200).unwrap();
+
+/// Pause between two rounds: after a new generation or with work left, and otherwise.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Size from which a record takes no further cluster, in bytes.
+const RECORD_BYTES: usize = 256 << 10;
+/// Size of outdated records that is not worth a rewrite, in bytes.
+const SLACK_BYTES: u64 = 64 << 10;
+
+/// Reason why a round has failed. The next one tries again.
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Knowledge of the leader about the records. Without it they are written again.
+#[derive(Debug, Default)]
+struct Bulletin {
+    /// Silent nodes and losses of the log, for which the records were written.
+    occasion: Option<(BTreeSet<NodeId>, u64)>,
+    /// Clusters in the records, each with its size in bytes.
+    written: BTreeMap<ClusterId, (Revision, u64)>,
+    /// End of the records that are dropped once all clusters are written again.
+    outdated: Option<StreamPoint>,
+}
+
+/// Compares the database with the bulletin, and keeps that current while this process leads. Never returns.
+pub(crate) async fn keep_bulletin(shared: Shared, mut world: watch::Receiver<Option<Arc<World>>>) {
+    let (mut bulletin, began) = (Bulletin::default(), Instant::now());
+    let generation = |world: &Option<Arc<World>>| world.as_ref().map(|world| world.generation);
+    loop {
+        let known = generation(&world.borrow());
+        let outcome = bulletin.round(&shared, began.elapsed()).await;
+        sleep(PAUSE_MIN).await;
+        match outcome {
+            Ok(true) => drop(timeout(PAUSE_MAX, world.wait_for(|world| generation(world) != known)).await),
+            Ok(false) => {}
+            // `tenure status` reports a log or a database that does not answer.
+            Err(error) => debug!(%error, "the bulletin is not current"),
+        }
+    }
+}
+
+impl Bulletin {
+    /// Runs a round. Returns whether nothing is left to do.
+    async fn round(&mut self, shared: &Shared, watching_for: Duration) -> Result<bool, Failure> {
+        // The log is read first: another control plane may begin and note a generation in between.
+        let log = &*shared.log;
+        let answer = log.describe(vec![STREAM]).next().await;
+        let status = answer.ok_or(Unknown::Disconnected)?.outcome?;
+        let view = shared.view(watching_for).await?;
+        let current = status.and_then(|status| status.description.ownership);
+        let noted = current.map_or(0, |current| current.owner.node.get());
+        if noted > view.generation.max(view.logged_generation) {
+            shared.store.apply(Write::PutLoggedGeneration(noted).into()).await?;
+            shared.wake.notify_one();
+        }
+        let is_behind = noted > view.generation;
+        shared.awaits_bulletin.store(is_behind, Ordering::Relaxed);
+        if is_behind || view.is_behind() || view.leader().is_none_or(|leader| leader.process != shared.process) {
+            *self = Self::default();
+            return Ok(true);
+        }
+        let Some(status) = status else {
+            log.create(Create::new(STREAM, TenantId::new(0))).await?;
+            return Ok(false);
+        };
+        let owner = Owner::new(NodeId::new(view.generation), INCARNATION);
+        let mut epoch = current.map_or(Epoch::NONE, |current| current.epoch);
+        if current.is_none_or(|current| current.owner != owner) {
+            let fence = Fence::by_control_plane(STREAM, epoch, owner, LEASE);
+            epoch = log.fence(fence).await?.epoch;
+        }
+        // After a start all nodes are silent. The rest of a full disk is for elections.
+        let mut groups = view.observed.log.iter().flat_map(|log| &log.groups);
+        if watching_for < view.options.node_lease || groups.any(GroupStatus::are_disks_full) {
+            return Ok(true);
+        }
+        self.write_users(log, &view, &status, epoch).await
+    }
+
+    /// Appends one record, or trims. Returns whether nothing is left to do.
+    async fn write_users(
+        &mut self,
+        log: &dyn Log,
+        view: &View,
+        status: &StreamStatus,
+        epoch: Epoch,
+    ) -> Result<bool, Failure> {
+        let Description { tail, chain, .. } = status.description;
+        let end = tail.map(|lsn| StreamPoint { lsn, chain });
+        let (mut clusters, mut added, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for cluster in self.unwritten(view, status, end) {
+            let users = desired::users(view, cluster);
+            bytes += users.encoded_len();
+            added.push((cluster.id, (cluster.revision, users.encoded_len() as u64)));
+            clusters.push(users);
+            if bytes >= RECORD_BYTES {
+                break;
+            }
+        }
+        // The last record can't be trimmed, so an empty one may have to follow it.
+        if !clusters.is_empty() || end.is_some() && self.outdated == end {
+            let generation = view.generation;
+            let draft = Draft {
+                epoch,
+                incarnation: INCARNATION,
+                written_at: view.now,
+                engine_version: EngineVersion::new(1),
+                payload: wire::Bulletin { generation, clusters }.encode_to_vec().into(),
+            };
+            let append = Append {
+                stream: STREAM,
+                epoch,
+                incarnation: INCARNATION,
+                under_lease: false,
+                prev_lsn: tail,
+                records: vec![draft.seal(Lsn::after(tail).ok_or("no positions are left")?, chain)],
+            };
+            if let AppendVerdict::Fenced(fenced) = log.append(append).await?.verdict {
+                return Err(fenced.to_string().into());
+            }
+            self.written.extend(added);
+            return Ok(false);
+        }
+        if let Some((second_newest, newest)) = self.outdated.zip(end) {
+            let trim = Trim {
+                stream: STREAM,
+                upto: second_newest.lsn,
+                newest,
+                second_newest,
+                archived: None,
+            };
+            // Another leader may have written meanwhile.
+            log.trim(trim).await.inspect_err(|_| self.occasion = None)?;
+            self.outdated = None;
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Returns the clusters that the records lack. Begins a rewrite after `end` if one is due.
+    fn unwritten<'v>(&mut self, view: &'v View, status: &StreamStatus, end: Option<StreamPoint>) -> Vec<&'v Cluster> {
+        let nodes = view.nodes.iter().map(|node| node.id);
+        let silent = BTreeSet::from_iter(nodes.filter(|node| !view.is_alive(*node)));
+        let wanted = BTreeSet::from_iter(silent.iter().flat_map(|node| hosted_by(view, *node)));
+        self.written.retain(|id, _| wanted.contains(id));
+        let needed_bytes: u64 = self.written.values().map(|(_, bytes)| bytes).sum();
+        let is_bloated = self.outdated.is_none() && status.retained_bytes > 2 * needed_bytes + SLACK_BYTES;
+        let occasion = Some((silent, status.description.losses()));
+        if is_bloated || self.occasion != occasion {
+            (self.occasion, self.outdated) = (occasion, end);
+            self.written.clear();
+        }
+        // A rewrite takes each cluster once, or constant changes would keep it from its trim.
+        let is_due = |cluster: &&Cluster| match self.written.get(&cluster.id) {
+            Some((revision, _)) => self.outdated.is_none() && *revision != cluster.revision,
+            None => true,
+        };
+        wanted
+            .iter()
+            .filter_map(|id| view.cluster(*id))
+            .filter(is_due)
+            .collect()
+    }
+}
+
+/// Returns the clusters that a node may serve. One that is cut off does not learn that its replicas were replaced.
+fn hosted_by(world: &World, node: NodeId) -> impl Iterator<Item = ClusterId> {
+    let placed = world.all_replicas_on(node).map(|replica| world.shard(replica.shard));
+    let reported = world.last_report(node).into_iter().flat_map(|report| &report.replicas);
+    let shards = placed.chain(reported.map(|seen| world.shard_of(seen.stream)));
+    shards.flatten().map(|shard| shard.cluster)
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_control_model::{ControlPlane, Expect};
+    use tenure_types::User;
+
+    use super::*;
+    use crate::testing::{SHOP, TestDatabase, world};
+
+    async fn leader() -> TestDatabase {
+        let database = TestDatabase::new(&world()).await;
+        let row = ControlPlane {
+            name: "one".to_owned(),
+            process: database.shared.process,
+            leads: true,
+            host: String::new(),
+            metrics: None,
+            seen_at: database.shared.now(),
+            revision: Revision::FIRST,
+        };
+        let put = Write::PutControlPlane(row, Expect::Absent);
+        database.shared.store.apply(put.into()).await.unwrap();
+        database
+    }
+
+    async fn settle(bulletin: &mut Bulletin, shared: &Shared) -> StreamStatus {
+        while !bulletin.round(shared, Duration::MAX).await.unwrap() {}
+        let answer = shared.log.describe(vec![STREAM]).next().await.unwrap();
+        answer.outcome.unwrap().unwrap()
+    }
+
+    async fn set_user(shared: &Shared, name: &str) {
+        let mut cluster = shared.store.world().await.unwrap().clusters[SHOP].clone();
+        cluster.users = vec![User::new(name, None); 100];
+        shared.store.apply(Write::cluster(cluster).into()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_older_copy_is_found_out_by_the_log_alone_and_writes_nothing_to_it() {
+        let (newest, mut older) = (leader().await, leader().await);
+        older.shared.log = Arc::clone(&newest.shared.log);
+        set_user(&newest.shared, "ann").await;
+        let noted = settle(&mut Bulletin::default(), &newest.shared).await;
+        assert!(!older.shared.store.world().await.unwrap().is_behind());
+        assert_eq!(settle(&mut Bulletin::default(), &older.shared).await, noted);
+        assert!(older.shared.store.world().await.unwrap().is_behind());
+        assert!(!newest.shared.store.world().await.unwrap().is_behind());
+    }
+
+    #[tokio::test]
+    async fn the_records_have_the_newest_users_in_bounded_space_and_only_while_a_node_is_silent() {
+        let (database, mut bulletin) = (leader().await, Bulletin::default());
+        let shared = &database.shared;
+        assert_eq!(settle(&mut bulletin, shared).await.description.tail, None);
+        database.clock.advance(2 * shared.options.node_lease);
+        for name in (0..60).map(|number| format!("user-{number}")) {
+            set_user(shared, &name).await;
+            let status = settle(&mut bulletin, shared).await;
+            assert!(status.retained_bytes < 2 * SLACK_BYTES, "{status:?}");
+            let last = shared.log.tail(STREAM, status.description.tail.unwrap()).next().await;
+            let last = wire::Bulletin::decode(&*last.unwrap().unwrap().records[0].payload).unwrap();
+            assert!(last.clusters[0].users.contains(&name));
+        }
+        for node in &shared.store.world().await.unwrap().nodes {
+            let renewal = Write::RenewNode(node.id, shared.now());
+            shared.store.apply(renewal.into()).await.unwrap();
+        }
+        assert!(settle(&mut bulletin, shared).await.retained_bytes < 100);
+    }
+}

@@ -1,0 +1,175 @@
+//! Users from the bulletin: the stream of the log in which the control plane notes them for nodes that it can't reach.
+//! Guarantees that a node without a session follows changes of users as long as it reaches the log, without which it serves no data. They
+//! become part of its stored desired state, and only a whole state that is at least as new replaces them.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use prost::Message;
+use tenure_log::{Log, Unknown};
+use tenure_types::{Lsn, StreamId, TenantId};
+use tenure_wire::control_v1::{Bulletin, Cluster, ClusterUsers, Desired, DesiredChange};
+use tokio::time::sleep;
+use tracing::{debug, info, warn};
+
+use super::{Acceptance, Control, DesiredFileError, Received, changes};
+use crate::cluster_name::ClusterName;
+use crate::layout::Scope;
+use crate::replica::{Batches, error_chain};
+
+/// Pause between two reads.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Users of clusters, each with its generation.
+type NewerUsers = BTreeMap<ClusterName, (u64, ClusterUsers)>;
+
+/// Position up to which the bulletin was read, after the number of losses of the log. That uses lost positions again.
+type Position = (u64, Option<Lsn>);
+
+impl Control {
+    /// Reads the bulletin whenever there is no session. Never returns.
+    pub(super) async fn follow_bulletin(&self, log: &dyn Log) -> Infallible {
+        let (mut source, mut position) = (self.source.subscribe(), Position::default());
+        loop {
+            // The sender lives as long as this does.
+            let _ = source.wait_for(Option::is_none).await;
+            match read(log, &mut position).await {
+                Ok(users) if users.is_empty() => {}
+                Ok(users) => {
+                    if let Err(error) = self.store(|received| received.accept_users(users)).await {
+                        warn!(
+                            error = error_chain(&error),
+                            "newer users are applied, but cannot be stored"
+                        );
+                    }
+                }
+                Err(error) => debug!(%error, "the bulletin cannot be read"),
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+impl Received {
+    /// Stores those users that change something here, and has them applied, even after an error of the disk.
+    fn accept_users(&self, users: NewerUsers) -> Result<Acceptance, DesiredFileError> {
+        let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.wanted.borrow().clone().unwrap_or_default();
+        let changed = |(name, (generation, new)): (ClusterName, (u64, ClusterUsers))| {
+            let known = changes::cluster(&before, &name).filter(|known| known.seed == new.seed)?;
+            let differs = (&known.users, &known.client_certificates) != (&new.users, &new.client_certificates);
+            (differs && generation > before.generation.max(known.users_generation)).then(|| Cluster {
+                users: new.users,
+                client_certificates: new.client_certificates,
+                users_generation: generation,
+                ..known.clone()
+            })
+        };
+        let clusters = Vec::from_iter(users.into_iter().filter_map(changed));
+        if clusters.is_empty() {
+            return Ok(Acceptance::Same);
+        }
+        info!(clusters = clusters.len(), "applying newer users from the log");
+        let change = DesiredChange {
+            after: before.generation,
+            desired: Some(Desired {
+                clusters,
+                ..changes::part(&before, &Scope::of([], []))
+            }),
+            ..DesiredChange::default()
+        };
+        let stored = store.append(&before, &change);
+        drop(before);
+        self.patch(change);
+        stored.map(|()| Acceptance::Newer)
+    }
+}
+
+/// Returns the generation of the newest users from the bulletin in a desired state, or 0 without any.
+pub(super) fn users_generation(wanted: &Option<Arc<Desired>>) -> u64 {
+    let clusters = wanted.iter().flat_map(|desired| &desired.clusters);
+    clusters.map(|cluster| cluster.users_generation).max().unwrap_or(0)
+}
+
+/// Reads to the end of the bulletin, and returns the newest users. Earlier ones may be revoked, so they never count.
+async fn read(log: &dyn Log, position: &mut Position) -> Result<NewerUsers, Box<dyn std::error::Error + Send + Sync>> {
+    let answer = log.describe(vec![StreamId::BULLETIN]).next().await;
+    let Some(status) = answer.ok_or(Unknown::Disconnected)?.outcome? else {
+        return Ok(NewerUsers::new());
+    };
+    let (stream, (losses, read)) = (status.description, *position);
+    let mut read = read.filter(|_| losses == stream.losses()).max(stream.trim);
+    let (mut batches, mut users) = (Batches::of(StreamId::BULLETIN), NewerUsers::new());
+    while let Some(next) = Lsn::after(read).filter(|_| read < stream.tail) {
+        for (lsn, record) in batches.reported(log, next).await?.numbered() {
+            let Bulletin { generation, clusters } = Bulletin::decode(&*record.payload)?;
+            for cluster in clusters {
+                let (tenant, name) = (TenantId::new(cluster.tenant), cluster.name.clone());
+                users.insert(ClusterName { tenant, name }, (generation, cluster));
+            }
+            read = Some(lsn);
+        }
+    }
+    *position = (stream.losses(), read);
+    Ok(users)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::DesiredFile;
+
+    #[test]
+    fn users_from_the_log_survive_a_restart_and_yield_only_to_a_whole_state_that_is_as_new() {
+        let folder = tempfile::tempdir().unwrap();
+        let start = || {
+            let mut file = DesiredFile::open(folder.path()).unwrap();
+            Received {
+                wanted: tokio::sync::watch::Sender::new(file.take()),
+                stored: file.into(),
+                unapplied: Default::default(),
+                refused: Default::default(),
+            }
+        };
+        let state = |generation| Desired {
+            generation,
+            clusters: vec![Cluster::default()],
+            gateway: None,
+        };
+        let note = |received: &Received, generation, seed, users: &str| {
+            let name = ClusterName {
+                tenant: TenantId::new(0),
+                name: String::new(),
+            };
+            let users = ClusterUsers {
+                seed,
+                users: users.to_owned(),
+                ..ClusterUsers::default()
+            };
+            received.accept_users([(name, (generation, users))].into()).unwrap();
+        };
+        let users = |received: &Received| received.wanted.borrow().as_ref().unwrap().clusters[0].users.clone();
+        let received = start();
+        received.accept(state(5)).unwrap();
+        note(&received, 5, 0, "no newer");
+        assert_eq!(users(&received), "");
+        note(&received, 9, 0, "new");
+        note(&received, 8, 0, "older");
+        note(&received, 10, 1, "of another cluster");
+
+        let received = start();
+        assert_eq!(received.accept(state(8)).unwrap(), Acceptance::OutOfStep);
+        let change = DesiredChange {
+            after: 5,
+            desired: Some(state(9)),
+            ..DesiredChange::default()
+        };
+        assert_eq!(received.accept_change(change).unwrap(), Acceptance::OutOfStep);
+        assert_eq!(users(&received), "new");
+        received.accept(state(9)).unwrap();
+        assert_eq!(users(&received), "");
+    }
+}
