@@ -249,8 +249,8 @@ async fn random_code_is_valid_or_has_the_same_error_as_in_redis() {
             let (code, literal) = (random_code(random), random_literal(random));
             for words in [["SCRIPT", "LOAD", &code], ["EVAL", &literal, "0"]] {
                 let reply = ask(ours, &words).await;
-                // Redis names the first byte of a character in such an error. That is no UTF-8, which our client can't read.
-                if reply.ends_with(" near '\u{fffd}'") {
+                // Redis names the first byte of a character in such an error, and the byte of `\250`. Our client reads only UTF-8.
+                if reply.ends_with(" near '\u{fffd}'") || reply.contains(" near '") && words[1].contains("\\25") {
                     continue;
                 }
                 let expected = ask(theirs, &words).await;
