@@ -50,7 +50,9 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// Knowledge of the leader about the records. Without it they are written again.
 #[derive(Debug, Default)]
 struct Bulletin {
-    /// Silent nodes and losses of the log, for which the records were written.
+    /// Nodes that need the records, each with the generation at which it was last silent. One that is back has to store that first.
+    silent: BTreeMap<NodeId, u64>,
+    /// Those nodes and losses of the log, for which the records were written.
     occasion: Option<(BTreeSet<NodeId>, u64)>,
     /// Clusters in the records, each with its size in bytes.
     written: BTreeMap<ClusterId, (Revision, u64)>,
@@ -176,7 +178,13 @@ impl Bulletin {
     /// Returns the clusters that the records lack. Begins a rewrite after `end` if one is due.
     fn unwritten<'v>(&mut self, view: &'v View, status: &StreamStatus, end: Option<StreamPoint>) -> Vec<&'v Cluster> {
         let nodes = view.nodes.iter().map(|node| node.id);
-        let silent = BTreeSet::from_iter(nodes.filter(|node| !view.is_alive(*node)));
+        let stored = |node| view.last_report(node).map_or(0, |report| report.generation);
+        let missed = |node| match view.is_alive(node) {
+            true => Some((node, *self.silent.get(&node).filter(|missed| stored(node) < **missed)?)),
+            false => Some((node, view.generation)),
+        };
+        self.silent = nodes.filter_map(missed).collect();
+        let silent = BTreeSet::from_iter(self.silent.keys().copied());
         let wanted = BTreeSet::from_iter(silent.iter().flat_map(|node| hosted_by(view, *node)));
         self.written.retain(|id, _| wanted.contains(id));
         let needed_bytes: u64 = self.written.values().map(|(_, bytes)| bytes).sum();
@@ -213,7 +221,7 @@ mod tests {
     use tenure_types::User;
 
     use super::*;
-    use crate::testing::{SHOP, TestDatabase, world};
+    use crate::testing::{SHOP, TestDatabase, report, world};
 
     async fn leader() -> TestDatabase {
         let database = TestDatabase::new(&world()).await;
@@ -256,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_records_have_the_newest_users_in_bounded_space_and_only_while_a_node_is_silent() {
+    async fn the_records_have_the_newest_users_in_bounded_space_and_only_while_a_node_lacks_them() {
         let (database, mut bulletin) = (leader().await, Bulletin::default());
         let shared = &database.shared;
         assert_eq!(settle(&mut bulletin, shared).await.description.tail, None);
@@ -272,6 +280,14 @@ mod tests {
         for node in &shared.store.world().await.unwrap().nodes {
             let renewal = Write::RenewNode(node.id, shared.now());
             shared.store.apply(renewal.into()).await.unwrap();
+        }
+        let is_kept = settle(&mut bulletin, shared).await.retained_bytes > 100;
+        assert!(is_kept, "the nodes are back, but have not stored the users yet");
+        let world = shared.store.world().await.unwrap();
+        for node in &world.nodes {
+            let mut report = report(node.id.get(), Vec::new());
+            report.generation = world.generation;
+            shared.store.apply(Write::PutReport(report).into()).await.unwrap();
         }
         assert!(settle(&mut bulletin, shared).await.retained_bytes < 100);
     }

@@ -31,7 +31,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
@@ -92,6 +92,8 @@ pub struct Control {
     introduction: Introduction,
     received: Arc<Received>,
     applied: watch::Sender<Applied>,
+    /// Number of [changes of users](Received::user_changes) that hold for all requests, except in refused clusters.
+    configured: watch::Sender<u64>,
     /// Modules of plugins. `None` if this node runs no plugins.
     modules: Option<Modules>,
     /// Source of modules. `None` without a session.
@@ -110,6 +112,8 @@ struct Received {
     wanted: watch::Sender<Option<Arc<Desired>>>,
     /// Part of it that has to be applied. Changed while `wanted` is locked.
     unapplied: Mutex<Scope>,
+    /// Number of its changes since the start that have changed users. Changed while `wanted` is locked.
+    user_changes: AtomicU64,
     /// Error if the last received state was refused.
     refused: watch::Sender<Option<Outdated>>,
 }
@@ -183,9 +187,11 @@ impl Control {
                 stored: Mutex::new(desired_file),
                 wanted,
                 unapplied: Mutex::default(),
+                user_changes: AtomicU64::default(),
                 refused: watch::Sender::default(),
             }),
             applied: watch::Sender::default(),
+            configured: watch::Sender::default(),
             modules: None,
             source,
             fetch_errors: Mutex::default(),
@@ -211,10 +217,13 @@ impl Control {
     /// Applies the stored desired state and all new ones, and holds a session with the control plane over one of these channels at a time.
     /// Never returns, and works without the control plane.
     pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
+        let (gate, log) = node.gate();
+        // Before anything is hosted.
+        gate.arm();
         tokio::select! {
             never = self.apply_all(node) => never,
             never = Box::pin(node.probe()) => never,
-            never = Box::pin(self.follow_bulletin(node.log())) => never,
+            never = Box::pin(self.follow_bulletin(gate, log)) => never,
             never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,
@@ -273,11 +282,12 @@ impl Control {
         loop {
             let newest = wanted.borrow_and_update().as_ref().map(|desired| {
                 scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
-                (changes::part(desired, &scope), plugins::needed(desired))
+                let changes = self.received.user_changes.load(Ordering::Relaxed);
+                (changes::part(desired, &scope), plugins::needed(desired), changes)
             });
             let mut incomplete = Incomplete::default();
-            if let Some((part, modules)) = newest {
-                incomplete = Box::pin(self.apply(node, part, &scope, modules)).await;
+            if let Some((part, modules, changes)) = newest {
+                incomplete = Box::pin(self.apply(node, part, &scope, modules, changes)).await;
             }
             let Incomplete { may_retry, pending, .. } = incomplete;
             scope = incomplete.scope;
@@ -321,8 +331,9 @@ impl Control {
         }
     }
 
-    /// Applies the part of the desired state that is in scope. `modules`: those of the whole state.
-    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: Needed) -> Incomplete {
+    /// Applies the part of the desired state that is in scope. `modules`: those of the whole state. `changes`: the number of changes of
+    /// users that it has.
+    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: Needed, changes: u64) -> Incomplete {
         let generation = part.generation;
         let Converted {
             mut layout,
@@ -338,7 +349,8 @@ impl Control {
         let pending = self.add_modules(node, &mut layout, modules, &mut refused).await;
         let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
         let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
-        let incomplete = node.apply_part(layout, scope, &unchanged).await;
+        let configured = || _ = self.configured.send_replace(changes);
+        let incomplete = node.apply_part(layout, scope, &unchanged, configured).await;
         let may_retry = !incomplete.is_empty() || !pending.missing.is_empty() || pending.lacks_memory;
         refused.extend(incomplete);
         let mut scope = Scope::of(refused.iter().map(|refused| refused.cluster.clone()).chain(waiting), []);
@@ -427,8 +439,10 @@ impl Received {
         }
         // 1. Store the state. 2. Have it applied. After a crash in between, the restart applies it.
         store.replace(&desired)?;
-        self.wanted
-            .send_modify(|wanted| (*wanted, *self.unapplied()) = (Some(Arc::new(desired)), Scope::default()));
+        self.wanted.send_modify(|wanted| {
+            self.count_user_changes(wanted.as_deref(), Some(&desired));
+            (*wanted, *self.unapplied()) = (Some(Arc::new(desired)), Scope::default());
+        });
         self.refused.send_replace(None);
         Ok(Acceptance::Newer)
     }
@@ -452,6 +466,7 @@ impl Received {
     /// Has a change applied.
     fn patch(&self, change: DesiredChange) {
         self.wanted.send_modify(|wanted| {
+            self.count_user_changes(wanted.as_deref(), change.desired.as_ref());
             let scope = changes::patch(Arc::make_mut(wanted.get_or_insert_default()), change);
             self.unapplied().add(scope);
         });

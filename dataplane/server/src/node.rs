@@ -6,6 +6,7 @@
 
 mod apply;
 mod dormant;
+mod gate;
 mod host_error;
 mod hosted;
 mod port;
@@ -33,6 +34,8 @@ use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId, 
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
+pub(crate) use self::gate::Gate;
+use self::gate::GatedLog;
 use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
 use crate::access::UserChanges;
@@ -152,6 +155,7 @@ pub struct DataNode {
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     probes: Probes,
+    log: Arc<GatedLog>,
     /// Dropped after the workers, which need the log until they have ended.
     _services: [Service; 3],
 }
@@ -177,6 +181,10 @@ impl DataNode {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let clock = Clocks::new(clock);
+        let log = Arc::new(GatedLog {
+            log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
+            gate: Gate::new(Arc::clone(&clock), options.lease.as_duration()),
+        });
         let shared = Arc::new(Shared {
             node: options.node,
             lease: options.lease,
@@ -191,7 +199,7 @@ impl DataNode {
             clock,
             leases: Arc::default(),
             watchers: Arc::default(),
-            log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
+            log: Arc::<GatedLog>::clone(&log),
             snapshots,
             compiler,
             client_ids: Arc::new(ClientIds::new()),
@@ -206,13 +214,13 @@ impl DataNode {
             let (log, leases) = (Arc::clone(&renewing.log), Arc::clone(&renewing.leases));
             renew_all(log, leases, Arc::clone(&renewing.clock), every)
         });
-        let (log, watchers, clock) = (
+        let (observed, watchers, clock) = (
             Arc::clone(&shared.log),
             Arc::clone(&shared.watchers),
             Arc::clone(&shared.clock),
         );
         let now = move || clock.boot();
-        for_leases.run(move || observe_all(Arc::clone(&log), Arc::clone(&watchers), now.clone(), every));
+        for_leases.run(move || observe_all(Arc::clone(&observed), Arc::clone(&watchers), now.clone(), every));
         let (workers, watched) = watch::channel(Vec::new());
         let (watching, measured) = (Arc::clone(&shared), watched.clone());
         for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));
@@ -248,6 +256,7 @@ impl DataNode {
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
+            log,
             _services: [for_data, for_leases, for_clients],
         })
     }
@@ -257,8 +266,9 @@ impl DataNode {
         self.shared.engine_version
     }
 
-    pub(crate) fn log(&self) -> &dyn Log {
-        &*self.shared.log
+    /// Returns the gate at which the log's answers wait for a read of the users, and the log behind it.
+    pub(crate) fn gate(&self) -> (&Gate, &dyn Log) {
+        (&self.log.gate, &*self.log.log)
     }
 
     /// Probes the path of its clients. Never returns.

@@ -250,7 +250,11 @@ async fn run(parts: &mut WorkerParts, hosting: &mut Hosting, hosted: Vec<NewRepl
             // A dropped sender means that the node has stopped.
             _ = parts.stop.wait_for(|stop| *stop) => break None,
             order = parts.orders.recv() => match order {
-                Some(order) => hosting.execute(order),
+                Some(order) => {
+                    // All at once: no request may run with users that a waiting order revokes.
+                    let waiting = (0..parts.orders.len()).map_while(|_| parts.orders.try_recv().ok());
+                    std::iter::once(order).chain(waiting).for_each(|order| hosting.execute(order));
+                }
                 None => break None,
             },
             () = parts.watched.heap.must_reload() => hosting.reload(),

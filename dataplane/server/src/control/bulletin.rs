@@ -1,9 +1,11 @@
 //! Users from the bulletin: the stream of the log in which the control plane notes them for nodes that it can't reach.
-//! Guarantees that a node without a session follows changes of users as long as it reaches the log, without which it serves no data. They
-//! become part of its stored desired state, and only a whole state that is at least as new replaces them.
+//! Guarantees that a node without a session follows changes of users as long as it reaches the log, and that one which was away reads
+//! them before it serves data. They become part of its stored desired state, and only a whole state that is at least as new replaces them.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -13,47 +15,98 @@ use tenure_log::{Log, Unknown};
 use tenure_types::{Lsn, StreamId, TenantId};
 use tenure_wire::control_v1::{Bulletin, Cluster, ClusterUsers, Desired, DesiredChange};
 use tokio::time::sleep;
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::{Acceptance, Control, DesiredFileError, Received, changes};
 use crate::cluster_name::ClusterName;
 use crate::layout::Scope;
+use crate::node::Gate;
 use crate::replica::{Batches, error_chain};
 
 /// Pause between two reads.
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// Minimum pause after a read that has failed.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// Reason why a read has failed.
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
 /// Users of clusters, each with its generation.
 type NewerUsers = BTreeMap<ClusterName, (u64, ClusterUsers)>;
 
-/// Position up to which the bulletin was read, after the number of losses of the log. That uses lost positions again.
-type Position = (u64, Option<Lsn>);
+/// Progress of reading the bulletin. Outlives a failure.
+#[derive(Default)]
+struct Reader {
+    /// Number of losses of the log, which uses lost positions again.
+    losses: u64,
+    read: Option<Lsn>,
+    /// Users that were read before the end was reached. They may be revoked there, so they don't count yet.
+    users: NewerUsers,
+}
 
 impl Control {
-    /// Reads the bulletin whenever there is no session. Never returns.
-    pub(super) async fn follow_bulletin(&self, log: &dyn Log) -> Infallible {
-        let (mut source, mut position) = (self.source.subscribe(), Position::default());
+    /// Reads the bulletin whenever there is no session, and when the gate needs that. Never returns.
+    pub(super) async fn follow_bulletin(&self, gate: &Gate, log: &dyn Log) -> Infallible {
+        let (mut source, mut reader) = (self.source.subscribe(), Reader::default());
         loop {
-            // The sender lives as long as this does.
-            let _ = source.wait_for(Option::is_none).await;
-            match read(log, &mut position).await {
-                Ok(users) if users.is_empty() => {}
+            let began = gate.now();
+            match reader.read(log, gate.outdates(began)).await {
                 Ok(users) => {
-                    if let Err(error) = self.store(|received| received.accept_users(users)).await {
-                        warn!(
-                            error = error_chain(&error),
-                            "newer users are applied, but cannot be stored"
-                        );
-                    }
+                    self.apply_users(users).await;
+                    gate.note_read(began);
                 }
-                Err(error) => debug!(%error, "the bulletin cannot be read"),
+                Err(error) => {
+                    debug!(%error, "the bulletin cannot be read");
+                    sleep(RETRY_AFTER).await;
+                }
             }
-            sleep(INTERVAL).await;
+            let is_due = async {
+                sleep(INTERVAL).await;
+                // The sender lives as long as this does.
+                let _ = source.wait_for(Option::is_none).await;
+            };
+            tokio::select! {
+                () = is_due => {}
+                () = gate.closed() => {}
+            }
         }
+    }
+
+    /// Stores users, and waits until they hold. So must those from a session: the bulletin drops what a node has stored.
+    async fn apply_users(&self, users: NewerUsers) {
+        if !users.is_empty()
+            && let Err(error) = self.store(|received| received.accept_users(users)).await
+        {
+            warn!(
+                error = error_chain(&error),
+                "newer users are applied, but cannot be stored"
+            );
+        }
+        let changes = self.received.user_changes.load(Ordering::Relaxed);
+        let _ = self
+            .configured
+            .subscribe()
+            .wait_for(|configured| *configured >= changes)
+            .await;
     }
 }
 
 impl Received {
+    /// Counts new clusters of the desired state as a change if they have other users than before.
+    pub(super) fn count_user_changes(&self, before: Option<&Desired>, new: Option<&Desired>) {
+        let differs = |new: &Cluster| {
+            let (tenant, name) = (TenantId::new(new.tenant), new.name.clone());
+            let known = before.and_then(|before| changes::cluster(before, &ClusterName { tenant, name }));
+            known.is_some_and(|known| {
+                (&known.users, &known.client_certificates) != (&new.users, &new.client_certificates)
+            })
+        };
+        if new.is_some_and(|new| new.clusters.iter().any(differs)) {
+            self.user_changes.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// Stores those users that change something here, and has them applied, even after an error of the disk.
     fn accept_users(&self, users: NewerUsers) -> Result<Acceptance, DesiredFileError> {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
@@ -94,27 +147,32 @@ pub(super) fn users_generation(wanted: &Option<Arc<Desired>>) -> u64 {
     clusters.map(|cluster| cluster.users_generation).max().unwrap_or(0)
 }
 
-/// Reads to the end of the bulletin, and returns the newest users. Earlier ones may be revoked, so they never count.
-async fn read(log: &dyn Log, position: &mut Position) -> Result<NewerUsers, Box<dyn std::error::Error + Send + Sync>> {
-    let answer = log.describe(vec![StreamId::BULLETIN]).next().await;
-    let Some(status) = answer.ok_or(Unknown::Disconnected)?.outcome? else {
-        return Ok(NewerUsers::new());
-    };
-    let (stream, (losses, read)) = (status.description, *position);
-    let mut read = read.filter(|_| losses == stream.losses()).max(stream.trim);
-    let (mut batches, mut users) = (Batches::of(StreamId::BULLETIN), NewerUsers::new());
-    while let Some(next) = Lsn::after(read).filter(|_| read < stream.tail) {
-        for (lsn, record) in batches.reported(log, next).await?.numbered() {
-            let Bulletin { generation, clusters } = Bulletin::decode(&*record.payload)?;
-            for cluster in clusters {
-                let (tenant, name) = (TenantId::new(cluster.tenant), cluster.name.clone());
-                users.insert(ClusterName { tenant, name }, (generation, cluster));
+impl Reader {
+    /// Reads to the end of the bulletin, and returns the newest users. Doesn't wait for the leader any more once that is `outdated`.
+    async fn read(&mut self, log: &dyn Log, outdated: impl Future<Output = ()>) -> Result<NewerUsers, Failure> {
+        let mut answers = pin!(log.describe(vec![StreamId::BULLETIN]).take_until(outdated));
+        let Some(status) = answers.next().await.ok_or(Unknown::Disconnected)?.outcome? else {
+            return Ok(NewerUsers::new());
+        };
+        let (stream, mut batches) = (status.description, Batches::of(StreamId::BULLETIN));
+        self.read = self.read.filter(|_| self.losses == stream.losses()).max(stream.trim);
+        self.losses = stream.losses();
+        while let Some(next) = Lsn::after(self.read).filter(|_| self.read < stream.tail) {
+            for (lsn, record) in batches.reported(log, next).await?.numbered() {
+                // Otherwise one record would keep every node from serving.
+                let invalid =
+                    |error: &prost::DecodeError| error!(%lsn, %error, "skipping an invalid record of the bulletin");
+                let decoded = Bulletin::decode(&*record.payload).inspect_err(invalid);
+                let Bulletin { generation, clusters } = decoded.unwrap_or_default();
+                for cluster in clusters {
+                    let (tenant, name) = (TenantId::new(cluster.tenant), cluster.name.clone());
+                    self.users.insert(ClusterName { tenant, name }, (generation, cluster));
+                }
+                self.read = Some(lsn);
             }
-            read = Some(lsn);
         }
+        Ok(std::mem::take(&mut self.users))
     }
-    *position = (stream.losses(), read);
-    Ok(users)
 }
 
 #[cfg(test)]
@@ -131,6 +189,7 @@ mod tests {
                 wanted: tokio::sync::watch::Sender::new(file.take()),
                 stored: file.into(),
                 unapplied: Default::default(),
+                user_changes: Default::default(),
                 refused: Default::default(),
             }
         };

@@ -54,16 +54,21 @@ impl Pulse {
 
     /// Whether the thread has been busy with a single task for longer than [`STUCK_AFTER`]. Must be called more often than that.
     pub(crate) fn is_stuck(&self, now: BootTime) -> bool {
+        self.request(now) > STUCK_AFTER
+    }
+
+    /// Requests a sign of life, unless the thread is waiting for work. Returns the time for which it has owed one.
+    pub(crate) fn request(&self, now: BootTime) -> Duration {
         if !self.is_awake.load(Ordering::Acquire) {
-            return false;
+            return Duration::ZERO;
         }
         match self.requested_at.get() {
             None => {
                 self.requested_at.set(Some(now));
                 self.request.notify_one();
-                false
+                Duration::ZERO
             }
-            Some(requested_at) => now.elapsed_since(requested_at) > STUCK_AFTER,
+            Some(requested_at) => now.elapsed_since(requested_at),
         }
     }
 }

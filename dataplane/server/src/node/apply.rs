@@ -28,15 +28,17 @@ impl DataNode {
     /// clusters with an invalid new configuration, which keep their current one. Waits for the removal of a replica only if
     /// its stream is needed, and at most for 10 s.
     pub async fn apply(&self, layout: Layout, unchanged: &BTreeSet<ClusterName>) -> Vec<Refused> {
-        self.apply_part(layout, &Scope::default(), unchanged).await
+        self.apply_part(layout, &Scope::default(), unchanged, || ()).await
     }
 
-    /// Like [`Self::apply`], but leaves alone what is out of scope.
+    /// Like [`Self::apply`], but leaves alone what is out of scope. Calls `configured` once no request can run with an earlier
+    /// configuration of its cluster.
     pub(crate) async fn apply_part(
         &self,
         layout: Layout,
         scope: &Scope,
         unchanged: &BTreeSet<ClusterName>,
+        configured: impl FnOnce(),
     ) -> Vec<Refused> {
         self.shared.forwarders.set(&layout.gateway);
         let closed = self.gateway.apply(layout.gateway, scope.routes.as_ref()).err();
@@ -51,6 +53,7 @@ impl DataNode {
         self.reserve(&inventory, &wanted);
         update_clusters(&mut inventory, clusters, scope, &mut refused);
         remove_unwanted(&mut inventory, &wanted, scope, &mut refused);
+        configured();
         let mut wanted = Vec::from_iter(wanted);
         wanted.sort_by_key(|(stream, _)| inventory.removals.contains_key(stream));
         drop(inventory);

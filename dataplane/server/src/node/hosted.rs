@@ -149,12 +149,18 @@ impl Inventory {
                 .filter_map(|shard| self.replicas.get(&shard.stream));
             let workers = BTreeSet::from_iter(replicas.filter_map(|replica| replica.worker));
             for (id, (orders, _)) in workers.iter().filter_map(|id| self.workers.get_key_value(id)) {
-                self.check_answers(*id)?;
+                if orders.capacity() < ORDERS_MAX / 2 {
+                    self.check_answers(*id)?;
+                }
                 let tls = cluster.tls()?;
                 order(
                     orders,
                     Order::Cluster(Arc::clone(&cluster.layout), tls, cluster.plugins.clone()),
                 )?;
+                // The worker takes its orders with the sign of life, and so before it runs another request, even if it is stuck now.
+                if let Some(handle) = self.handles.get(id) {
+                    handle.watched.pulse.request(self.node.shared.clock.boot());
+                }
             }
         }
         self.clusters.insert(name, cluster);

@@ -948,6 +948,14 @@ pub(crate) const ALL: &[Mutation] = &[
         test: "bulletin::tests::an_older_copy_is_found_out_by_the_log_alone_and_writes_nothing_to_it",
     },
     Mutation {
+        name: "users-before-data",
+        file: "dataplane/server/src/node/gate.rs",
+        text: "self.resumed_at < self.covered_until",
+        without: "true",
+        target: "--package tenure-server --lib",
+        test: "control::tests::bulletin::a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile",
+    },
+    Mutation {
         name: "silent-node",
         file: "controlplane/server/src/reconcile/recovery.rs",
         text: "missing.extend(unanswered);",

@@ -140,7 +140,7 @@ async fn a_part_of_a_layout_changes_nothing_outside_of_its_scope() {
     gateway.routes = added;
     let clusters = vec![comes];
     let part = Layout { clusters, gateway };
-    assert_eq!(node.apply_part(part, &scope, &BTreeSet::new()).await, []);
+    assert_eq!(node.apply_part(part, &scope, &BTreeSet::new(), || ()).await, []);
     for url in [urls[0], urls[2]] {
         connect(url).await.ask("INCR k", ":1\r\n").await;
     }
