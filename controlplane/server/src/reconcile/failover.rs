@@ -1,6 +1,7 @@
 //! Unplanned failovers: gives a shard with a silent owner to its most advanced replica.
-//! No owner is fenced before the log's leader has heard nothing of it for L + L/6. An attempt is in SQL before its fence is sent, and its
-//! outcome afterwards. Replicas wait L/6 longer and then nominate themselves; the first fence in the log wins.
+//! No owner is fenced before the log's leader has heard nothing of it for L + L/6, unless it is lost and replaced. An attempt is in SQL before its
+//! fence is sent, and its outcome afterwards.
+//! Replicas wait L/6 longer and then nominate themselves; the first fence in the log wins.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -157,7 +158,8 @@ fn attempt(view: &View, shard: &Shard) -> Option<(FailoverAttempt, LeaseLength)>
     if seen.released && view.can_sleep(shard) && shard.give_up != Some(expect) {
         return None;
     }
-    let reason = reason(seen, lease)?;
+    let reason =
+        reason(seen, lease).or_else(|| is_replaced(view, shard, seen).then_some(FailoverReason::OwnerSilent))?;
     let to = choose(view, shard, seen, owner, lease)?;
     let attempt = FailoverAttempt {
         id: FailoverId::new(new_id()),
@@ -179,6 +181,13 @@ fn reason(seen: &StreamSeen, lease: LeaseLength) -> Option<FailoverReason> {
     (seen.silent >= fence_after(lease)).then_some(FailoverReason::OwnerSilent)
 }
 
+/// Whether the owner's replica was replaced while its node was lost, and the node doesn't know that. It can be back at the log and keep its
+/// lease for ever, but no address leads to it.
+fn is_replaced(view: &View, shard: &Shard, seen: &StreamSeen) -> bool {
+    let is_gone = |node| view.is_dead(node) && view.members_of(shard.id).all(|replica| replica.node != node);
+    !seen.released && !shard.has_ended() && seen.owned.is_some_and(|(_, owner)| is_gone(owner.node))
+}
+
 /// Returns the silence after which an owner that has not released its epoch may be fenced: L + L/6.
 pub(crate) fn fence_after(lease: LeaseLength) -> Duration {
     lease.as_duration() + lease.as_duration() / 6
@@ -196,7 +205,9 @@ fn choose(view: &View, shard: &Shard, seen: &StreamSeen, owner: Owner, lease: Le
     let followers: Vec<_> = followers.collect();
     let may_own = |node: NodeId| node != owner.node && followers.iter().any(|(follower, _)| *follower == node);
     let is_newer = |node: NodeId| view.left_behind(shard, node, may_own).is_some();
-    let may_lack_records = seen.silent >= lease.as_duration() * 3;
+    // An owner that was replaced may go on writing, so that no report has its last record.
+    let may_lack_records =
+        seen.silent >= lease.as_duration() * 3 || is_replaced(view, shard, seen) && seen.silent < fence_after(lease);
     // The epoch was released for the preferred node, which may still be reading its last records.
     let is_reserved = seen.released && shard.give_up.is_some() && seen.silent < fence_after(lease);
     let candidates = followers
@@ -253,6 +264,9 @@ fn outcome(view: &View, attempt: FailoverAttempt) -> Change {
         let before =
             before.and_then(|seen| Some((data_node(seen.owned?.1.node), seen.silent, seen.lease?.as_duration())));
         let reason = match (attempt.reason, before) {
+            (FailoverReason::OwnerSilent, Some((owner, silent, lease))) if silent < lease => {
+                format!("{owner} is lost, and its replica was replaced")
+            }
             (FailoverReason::OwnerSilent, Some((owner, silent, lease))) => format!(
                 "the log had not heard from {owner} for {} ms, and its lease is {} ms",
                 silent.as_millis(),
@@ -320,6 +334,23 @@ mod tests {
     fn no_owner_is_fenced_before_a_lease_and_a_sixth_of_silence() {
         assert_eq!(chosen(&silent(1399)), None);
         assert_eq!(chosen(&silent(1400)), Some((2, FailoverReason::OwnerSilent)));
+    }
+
+    #[test]
+    fn an_owner_that_was_replaced_is_fenced_although_it_is_back_at_the_log() {
+        for (is_lost, is_member, is_fenced) in [(true, false, true), (true, true, false), (false, false, false)] {
+            let mut state = silent(0);
+            set(&mut state, 2, 9);
+            set(&mut state, 3, 8);
+            if is_lost {
+                state.0.nodes[0].seen_at = before(60_000);
+            }
+            state
+                .0
+                .replicas
+                .retain(|replica| is_member || replica.node != NodeId::new(1));
+            assert_eq!(chosen(&state), is_fenced.then_some((2, FailoverReason::OwnerSilent)));
+        }
     }
 
     #[test]
