@@ -26,6 +26,8 @@ pub struct Users {
     by_name: BTreeMap<Box<[u8]>, Arc<User>>,
     certificates: Option<ClientCertificates>,
     digest: u64,
+    /// Whether the node got them after their change may have been answered. Logins since then would have failed on time.
+    pub(crate) is_late: bool,
 }
 
 impl Users {
@@ -37,6 +39,7 @@ impl Users {
             by_name: users.into_iter().map(named).collect(),
             certificates,
             digest,
+            is_late: false,
         }
     }
 
@@ -68,6 +71,20 @@ impl Users {
     /// Whether a client has a certificate, or needs none.
     pub(crate) fn admits(&self, client: &Client) -> bool {
         client.has_certificate.get() || !self.certificates.as_ref().is_some_and(|setting| setting.required)
+    }
+
+    /// Whether these users refuse a login that earlier ones have accepted for this client.
+    pub(crate) fn may_refuse(&self, earlier: &Self, client: &Client, name: &[u8]) -> bool {
+        let (Some(before), Some(user)) = (earlier.get(name), self.get(name)) else {
+            return false;
+        };
+        let has_passwords = match (&before.passwords, &user.passwords) {
+            (_, Allowed::All) => true,
+            (Allowed::All, Allowed::Only(_)) => false,
+            (Allowed::Only(old), Allowed::Only(new)) => old.iter().all(|password| new.contains(password)),
+        };
+        let has_authorities = !client.has_certificate.get() || self.authorities_pem() == earlier.authorities_pem();
+        !has_passwords || !has_authorities || before.is_enabled && !user.is_enabled
     }
 
     /// Returns the authorities of client certificates, in PEM format.

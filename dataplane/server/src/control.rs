@@ -31,7 +31,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
@@ -92,7 +92,7 @@ pub struct Control {
     introduction: Introduction,
     received: Arc<Received>,
     applied: watch::Sender<Applied>,
-    /// Number of [changes of users](Received::user_changes) that hold for all requests, except in refused clusters.
+    /// Number of changes of users that hold for all requests, except in refused clusters.
     configured: watch::Sender<u64>,
     /// Modules of plugins. `None` if this node runs no plugins.
     modules: Option<Modules>,
@@ -112,10 +112,21 @@ struct Received {
     wanted: watch::Sender<Option<Arc<Desired>>>,
     /// Part of it that has to be applied. Changed while `wanted` is locked.
     unapplied: Mutex<Scope>,
-    /// Number of its changes since the start that have changed users. Changed while `wanted` is locked.
-    user_changes: AtomicU64,
+    /// Changed while `wanted` is locked.
+    user_changes: Mutex<UserChanges>,
+    /// Whether the session brings changes that the control plane may have answered without this node.
+    is_catching_up: AtomicBool,
     /// Error if the last received state was refused.
     refused: watch::Sender<Option<Outdated>>,
+}
+
+/// Changes of users in a desired state.
+#[derive(Debug, Clone, Copy, Default)]
+struct UserChanges {
+    /// Number since the start.
+    count: u64,
+    /// Whether one that is still to be applied has arrived late.
+    is_late: bool,
 }
 
 /// Reason for refusing a desired state.
@@ -187,7 +198,8 @@ impl Control {
                 stored: Mutex::new(desired_file),
                 wanted,
                 unapplied: Mutex::default(),
-                user_changes: AtomicU64::default(),
+                user_changes: Mutex::default(),
+                is_catching_up: AtomicBool::default(),
                 refused: watch::Sender::default(),
             }),
             applied: watch::Sender::default(),
@@ -282,7 +294,10 @@ impl Control {
         loop {
             let newest = wanted.borrow_and_update().as_ref().map(|desired| {
                 scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
-                let changes = self.received.user_changes.load(Ordering::Relaxed);
+                let mut noted = self.received.user_changes();
+                let changes = *noted;
+                noted.is_late = false;
+                drop(noted);
                 (changes::part(desired, &scope), plugins::needed(desired), changes)
             });
             let mut incomplete = Incomplete::default();
@@ -331,9 +346,15 @@ impl Control {
         }
     }
 
-    /// Applies the part of the desired state that is in scope. `modules`: those of the whole state. `changes`: the number of changes of
-    /// users that it has.
-    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: Needed, changes: u64) -> Incomplete {
+    /// Applies the part of the desired state that is in scope. `modules` and `changes`: those of the whole state.
+    async fn apply(
+        &self,
+        node: &DataNode,
+        part: Desired,
+        scope: &Scope,
+        modules: Needed,
+        changes: UserChanges,
+    ) -> Incomplete {
         let generation = part.generation;
         let Converted {
             mut layout,
@@ -344,12 +365,15 @@ impl Control {
             warn!(cluster = %cluster.name, reason, "ignoring an invalid part of the desired state");
         }
         self.crashes.turn_off(&mut layout);
+        for cluster in &mut layout.clusters {
+            cluster.users.is_late = changes.is_late;
+        }
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
         let pending = self.add_modules(node, &mut layout, modules, &mut refused).await;
         let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
         let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
-        let configured = || _ = self.configured.send_replace(changes);
+        let configured = || _ = self.configured.send_replace(changes.count);
         let incomplete = node.apply_part(layout, scope, &unchanged, configured).await;
         let may_retry = !incomplete.is_empty() || !pending.missing.is_empty() || pending.lacks_memory;
         refused.extend(incomplete);
@@ -470,6 +494,10 @@ impl Received {
             let scope = changes::patch(Arc::make_mut(wanted.get_or_insert_default()), change);
             self.unapplied().add(scope);
         });
+    }
+
+    fn user_changes(&self) -> MutexGuard<'_, UserChanges> {
+        self.user_changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn unapplied(&self) -> MutexGuard<'_, Scope> {

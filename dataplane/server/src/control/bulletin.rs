@@ -83,7 +83,7 @@ impl Control {
                 "newer users are applied, but cannot be stored"
             );
         }
-        let changes = self.received.user_changes.load(Ordering::Relaxed);
+        let changes = self.received.user_changes().count;
         let _ = self
             .configured
             .subscribe()
@@ -102,8 +102,10 @@ impl Received {
                 (&known.users, &known.client_certificates) != (&new.users, &new.client_certificates)
             })
         };
-        if new.is_some_and(|new| new.clusters.iter().any(differs)) {
-            self.user_changes.fetch_add(1, Ordering::Relaxed);
+        if let Some(changed) = new.and_then(|new| new.clusters.iter().find(|new| differs(new))) {
+            let mut changes = self.user_changes();
+            changes.count += 1;
+            changes.is_late |= changed.users_generation > 0 || self.is_catching_up.load(Ordering::Relaxed);
         }
     }
 
@@ -190,6 +192,7 @@ mod tests {
                 stored: file.into(),
                 unapplied: Default::default(),
                 user_changes: Default::default(),
+                is_catching_up: Default::default(),
                 refused: Default::default(),
             }
         };

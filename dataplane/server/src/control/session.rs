@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
@@ -44,6 +45,10 @@ const RECONNECT_AFTER_MAX: Duration = Duration::from_secs(2);
 
 /// Duration after which a session counts as successful.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// Pause between two messages in which the control plane may have answered a change without this node. It sends two heartbeats a second.
+/// After such a pause, or that between two sessions, changes count as late for as long again.
+const LATE_AFTER: Duration = Duration::from_secs(2);
 
 /// Reason for the end of a session.
 #[derive(Debug, thiserror::Error)]
@@ -159,7 +164,14 @@ impl Control {
         ups: &mpsc::Sender<Up>,
     ) -> Ended {
         let mut downs = pin!(downs);
+        // A node without a state has missed nothing.
+        let (mut heard_at, mut late_until) = ((self.generation() == 0).then(Instant::now), Instant::now());
         while let Some(down) = downs.next().await {
+            let now = Instant::now();
+            if heard_at.replace(now).is_none_or(|before| now - before > LATE_AFTER) {
+                late_until = now + LATE_AFTER;
+            }
+            self.received.is_catching_up.store(now < late_until, Ordering::Relaxed);
             let message = match down {
                 Ok(Down { message }) => message,
                 Err(error) => {

@@ -394,8 +394,11 @@ impl Hosting {
         cluster.tls.replace(config.tls.clone());
         cluster.plugins.replace(&config.plugins);
         cluster.topology.set_layout(Arc::clone(&config.layout));
-        cluster.config = config;
+        let earlier = std::mem::replace(&mut cluster.config, config).layout;
         for running in self.running.values().filter(|running| running.cluster == name) {
+            if cluster.config.layout.users.is_late {
+                running.replica.frontend.revoke_late_logins(&earlier.users);
+            }
             running.replica.apply_limits();
         }
         self.reporter.publish();

@@ -1,4 +1,4 @@
-//! A node without a control plane, whose users change while it can't reach the log. Reading the bulletin is slower than renewing a lease.
+//! A node whose users change while it is away.
 
 use futures::StreamExt;
 use prost::Message;
@@ -45,6 +45,13 @@ async fn note(world: &World, cluster: &wire::Cluster, generation: u64, users: &s
     log.append(append).await.unwrap();
 }
 
+fn with_password(cluster: &wire::Cluster) -> wire::Cluster {
+    wire::Cluster {
+        users: cluster.users.replace("null", &format!("{:?}", [9; 32])),
+        ..cluster.clone()
+    }
+}
+
 /// Returns whether a client without a password gets to read, before it is closed or refused.
 async fn reads(cluster: &wire::Cluster) -> bool {
     let mut socket = loop {
@@ -63,6 +70,7 @@ async fn reads(cluster: &wire::Cluster) -> bool {
     }
 }
 
+/// It loses its network to the log, and has no control plane. Reading the bulletin is slower than renewing a lease.
 #[tokio::test]
 async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
     let (world, mut shop) = (World::new(), cluster("shop", 1));
@@ -83,10 +91,40 @@ async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
         assert!(!reads(&shop).await);
         note(&world, &shop, 5, &shop.users).await;
         while !reads(&shop).await {}
+
+        // The client may have come after the password was set.
+        let mut peer = Peer(TcpStream::connect(address(&shop)).await.unwrap());
+        peer.ask("DBSIZE", ":0\r\n").await;
+        note(&world, &shop, 6, &with_password(&shop).users).await;
+        peer.expect_end().await;
     };
     tokio::select! {
         never = Box::pin(control.run(&node, Vec::new())) => match never {},
         () = soon(test) => {}
     }
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_password_ends_connections_only_if_it_arrives_after_a_time_without_a_session() {
+    for is_late in [false, true] {
+        let (world, shop) = (World::new(), cluster("shop", 1));
+        let (node, control, ups) = (world.node(1), world.control(), mpsc::channel(1).0);
+        while_applying(&control, &node, async {
+            control.accept(desired(3, [shop.clone()])).await.unwrap();
+            control.ready(&node).await;
+            let mut peer = Peer(TcpStream::connect(address(&shop)).await.unwrap());
+            peer.ask("DBSIZE", ":0\r\n").await;
+            let changed = desired(4, [with_password(&shop)]);
+            if is_late {
+                control.receive(&node, stream::iter([down(changed)]), &ups).await;
+                return peer.expect_end().await;
+            }
+            control.accept(changed).await.unwrap();
+            while reads(&shop).await {}
+            peer.ask("DBSIZE", ":0\r\n").await;
+        })
+        .await;
+        node.stop().await;
+    }
 }
