@@ -14,6 +14,14 @@ use crate::repo::Repo;
 pub(crate) fn cargo(repo: &Repo, arguments: &str) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(repo.root()).args(arguments.split_whitespace());
+    // `cargo run` describes this package in these variables. The build script of ring watches them, so nearly everything would be compiled
+    // again after a plain `cargo build`, and once more for the next one.
+    for (name, _) in std::env::vars_os() {
+        let is_of_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        if name.to_str().is_some_and(is_of_package) {
+            command.env_remove(name);
+        }
+    }
     command
 }
 
