@@ -114,8 +114,18 @@ impl Gateway {
         }
     }
 
-    pub(crate) fn is_open(&self) -> bool {
+    fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Relaxed)
+    }
+
+    /// Whether it should get clients: it is open, and none has shown that its routes are old.
+    pub(crate) fn wants_clients(&self) -> bool {
+        self.is_open() && !self.forwarding.destinations.are_outdated()
+    }
+
+    /// Notes the start or the end of a session with the control plane, from which routes come.
+    pub(crate) fn set_in_session(&self, is_in_session: bool) {
+        self.forwarding.destinations.set_in_session(is_in_session);
     }
 
     /// Returns the stream to which the port of a cluster leads.
@@ -284,7 +294,9 @@ impl Forwarding {
         let connected = match arrived {
             Ok(None) => return,
             Ok(Some(arrived)) => {
-                let connected = Box::pin(seat.unless_evicted(arrived.connect(&self.origin, &self.counters))).await;
+                let connected =
+                    Box::pin(seat.unless_evicted(arrived.connect(&self.origin, &self.destinations, &self.counters)))
+                        .await;
                 connected.unwrap_or(Err(Refusal::NoPrimary))
             }
             Err(refusal) => Err(refusal),

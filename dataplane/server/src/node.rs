@@ -345,11 +345,11 @@ impl DataNode {
         Measurer::register(self.workers.subscribe(), dormant, registry)
     }
 
-    /// Returns a function that tells whether the node accepts clients at the stable addresses: it knows them, and is neither drained nor
+    /// Returns a function that tells whether the node accepts clients at the stable addresses: it knows their routes, and is neither drained nor
     /// stopping.
     pub fn accepts_clients(&self) -> impl Fn() -> bool + Send + Sync + use<> {
         let gateway = Arc::downgrade(&self.gateway);
-        move || gateway.upgrade().is_some_and(|gateway| gateway.is_open())
+        move || gateway.upgrade().is_some_and(|gateway| gateway.wants_clients())
     }
 
     /// Returns a function that tells whether the port of a cluster leads to a primary on this node, so that its clients aren't forwarded.
@@ -366,6 +366,11 @@ impl DataNode {
     /// Sets the networks from which a connection to a stable address may begin with a PROXY header. Default none.
     pub fn set_load_balancers(&self, networks: Vec<ipnet::IpNet>) {
         self.gateway.set_load_balancers(networks);
+    }
+
+    /// Notes the start or the end of a session with the control plane.
+    pub(crate) fn set_in_session(&self, is_in_session: bool) {
+        self.gateway.set_in_session(is_in_session);
     }
 
     /// Returns the number of client connections that the node forwards.

@@ -92,6 +92,7 @@ impl Control {
             match client.session(sent).await {
                 Ok(answer) => {
                     info!("connected to the control plane");
+                    node.set_in_session(true);
                     node.user_changes().connect(Some(module_channel.clone()));
                     self.source.send_replace(Some(Source::ControlPlane(module_channel)));
                     self.receive(node, answer.into_inner(), &ups).await
@@ -109,6 +110,7 @@ impl Control {
             () = self.send_reports(node, &ups) => Ended::ByControlPlane,
         };
         self.source.send_replace(None);
+        node.set_in_session(false);
         node.user_changes().connect(None);
         node.engines().set(None, BTreeSet::new());
         node.set_loads_elsewhere([]);

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::counters::{Counters, Refusal};
-use super::destinations::{Destination, Location};
+use super::destinations::{Destination, Destinations, Location};
 use super::heartbeat::Heartbeat;
 use super::origin::Origin;
 use super::route::{Reached, Route};
@@ -72,23 +72,29 @@ pub(super) struct Connected {
 }
 
 impl Arrived {
-    /// Connects the client with the primary. Waits while there is none or it can't be reached.
-    pub(super) async fn connect(self, origin: &Arc<Origin>, counters: &Counters) -> Result<Connected, Refusal> {
+    /// Connects the client with the primary. Waits while there is none or it can't be reached, unless this node can't learn where it is.
+    pub(super) async fn connect(
+        self,
+        origin: &Arc<Origin>,
+        all: &Destinations,
+        counters: &Counters,
+    ) -> Result<Connected, Refusal> {
         let Some(files) = self.destination.connections.take(FILES) else {
             Box::pin(self.refuse(Purpose::OverLimit, origin, counters)).await;
             return Err(Refusal::Limit);
         };
+        let is_reader = self.addresses.purpose == Purpose::Reader;
         let reached = tokio::select! {
-            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached,
-            () = self.left() => Ok(None),
+            reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok(),
+            () = all.outdated(&self.destination), if !is_reader => None,
+            () = self.left() => Some(None),
         };
-        let Ok(reached) = reached else {
+        let Some(reached) = reached else {
             Box::pin(self.refuse(Purpose::Refusal, origin, counters)).await;
             return Err(Refusal::NoPrimary);
         };
         let (known, replica, primary) = reached.ok_or(Refusal::NoPrimary)?;
         let (heartbeats, stream) = (&self.destination.heartbeats, known.stream);
-        let is_reader = self.addresses.purpose == Purpose::Reader;
         Ok(Connected {
             is_reader,
             route: Route::new(self.socket, self.hello.bytes, primary, self.closer).map_err(|_| Refusal::Limit)?,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tenure_types::{NodeId, StreamId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
 use super::counters::Refusal;
 use super::heartbeat::Heartbeats;
@@ -43,6 +44,21 @@ struct Table {
     server_names: BTreeMap<String, StreamId>,
     routes: BTreeMap<StreamId, RouteLayout>,
     used: BTreeMap<StreamId, Used>,
+    /// Nodes that a route has lost. One of them as the primary doesn't mean that the route is old.
+    former: BTreeSet<(StreamId, NodeId)>,
+    updates: Updates,
+}
+
+/// Source of new routes.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Updates {
+    /// The control plane sends them, so one with an unknown primary is on its way.
+    #[default]
+    Arrive,
+    /// There is no session with the control plane. The routes may be current.
+    Paused,
+    /// There is none, and the log has named a primary that its route lacks. Ends with the next session.
+    Missed,
 }
 
 /// Destination that has clients, or had some recently.
@@ -118,6 +134,11 @@ impl Destinations {
         let shared_port = std::mem::replace(&mut table.shared_port, layout.shared_port);
         let used = table.used.keys().filter_map(|stream| table.routes.get(stream));
         let resharded = Vec::from_iter(used.filter(|route| route.any_replica).cloned());
+        for new in &layout.routes {
+            let old = table.routes.get(&new.stream).into_iter().flat_map(|old| &old.replicas);
+            let lost = old.filter(|old| new.replicas.iter().all(|new| new.node != old.node));
+            table.former.extend(lost.map(|old| (new.stream, old.node)));
+        }
         if streams.is_none() {
             (table.ports, table.server_names, table.routes) = Default::default();
         }
@@ -152,7 +173,36 @@ impl Destinations {
         table
             .used
             .retain(|_, used| used.destination.location.borrow().replicas.is_some());
+        table.former.retain(|(stream, _)| table.routes.contains_key(stream));
         streams.is_none() || old_ports != new_ports || shared_port != table.shared_port
+    }
+
+    /// Notes the start or the end of a session with the control plane.
+    pub(super) fn set_in_session(&self, is_in_session: bool) {
+        let updates = &mut self.lock().updates;
+        *updates = match (is_in_session, *updates) {
+            (true, _) => Updates::Arrive,
+            (false, Updates::Missed) => Updates::Missed,
+            (false, Updates::Arrive | Updates::Paused) => Updates::Paused,
+        };
+    }
+
+    /// Whether a client has shown that the routes are old, and no new ones can arrive.
+    pub(super) fn are_outdated(&self) -> bool {
+        self.lock().updates == Updates::Missed
+    }
+
+    /// Resolves when the primary of a destination is a replica that this node has never heard of, and won't hear of.
+    pub(super) async fn outdated(&self, destination: &Destination) {
+        let mut location = destination.location();
+        loop {
+            let unknown = location.borrow_and_update().unknown_primary();
+            if unknown.is_some_and(|primary| self.lock().note_unknown(primary)) {
+                return;
+            }
+            // The destination is in use, so its sender exists.
+            let _ = location.changed().await;
+        }
     }
 
     /// Returns all ports.
@@ -306,6 +356,16 @@ impl Destinations {
 }
 
 impl Table {
+    /// Notes a primary that its route lacks. Returns whether waiting for another route is in vain.
+    fn note_unknown(&mut self, primary: (StreamId, NodeId)) -> bool {
+        let is_missed = self.updates != Updates::Arrive && !self.former.contains(&primary);
+        if is_missed && std::mem::replace(&mut self.updates, Updates::Missed) == Updates::Paused {
+            let (stream, node) = primary;
+            warn!(%stream, %node, "a shard has moved while this node has no control plane: failing health checks");
+        }
+        is_missed
+    }
+
     /// Moves the clients of a route to the shard that has its URL now. Their connections go on, because that has the same addresses.
     fn follow_resharding(&mut self, old: &RouteLayout) -> Option<()> {
         let by_port = old.port.and_then(|port| self.ports.get(&port));
@@ -369,6 +429,13 @@ impl Location {
     /// Whether the log has answered.
     pub(super) fn is_observed(&self) -> bool {
         self.primary != Primary::Unknown
+    }
+
+    /// Returns the stream and its primary, if that is none of the replicas.
+    fn unknown_primary(&self) -> Option<(StreamId, NodeId)> {
+        let Primary::On(node) = self.primary else { return None };
+        let is_unknown = self.replicas.as_ref()?.iter().all(|replica| replica.node != node);
+        is_unknown.then_some((self.stream, node))
     }
 
     /// Whether the last primary has released the shard.

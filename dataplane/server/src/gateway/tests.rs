@@ -24,6 +24,7 @@ struct World {
     log: MemoryLog,
     address: SocketAddr,
     replicas: Vec<TcpListener>,
+    route: RouteLayout,
 }
 
 impl World {
@@ -70,21 +71,23 @@ impl World {
             reader_name: None,
             sleeps: false,
         };
-        gateway
-            .apply(
-                GatewayLayout {
-                    routes: vec![route],
-                    ..GatewayLayout::default()
-                },
-                None,
-            )
-            .unwrap();
-        Self {
+        let world = Self {
             gateway,
             log,
             address: port,
             replicas,
-        }
+            route,
+        };
+        world.apply();
+        world
+    }
+
+    fn apply(&self) {
+        let layout = GatewayLayout {
+            routes: vec![self.route.clone()],
+            ..GatewayLayout::default()
+        };
+        self.gateway.apply(layout, None).unwrap();
     }
 
     /// Makes a node the primary.
@@ -147,6 +150,26 @@ async fn a_client_that_sends_half_a_client_hello_is_closed_at_the_deadline() {
     let began = Instant::now();
     client.expect_end().await;
     assert!(began.elapsed() >= HELLO_TIMEOUT && world.refused(Refusal::NoHello) == 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_missed_a_move_refuses_at_once_and_wants_no_clients_until_its_next_session() {
+    // Node 3 is new, and the route has lost node 2.
+    for (is_in_session, primary, has_missed) in [(false, 3, true), (true, 3, false), (false, 2, false)] {
+        let mut world = World::new().await;
+        world.route.replicas.pop();
+        world.replicas.clear();
+        world.apply();
+        world.gateway.set_in_session(is_in_session);
+        world.fence_for(primary, 0).await;
+        let (mut client, began) = (world.connect().await, Instant::now());
+        client.send("PING").await;
+        client.expect_end().await;
+        assert_eq!(began.elapsed() < Duration::from_secs(10), has_missed);
+        assert_eq!(world.gateway.wants_clients(), !has_missed);
+        world.gateway.set_in_session(true);
+        assert!(world.gateway.wants_clients());
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -127,7 +127,7 @@ async fn run_node(
     register_metrics(&metrics_port, &data_node, &control).or_hint(DEFECT)?;
     let (accepts_clients, heard) = (data_node.accepts_clients(), contact.clone());
     let problem: Problem = Arc::new(move || match (accepts_clients(), heard.is_recent()) {
-        (false, _) => Some("the node is starting, drained or stopping"),
+        (false, _) => Some("the node is starting, drained or stopping, or has missed the move of a shard"),
         (true, false) => Some("the node reaches no leader of the log"),
         (true, true) => None,
     });
