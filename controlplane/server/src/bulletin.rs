@@ -52,7 +52,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 struct Bulletin {
     /// Nodes that need the records, each with the generation at which it was last silent. One that is back has to store that first.
     silent: BTreeMap<NodeId, u64>,
-    /// Those nodes and losses of the log, for which the records were written.
+    /// Silent nodes and number of losses of the log when the records were written.
     occasion: Option<(BTreeSet<NodeId>, u64)>,
     /// Clusters in the records, each with its size in bytes.
     written: BTreeMap<ClusterId, (Revision, u64)>,

@@ -70,7 +70,7 @@ async fn reads(cluster: &wire::Cluster) -> bool {
     }
 }
 
-/// It loses its network to the log, and has no control plane. Reading the bulletin is slower than renewing a lease.
+/// Shows a lost network to the log, at a node without a control plane. Reading the bulletin is slower than renewing a lease.
 #[tokio::test]
 async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
     let (world, mut shop) = (World::new(), cluster("shop", 1));
