@@ -347,6 +347,9 @@ pub struct Report {
     /// Checks of the node that fail at present. Since 0.2.
     #[prost(message, repeated, tag = "10")]
     pub failed_checks: ::prost::alloc::vec::Vec<FailedCheck>,
+    /// Time on the clock of the node, which Down.users_lease returns. 0: the node asks for no lease. Since 0.2.
+    #[prost(fixed64, tag = "11")]
+    pub sent_at: u64,
 }
 /// Part of the clients' path that doesn't work on a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -466,7 +469,7 @@ pub struct Refusal {
 /// Without a message it is a heartbeat. That spares the node a ping, which would wait behind a large report.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Down {
-    #[prost(oneof = "down::Message", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "down::Message", tags = "1, 2, 3, 4, 5, 6")]
     pub message: ::core::option::Option<down::Message>,
 }
 /// Nested message and enum types in `Down`.
@@ -483,6 +486,10 @@ pub mod down {
         Loads(super::Loads),
         #[prost(message, tag = "5")]
         Change(super::DesiredChange),
+        /// Renewal of the lease on the users, counted from this sent_at of a Report. The node has been sent every change of users that was
+        /// answered without it, and none will be before the lease ends. Since 0.2.
+        #[prost(fixed64, tag = "6")]
+        UsersLease(u64),
     }
 }
 /// Difference between two desired states. A node that doesn't have the first one ends the session.
@@ -513,7 +520,7 @@ pub struct StoredChanges {
     #[prost(message, repeated, tag = "15")]
     pub changes: ::prost::alloc::vec::Vec<DesiredChange>,
 }
-/// Record of the stream `StreamId::BULLETIN` in the log, which a node reads while it has no session. Since 0.2.
+/// Record of the stream `StreamId::BULLETIN` in the log, which a node reads unless a session renews its lease on the users. Since 0.2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Bulletin {
     /// Generation that these users are from. A node whose Desired is as new ignores them.
@@ -535,6 +542,9 @@ pub struct ClusterUsers {
     pub users: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub client_certificates: ::prost::alloc::string::String,
+    /// Revision of the cluster in the control plane.
+    #[prost(uint64, tag = "6")]
+    pub revision: u64,
 }
 /// Loads that the other live nodes have reported for the tenants in the node's Report. Sent after every change; valid until the session ends.
 #[derive(Clone, PartialEq, ::prost::Message)]

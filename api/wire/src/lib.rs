@@ -13,3 +13,6 @@
 
 pub mod control_v1;
 pub mod log_v1;
+
+/// Length of a data node's lease on its users: see `Report.sent_at` and [`control_v1::Bulletin`]. Both sides rely on it, so it is part of the protocol.
+pub const USERS_LEASE: std::time::Duration = std::time::Duration::from_secs(2);

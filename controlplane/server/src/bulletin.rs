@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   node of the owner   newest generation of the desired states; each new one is a fence
-//!   records             `Bulletin` of `api/wire`, which data nodes read while they have no session
+//!   records             `Bulletin` of `api/wire`, which data nodes read when no session renews their lease on the users
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use tenure_log::{
     StreamStatus, Trim, Unknown,
 };
 use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId};
-use tenure_wire::control_v1 as wire;
+use tenure_wire::{USERS_LEASE, control_v1 as wire};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -207,6 +207,50 @@ impl Bulletin {
     }
 }
 
+/// Returns the nodes that may serve a cluster, and are silent.
+pub(crate) fn silent_hosts(view: &View, cluster: ClusterId) -> BTreeSet<NodeId> {
+    let silent = view
+        .nodes
+        .iter()
+        .map(|node| node.id)
+        .filter(|node| !view.is_alive(*node));
+    BTreeSet::from_iter(silent.filter(|node| hosted_by(view, *node).any(|hosted| hosted == cluster)))
+}
+
+/// Waits until the nodes that are silent now serve nobody with older users than these: the bulletin has had them for a whole lease.
+/// Has no timeout.
+pub(crate) async fn outlast_leases(log: Arc<dyn Log>, users: wire::ClusterUsers) {
+    let mut read = None;
+    while !find(&*log, &users, &mut read).await.unwrap_or(false) {
+        sleep(PAUSE_MIN).await;
+    }
+    // The clock of a node may be slower.
+    sleep(USERS_LEASE + USERS_LEASE / 100).await;
+}
+
+/// Reads the records after `read`. Returns whether one has these users or newer ones.
+async fn find(log: &dyn Log, users: &wire::ClusterUsers, read: &mut Option<Lsn>) -> Result<bool, Failure> {
+    let answer = log.describe(vec![STREAM]).next().await;
+    let Some(StreamStatus { description, .. }) = answer.ok_or(Unknown::Disconnected)?.outcome? else {
+        return Ok(false);
+    };
+    let is_as_new = |noted: &wire::ClusterUsers| {
+        (noted.tenant, &noted.name, noted.seed) == (users.tenant, &users.name, users.seed)
+            && noted.revision >= users.revision
+    };
+    *read = description.trim.max(*read);
+    while let Some(next) = Lsn::after(*read).filter(|_| *read < description.tail) {
+        let batch = timeout(PAUSE_MAX, log.tail(STREAM, next).next()).await?;
+        for (lsn, record) in batch.ok_or(Unknown::Disconnected)??.numbered() {
+            *read = Some(lsn);
+            if wire::Bulletin::decode(&*record.payload)?.clusters.iter().any(is_as_new) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 /// Returns the clusters that a node may serve. One that is cut off does not learn that its replicas were replaced.
 fn hosted_by(world: &World, node: NodeId) -> impl Iterator<Item = ClusterId> {
     let placed = world.all_replicas_on(node).map(|replica| world.shard(replica.shard));
@@ -216,7 +260,7 @@ fn hosted_by(world: &World, node: NodeId) -> impl Iterator<Item = ClusterId> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use tenure_control_model::{ControlPlane, Expect};
     use tenure_types::User;
 
@@ -225,18 +269,28 @@ mod tests {
 
     async fn leader() -> TestDatabase {
         let database = TestDatabase::new(&world()).await;
+        lead(&database.shared).await;
+        database
+    }
+
+    /// Makes this process the leader, and brings the bulletin up to date.
+    pub(crate) async fn write_bulletin(shared: &Shared) {
+        lead(shared).await;
+        settle(&mut Bulletin::default(), shared).await;
+    }
+
+    async fn lead(shared: &Shared) {
         let row = ControlPlane {
             name: "one".to_owned(),
-            process: database.shared.process,
+            process: shared.process,
             leads: true,
             host: String::new(),
             metrics: None,
-            seen_at: database.shared.now(),
+            seen_at: shared.now(),
             revision: Revision::FIRST,
         };
         let put = Write::PutControlPlane(row, Expect::Absent);
-        database.shared.store.apply(put.into()).await.unwrap();
-        database
+        shared.store.apply(put.into()).await.unwrap();
     }
 
     async fn settle(bulletin: &mut Bulletin, shared: &Shared) -> StreamStatus {
@@ -261,6 +315,25 @@ mod tests {
         assert_eq!(settle(&mut Bulletin::default(), &older.shared).await, noted);
         assert!(older.shared.store.world().await.unwrap().is_behind());
         assert!(!newest.shared.store.world().await.unwrap().is_behind());
+    }
+
+    #[tokio::test]
+    async fn the_leases_of_silent_nodes_are_outlasted_only_from_a_record_that_has_the_change() {
+        let (database, mut bulletin) = (leader().await, Bulletin::default());
+        let (shared, log) = (&database.shared, &database.shared.log);
+        database.clock.advance(2 * shared.options.node_lease);
+        settle(&mut bulletin, shared).await;
+        set_user(shared, "ann").await;
+        let world = shared.store.world().await.unwrap();
+        let (users, mut read) = (desired::users(&world, &world.clusters[SHOP]), None);
+        assert!(!find(&**log, &users, &mut read).await.unwrap());
+        settle(&mut bulletin, shared).await;
+        assert!(find(&**log, &users, &mut read).await.unwrap());
+
+        tokio::time::pause();
+        let outlasting = || outlast_leases(Arc::clone(log), users.clone());
+        assert!(timeout(USERS_LEASE, outlasting()).await.is_err());
+        assert!(timeout(2 * USERS_LEASE, outlasting()).await.is_ok());
     }
 
     #[tokio::test]

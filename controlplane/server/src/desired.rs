@@ -49,6 +49,7 @@ pub(crate) fn users(world: &World, cluster: &Cluster) -> wire::ClusterUsers {
         seed: cluster.seed,
         users: json(&cluster.users),
         client_certificates: cluster.client_certificates.as_ref().map(json).unwrap_or_default(),
+        revision: cluster.revision.get(),
     }
 }
 

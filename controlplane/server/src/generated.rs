@@ -44,7 +44,7 @@ pub mod nodes_server {
             &self,
             request: tonic::Request<::tenure_wire::control_v1::ModuleRequest>,
         ) -> std::result::Result<tonic::Response<Self::ModuleStream>, tonic::Status>;
-        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes that the control plane reaches. Fails with
+        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes. Fails with
         /// INVALID_ARGUMENT if it is refused for good. After any other error the change may have been made.
         async fn change_users(
             &self,

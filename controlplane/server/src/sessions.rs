@@ -1,7 +1,8 @@
 //! gRPC service for sessions of data nodes: reports up, the desired state down.
 //! Guarantees that a node has the identity in its certificate, and that only the newest session of a node counts. A
 //! node is sent its desired state once and then the changes of that, the engines of all nodes and the loads of its tenants on other nodes
-//! when these change, and only the plugin modules in its desired state.
+//! when these change, and only the plugin modules in its desired state. Its lease on the users is renewed only while the database shows it
+//! alive, so that no change of users is answered without it.
 //! Reports are in SQL within a fraction of a second, where the reconcilers read them.
 
 mod buffer;
@@ -12,6 +13,7 @@ mod usage;
 pub(crate) mod users;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ use tenure_control_model::{
     Write,
 };
 use tenure_control_store::StoreError;
-use tenure_types::{Host, NodeId, NodeRole, StreamId, TenantLoad, Timeline};
+use tenure_types::{Host, NodeId, NodeRole, StreamId, TenantLoad, Timeline, WallTime};
 use tenure_wire::control_v1::{self as wire, down, up};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -294,6 +296,8 @@ impl Sessions {
         let _counted = self.shared.metrics.track_session();
         // The first world may be from before the registration.
         let (mut has_existed, mut replicas) = (false, Table::default());
+        // Last report of the node in the world whose desired state was sent. `None` if that world may lack changes of users.
+        let mut seen_at = None;
         let mut world = self.world.clone();
         let mut engines = self.engines.clone();
         let mut heartbeats = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
@@ -317,6 +321,9 @@ impl Sessions {
                 message = ups.message() => match message {
                     Ok(Some(wire::Up { message: Some(up::Message::Report(report)) })) => {
                         let timeline = Timeline::of(report.generation);
+                        if report.sent_at > 0 && unsent.is_empty() && self.renews_lease(seen_at) {
+                            unsent.push_back(down::Message::UsersLease(report.sent_at));
+                        }
                         if let Err(invalid) = self.receive(&entry, sent, &mut replicas, report) {
                             // The next one might build on it.
                             warn!(%node, %invalid, "a report is invalid, ending the session");
@@ -354,6 +361,8 @@ impl Sessions {
                         return;
                     }
                     let Some(newest) = newest else { continue };
+                    let is_current = newest.recovery.is_none() && !newest.is_behind();
+                    seen_at = newest.node(node).filter(|_| is_current).map(|node| node.seen_at);
                     let is_alive = |report: &NodeReport| is_recent(report.at, self.shared.now(), self.shared.options.node_lease);
                     let messages = [sent.next(&newest, node), sent.loads(&newest, node, is_alive)];
                     unsent.extend(messages.into_iter().flatten());
@@ -366,6 +375,12 @@ impl Sessions {
                 }
             }
         }
+    }
+
+    /// Whether a node that the database has seen then gets a lease on its users.
+    fn renews_lease(&self, seen_at: Option<WallTime>) -> bool {
+        let is_alive = seen_at.is_some_and(|at| is_recent(at, self.shared.now(), self.shared.options.node_lease));
+        is_alive && !self.shared.awaits_bulletin.load(Ordering::Relaxed)
     }
 
     async fn recall(&self, node: NodeId, desired: &wire::Desired) -> Result<(), StoreError> {
@@ -563,10 +578,8 @@ mod tests {
         assert_eq!(sent.loads(&world, node, |_| false), message(Vec::new()));
     }
 
-    #[tokio::test]
-    async fn a_node_cannot_offer_a_port_for_clients_or_one_of_a_live_node() {
-        let database = TestDatabase::new(&world()).await;
-        let sessions = Sessions {
+    fn sessions(database: &TestDatabase) -> Sessions {
+        Sessions {
             shared: database.shared.clone(),
             buffer: Arc::default(),
             world: watch::channel(None).1,
@@ -574,7 +587,26 @@ mod tests {
             transfers: Transfers::default(),
             service: Service::new(database.shared.clone()),
             ended: Arc::default(),
-        };
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lease_on_users_is_renewed_only_for_a_live_node_and_by_a_database_that_is_no_older_copy() {
+        let database = TestDatabase::new(&world()).await;
+        let (sessions, shared) = (sessions(&database), &database.shared);
+        let seen_at = Some(shared.now());
+        for awaits_bulletin in [true, false] {
+            shared.awaits_bulletin.store(awaits_bulletin, Ordering::Relaxed);
+            assert_eq!(sessions.renews_lease(seen_at), !awaits_bulletin);
+        }
+        database.clock.advance(2 * shared.options.node_lease);
+        assert!(!sessions.renews_lease(seen_at));
+    }
+
+    #[tokio::test]
+    async fn a_node_cannot_offer_a_port_for_clients_or_one_of_a_live_node() {
+        let database = TestDatabase::new(&world()).await;
+        let sessions = sessions(&database);
         let register = |first, last| {
             let registration = Registration {
                 node: NodeId::new(4),

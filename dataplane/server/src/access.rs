@@ -1,11 +1,12 @@
 //! Access control: the users of a cluster, what they may do, and the record of what was denied.
-//! The control plane owns the users. Every replica has a copy in its layout, so logins and checks need nobody else. Leaves to
+//! The control plane owns the users. Every replica has a copy in its layout, so logins and checks wait for nobody. Leaves to
 //! `session` when a request is checked, and to `frontend` the connections of a user that has changed.
 
 mod certificate;
 mod changes;
 mod check;
 mod denials;
+mod lease;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ pub(crate) use self::certificate::log_in_by_certificate;
 pub(crate) use self::changes::{ChangeError, UserChanges};
 pub(crate) use self::check::{Denial, Denied, Lack, check, may_subscribe};
 pub(crate) use self::denials::{AccessLog, Context, Reason};
+pub(crate) use self::lease::{LeaseState, UsersLease};
 use crate::client::Client;
 
 /// Users of a cluster, and its setting for client certificates.
@@ -26,8 +28,6 @@ pub struct Users {
     by_name: BTreeMap<Box<[u8]>, Arc<User>>,
     certificates: Option<ClientCertificates>,
     digest: u64,
-    /// Whether the node got them after their change may have been answered. Logins since then would have failed on time.
-    pub(crate) is_late: bool,
 }
 
 impl Users {
@@ -39,7 +39,6 @@ impl Users {
             by_name: users.into_iter().map(named).collect(),
             certificates,
             digest,
-            is_late: false,
         }
     }
 
@@ -71,20 +70,6 @@ impl Users {
     /// Whether a client has a certificate, or needs none.
     pub(crate) fn admits(&self, client: &Client) -> bool {
         client.has_certificate.get() || !self.certificates.as_ref().is_some_and(|setting| setting.required)
-    }
-
-    /// Whether these users refuse a login that earlier ones have accepted for this client.
-    pub(crate) fn may_refuse(&self, earlier: &Self, client: &Client, name: &[u8]) -> bool {
-        let (Some(before), Some(user)) = (earlier.get(name), self.get(name)) else {
-            return false;
-        };
-        let has_passwords = match (&before.passwords, &user.passwords) {
-            (_, Allowed::All) => true,
-            (Allowed::All, Allowed::Only(_)) => false,
-            (Allowed::Only(old), Allowed::Only(new)) => old.iter().all(|password| new.contains(password)),
-        };
-        let has_authorities = !client.has_certificate.get() || self.authorities_pem() == earlier.authorities_pem();
-        !has_passwords || !has_authorities || before.is_enabled && !user.is_enabled
     }
 
     /// Returns the authorities of client certificates, in PEM format.

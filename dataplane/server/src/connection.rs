@@ -2,7 +2,7 @@
 //!
 //! Requests run in turns. A turn begins after the last read, so the lease is checked after everything that the turn
 //! executes has arrived, and it ends within the same poll. A poll does a limited amount of work, so that other
-//! connections aren't delayed.
+//! connections aren't delayed. Without the node's lease on its users it does none: nothing runs, and nothing is sent.
 //!
 //! The memory of a connection is limited, and an idle connection uses almost none. There are no deadlines here: other
 //! parts of the server end a connection through its [`Client`]. Leaves to `session` what a request does, and to
@@ -30,6 +30,7 @@ use tenure_ownership::Ticket;
 use tenure_resp::RequestParser;
 use tenure_types::BootTime;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Sleep, sleep};
 use tracing::debug;
 
@@ -38,6 +39,7 @@ use ended::Ended;
 pub(crate) use login::TOO_MANY_CLIENTS;
 use run::{Run, Stop};
 
+use crate::access::LeaseState;
 use crate::client::{Client, Departure, End, Tracker};
 use crate::layout::limit;
 use crate::output::Output;
@@ -63,6 +65,10 @@ const STALLED_AFTER: Duration = Duration::from_millis(500);
 /// Last reply to a client that is closed for its memory.
 const EVICTED: &str = "-ERR connections exceed 'maxmemory-clients', and this one is among the largest, so it is closed: send less at once\r\n";
 
+/// Last reply to a client of a node that has lost the lease on its users.
+const UNCONFIRMED: &str =
+    "-CLUSTERDOWN This node reaches neither the log nor the control plane. Nothing was executed: connect again\r\n";
+
 /// Connection of a client. The future ends when the client disconnects, or when the server closes the connection.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
@@ -82,6 +88,8 @@ pub(crate) struct Connection<S> {
     output: Output,
     /// Elapses when the socket has taken nothing of a full output for [`STALLED_AFTER`].
     stall: Option<Pin<Box<Sleep>>>,
+    /// Wait for a renewal of the lease on the users.
+    renewal: Option<Pin<Box<OwnedNotified>>>,
     phase: Phase,
     /// Reason to end the connection that was handled last.
     handled_end: Option<End>,
@@ -155,6 +163,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             dropped_bytes: 0,
             output,
             stall: None,
+            renewal: None,
             phase,
             handled_end: None,
             unflushed: false,
@@ -169,20 +178,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn step(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         self.follow_succession();
         self.handle_end()?;
+        // Otherwise the input would grow during the wait.
+        if self.renewal.is_some() && self.poll_users(cx)?.is_pending() {
+            return Ok(false);
+        }
         self.take_pushes();
         if self.has_lost_replies() {
             // Replies about committed records are still sent.
-            self.release();
-            self.send(cx)?;
+            if self.users_lease() == LeaseState::Valid {
+                self.release();
+                self.send(cx)?;
+            }
             return Err(Ended::RepliesLost);
         }
         if self.replica.frontend.clients.is_shedding() {
             self.replica.frontend.clients.wake_when_memory_is_freed(&self.client);
             return Ok(false);
         }
-        // 1. Read. 2. Begin the turn, which checks the lease. 3. Execute. In another order, a request could run under a
-        // lease that was checked before the request arrived.
+        // 1. Read. 2. Check the lease on the users. 3. Begin the turn, which checks that of the shard. 4. Execute. In another order,
+        // a request could run under a lease that was checked before the request arrived.
         let read = self.read(cx)?;
+        if self.poll_users(cx)?.is_pending() {
+            return Ok(false);
+        }
         let mut stop = self.execute();
         if matches!(stop, Stop::Blocked | Stop::AwaitsUnpause { .. }) && self.phase == Phase::HalfClosed {
             self.close();
@@ -208,6 +226,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.release_buffers();
         Ok(self.has_more(read, stop))
+    }
+
+    fn users_lease(&self) -> LeaseState {
+        self.replica.services.users_lease.state(self.replica.clock().boot())
+    }
+
+    /// Pending until the user of the client is known to be current. Fails if that takes too long.
+    fn poll_users(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
+        loop {
+            match self.users_lease() {
+                LeaseState::Valid => break,
+                LeaseState::Lapsed if self.handled_end < Some(End::SentAway) => {}
+                LeaseState::Lapsed | LeaseState::Lost => return Poll::Ready(Err(Ended::UsersUnconfirmed)),
+            }
+            self.renewal = match &mut self.renewal {
+                Some(renewal) => {
+                    ready!(renewal.as_mut().poll(cx));
+                    None
+                }
+                None => Some(Box::pin(self.replica.services.users_lease.changed())),
+            };
+        }
+        self.renewal = None;
+        // A renewal may have come with new users since this poll began. The worker takes them before it answers.
+        self.replica.services.pulse.poll_answered(cx).map(Ok)
     }
 
     /// Goes on with the replica that has taken over the address. A script or an export first fails at the one where it began.
@@ -594,16 +637,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.replica.frontend.tracking.disable(&self.client);
     }
 
-    /// Tells a client that it is closed for its memory. Only if no reply is missing: it takes the error for that of its next request.
+    /// Tells a client why it is closed. Only if no reply is missing: it takes the error for that of its next request.
     #[cold]
-    fn report_eviction(&mut self, cx: &mut Context<'_>) {
-        add(&self.replica.counters.evicted_clients, 1);
+    fn send_last_error(&mut self, cx: &mut Context<'_>, error: &str) {
         let may_have_run = self
             .session
             .blocked()
             .map_or(self.has_begun_request(), |request| request.is_served());
         if self.output.is_empty() && !may_have_run && !self.session.is_exporting() {
-            let _ = Pin::new(&mut self.socket).poll_write(cx, EVICTED.as_bytes());
+            let _ = Pin::new(&mut self.socket).poll_write(cx, error.as_bytes());
         }
     }
 
@@ -703,7 +745,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
                     reason: End::KeepsMostMemory,
                 } = ended
                 {
-                    self.report_eviction(cx);
+                    add(&self.replica.counters.evicted_clients, 1);
+                    self.send_last_error(cx, EVICTED);
+                } else if matches!(ended, Ended::UsersUnconfirmed) && self.handled_end.is_none() {
+                    // One that is sent away gets no error, so that it connects again by itself.
+                    self.send_last_error(cx, UNCONFIRMED);
                 }
                 self.shut_down(cx);
                 self.end_export(&ended);

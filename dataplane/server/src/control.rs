@@ -20,6 +20,7 @@ mod ledger;
 mod modules;
 mod plugin_logs;
 mod plugins;
+mod renewal;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
@@ -39,7 +40,7 @@ use std::{fmt, io};
 use futures::FutureExt;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
-use tenure_types::{Host, NodeId};
+use tenure_types::{BootTime, Host, NodeId};
 use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
 use tonic::transport::Channel;
@@ -53,7 +54,9 @@ use self::fetch::Source;
 pub use self::modules::Modules;
 use self::modules::{ModuleId, Needed};
 use self::plugins::PendingModules;
+use self::renewal::Renewal;
 use self::usage::Usage;
+use crate::background::Task;
 use crate::cluster_name::ClusterName;
 use crate::crash::CrashFile;
 use crate::layout::{ClusterLayout, Scope};
@@ -92,8 +95,12 @@ pub struct Control {
     introduction: Introduction,
     received: Arc<Received>,
     applied: watch::Sender<Applied>,
-    /// Number of changes of users that hold for all requests, except in refused clusters.
+    /// Number of [changes of users](Received::user_changes) that hold for all requests, except in refused clusters.
     configured: watch::Sender<u64>,
+    /// Start of the newest lease on the users that the control plane has granted.
+    granted: watch::Sender<BootTime>,
+    /// Renewal of that lease. Outlives [`run`](Self::run), because a node that stops still has clients.
+    renewal: Mutex<Option<Task>>,
     /// Modules of plugins. `None` if this node runs no plugins.
     modules: Option<Modules>,
     /// Source of modules. `None` without a session.
@@ -112,21 +119,10 @@ struct Received {
     wanted: watch::Sender<Option<Arc<Desired>>>,
     /// Part of it that has to be applied. Changed while `wanted` is locked.
     unapplied: Mutex<Scope>,
-    /// Changed while `wanted` is locked.
-    user_changes: Mutex<UserChanges>,
-    /// Whether the session brings changes that the control plane may have answered without this node.
-    is_catching_up: AtomicBool,
+    /// Number of its changes since the start that have changed users. Changed while `wanted` is locked.
+    user_changes: AtomicU64,
     /// Error if the last received state was refused.
     refused: watch::Sender<Option<Outdated>>,
-}
-
-/// Changes of users in a desired state.
-#[derive(Debug, Clone, Copy, Default)]
-struct UserChanges {
-    /// Number since the start.
-    count: u64,
-    /// Whether one that is still to be applied has arrived late.
-    is_late: bool,
 }
 
 /// Reason for refusing a desired state.
@@ -198,12 +194,13 @@ impl Control {
                 stored: Mutex::new(desired_file),
                 wanted,
                 unapplied: Mutex::default(),
-                user_changes: Mutex::default(),
-                is_catching_up: AtomicBool::default(),
+                user_changes: AtomicU64::default(),
                 refused: watch::Sender::default(),
             }),
             applied: watch::Sender::default(),
             configured: watch::Sender::default(),
+            granted: watch::Sender::new(BootTime::from_nanos(0)),
+            renewal: Mutex::default(),
             modules: None,
             source,
             fetch_errors: Mutex::default(),
@@ -229,13 +226,20 @@ impl Control {
     /// Applies the stored desired state and all new ones, and holds a session with the control plane over one of these channels at a time.
     /// Never returns, and works without the control plane.
     pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
-        let (gate, log) = node.gate();
         // Before anything is hosted.
-        gate.arm();
+        node.users_lease().require();
+        let renewal = Renewal {
+            lease: Arc::clone(node.users_lease()),
+            clock: Arc::clone(node.clock()),
+            log: Arc::clone(node.log()),
+            received: Arc::clone(&self.received),
+            configured: self.configured.subscribe(),
+        };
+        let renewal = node.spawn(renewal.run(self.granted.subscribe()));
+        *self.renewal.lock().unwrap_or_else(PoisonError::into_inner) = Some(renewal);
         tokio::select! {
             never = self.apply_all(node) => never,
             never = Box::pin(node.probe()) => never,
-            never = Box::pin(self.follow_bulletin(gate, log)) => never,
             never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
             never = self.report_all_usage(node.meters()) => never,
@@ -294,10 +298,7 @@ impl Control {
         loop {
             let newest = wanted.borrow_and_update().as_ref().map(|desired| {
                 scope.add(std::mem::replace(&mut self.received.unapplied(), Scope::of([], [])));
-                let mut noted = self.received.user_changes();
-                let changes = *noted;
-                noted.is_late = false;
-                drop(noted);
+                let changes = self.received.user_changes.load(Ordering::Relaxed);
                 (changes::part(desired, &scope), plugins::needed(desired), changes)
             });
             let mut incomplete = Incomplete::default();
@@ -346,15 +347,9 @@ impl Control {
         }
     }
 
-    /// Applies the part of the desired state that is in scope. `modules` and `changes`: those of the whole state.
-    async fn apply(
-        &self,
-        node: &DataNode,
-        part: Desired,
-        scope: &Scope,
-        modules: Needed,
-        changes: UserChanges,
-    ) -> Incomplete {
+    /// Applies the part of the desired state that is in scope. `modules`: those of the whole state. `changes`: the number of changes of
+    /// users that it has.
+    async fn apply(&self, node: &DataNode, part: Desired, scope: &Scope, modules: Needed, changes: u64) -> Incomplete {
         let generation = part.generation;
         let Converted {
             mut layout,
@@ -365,15 +360,12 @@ impl Control {
             warn!(cluster = %cluster.name, reason, "ignoring an invalid part of the desired state");
         }
         self.crashes.turn_off(&mut layout);
-        for cluster in &mut layout.clusters {
-            cluster.users.is_late = changes.is_late;
-        }
         let whole = refused.iter().filter(|refused| refused.plugin.is_none());
         let unchanged: BTreeSet<_> = whole.map(|refused| refused.cluster.clone()).collect();
         let pending = self.add_modules(node, &mut layout, modules, &mut refused).await;
         let lacks_module = |cluster: &&ClusterLayout| cluster.plugins.iter().any(|plugin| plugin.module.is_none());
         let waiting = Vec::from_iter(layout.clusters.iter().filter(lacks_module).map(ClusterName::of));
-        let configured = || _ = self.configured.send_replace(changes.count);
+        let configured = || _ = self.configured.send_replace(changes);
         let incomplete = node.apply_part(layout, scope, &unchanged, configured).await;
         let may_retry = !incomplete.is_empty() || !pending.missing.is_empty() || pending.lacks_memory;
         refused.extend(incomplete);
@@ -404,28 +396,14 @@ impl Control {
 
     /// Stores a new desired state, and then has it applied.
     async fn accept(&self, desired: Desired) -> Result<Acceptance, DesiredFileError> {
-        self.store(|received| received.accept(changes::sorted(desired))).await
+        self.received
+            .store(|received| received.accept(changes::sorted(desired)))
+            .await
     }
 
     /// Stores a change of the desired state, and then has it applied.
     async fn accept_change(&self, change: DesiredChange) -> Result<Acceptance, DesiredFileError> {
-        self.store(|received| received.accept_change(change)).await
-    }
-
-    async fn store(
-        &self,
-        accept: impl FnOnce(&Received) -> Result<Acceptance, DesiredFileError> + Send + 'static,
-    ) -> Result<Acceptance, DesiredFileError> {
-        let received = Arc::clone(&self.received);
-        let accepting = move || accept(&received);
-        // Don't block this thread on a slow disk, because it also handles signals.
-        match tokio::task::spawn_blocking(accepting).await {
-            Ok(acceptance) => acceptance,
-            Err(panicked) => {
-                error!(error = %panicked, "storing the desired state panicked");
-                Ok(Acceptance::Refused)
-            }
-        }
+        self.received.store(|received| received.accept_change(change)).await
     }
 }
 
@@ -441,6 +419,22 @@ impl Applied {
 }
 
 impl Received {
+    async fn store(
+        self: &Arc<Self>,
+        accept: impl FnOnce(&Self) -> Result<Acceptance, DesiredFileError> + Send + 'static,
+    ) -> Result<Acceptance, DesiredFileError> {
+        let received = Arc::clone(self);
+        let accepting = move || accept(&received);
+        // Don't block this thread on a slow disk, because it also handles signals.
+        match tokio::task::spawn_blocking(accepting).await {
+            Ok(acceptance) => acceptance,
+            Err(panicked) => {
+                error!(error = %panicked, "storing the desired state panicked");
+                Ok(Acceptance::Refused)
+            }
+        }
+    }
+
     fn accept(&self, desired: Desired) -> Result<Acceptance, DesiredFileError> {
         // A panic can't leave the state behind this lock half changed.
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
@@ -494,10 +488,6 @@ impl Received {
             let scope = changes::patch(Arc::make_mut(wanted.get_or_insert_default()), change);
             self.unapplied().add(scope);
         });
-    }
-
-    fn user_changes(&self) -> MutexGuard<'_, UserChanges> {
-        self.user_changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn unapplied(&self) -> MutexGuard<'_, Scope> {

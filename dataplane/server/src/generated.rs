@@ -121,7 +121,7 @@ pub mod nodes_client {
                 .insert(GrpcMethod::new("tenure.control.v1.Nodes", "Module"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes that the control plane reaches. Fails with
+        /// Carries out ACL SETUSER or ACL DELUSER, and answers when the change holds on all nodes. Fails with
         /// INVALID_ARGUMENT if it is refused for good. After any other error the change may have been made.
         pub async fn change_users(
             &mut self,

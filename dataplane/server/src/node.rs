@@ -6,7 +6,6 @@
 
 mod apply;
 mod dormant;
-mod gate;
 mod host_error;
 mod hosted;
 mod port;
@@ -34,11 +33,10 @@ use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId, 
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
-pub(crate) use self::gate::Gate;
-use self::gate::GatedLog;
 use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
-use crate::access::UserChanges;
+use crate::access::{UserChanges, UsersLease};
+use crate::background::Task;
 use crate::budget::{Account, Pools};
 use crate::client::ClientIds;
 use crate::clocks::Clocks;
@@ -155,7 +153,8 @@ pub struct DataNode {
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     probes: Probes,
-    log: Arc<GatedLog>,
+    /// Runtime with several threads, which no tenant's request or large state delays for long.
+    runtime: Handle,
     /// Dropped after the workers, which need the log until they have ended.
     _services: [Service; 3],
 }
@@ -181,10 +180,6 @@ impl DataNode {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
         let clock = Clocks::new(clock);
-        let log = Arc::new(GatedLog {
-            log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
-            gate: Gate::new(Arc::clone(&clock), options.lease.as_duration()),
-        });
         let shared = Arc::new(Shared {
             node: options.node,
             lease: options.lease,
@@ -194,12 +189,13 @@ impl DataNode {
             engine_version: options.engine_version,
             engines: Engines::default(),
             user_changes: UserChanges::default(),
+            users_lease: Arc::default(),
             forwarders: Forwarders::default(),
             meters: Meters::new(Arc::clone(&clock)),
             clock,
             leases: Arc::default(),
             watchers: Arc::default(),
-            log: Arc::<GatedLog>::clone(&log),
+            log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
             compiler,
             client_ids: Arc::new(ClientIds::new()),
@@ -256,7 +252,7 @@ impl DataNode {
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            log,
+            runtime: for_clients.runtime().clone(),
             _services: [for_data, for_leases, for_clients],
         })
     }
@@ -266,9 +262,21 @@ impl DataNode {
         self.shared.engine_version
     }
 
-    /// Returns the gate at which the log's answers wait for a read of the users, and the log behind it.
-    pub(crate) fn gate(&self) -> (&Gate, &dyn Log) {
-        (&self.log.gate, &*self.log.log)
+    pub(crate) fn log(&self) -> &Arc<dyn Log> {
+        &self.shared.log
+    }
+
+    pub(crate) fn clock(&self) -> &Arc<Clocks> {
+        &self.shared.clock
+    }
+
+    pub(crate) fn users_lease(&self) -> &Arc<UsersLease> {
+        &self.shared.users_lease
+    }
+
+    /// Runs a task on a thread of the node, also while the node stops.
+    pub(crate) fn spawn(&self, task: impl Future<Output = Infallible> + Send + 'static) -> Task {
+        Task(self.runtime.spawn(task.map(drop)))
     }
 
     /// Probes the path of its clients. Never returns.

@@ -34,7 +34,7 @@ pub(crate) use self::heap::limit_heaps;
 use self::hosting::Hosting;
 pub(crate) use self::report::Reports;
 pub(crate) use self::watchdog::{DEMOTE_AFTER, Stuck, Watched, watch_all};
-use crate::access::UserChanges;
+use crate::access::{UserChanges, UsersLease};
 use crate::budget::Pools;
 use crate::client::{ClientIds, End, LOGIN_TIMEOUT};
 use crate::clocks::Clocks;
@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) engines: Engines,
     /// Way to the control plane for changes of users.
     pub(crate) user_changes: UserChanges,
+    pub(crate) users_lease: Arc<UsersLease>,
     pub(crate) forwarders: Forwarders,
     pub(crate) clock: Arc<Clocks>,
     pub(crate) leases: Arc<Leases>,

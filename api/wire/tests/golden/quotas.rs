@@ -34,9 +34,23 @@ pub(super) fn rows() -> Vec<Row> {
                     seed: 1,
                     users: "u".to_owned(),
                     client_certificates: "c".to_owned(),
+                    revision: 3,
                 }],
             },
-            "08 09  12 14  0a 01 61  10 07  19 0100000000000000  22 01 75  2a 01 63",
+            "08 09  12 16  0a 01 61  10 07  19 0100000000000000  22 01 75  2a 01 63  30 03",
+        ),
+        Row::of(
+            Report {
+                sent_at: 5,
+                ..Report::default()
+            },
+            "59 0500000000000000",
+        ),
+        Row::of(
+            Down {
+                message: Some(down::Message::UsersLease(5)),
+            },
+            "31 0500000000000000",
         ),
         Row::of(
             Cluster {

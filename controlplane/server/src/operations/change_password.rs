@@ -7,7 +7,7 @@ use tenure_admin::{self as api, ClusterChange, PasswordAction};
 use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Write};
 use tenure_types::{Allowed, User};
 
-use super::waits::{IRREVOCABLE, OnNode, rollout};
+use super::waits::{IRREVOCABLE, OnNode, rollout_with_users};
 use crate::service::body::Field;
 use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
 use crate::settings::{PASSWORD, hash};
@@ -127,16 +127,16 @@ impl Workflow for ChangePassword {
     }
 
     fn advance(&self, run: &mut Run<'_>) -> Progress {
-        match run.cluster().filter(|cluster| cluster.state != ClusterState::Deleting) {
-            Some(cluster) => rollout(run, cluster, APPLY, self.generation, "have it", |report, _| {
-                let is_behind = run
-                    .view
-                    .with_other_users(cluster, &[cluster.access_digest()])
-                    .contains(&report.node);
-                if is_behind { OnNode::NotYet } else { OnNode::Done }
-            }),
-            None => Progress::failed("superseded", "the cluster was deleted"),
-        }
+        let Some(cluster) = run.cluster().filter(|cluster| cluster.state != ClusterState::Deleting) else {
+            return Progress::failed("superseded", "the cluster was deleted");
+        };
+        let behind = run.view.with_other_users(cluster, &[cluster.access_digest()]);
+        rollout_with_users(run, cluster, APPLY, self.generation, |report, _| {
+            match behind.contains(&report.node) {
+                true => OnNode::NotYet,
+                false => OnNode::Done,
+            }
+        })
     }
 
     fn cancel(&self, _: &View) -> Result<Change, &'static str> {

@@ -25,7 +25,7 @@ use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
 use super::reshard;
-use super::waits::{OnNode, not_following, not_started, rollout, still_hosted};
+use super::waits::{OnNode, not_following, not_started, rollout_with_users, still_hosted};
 use crate::clients::port_taken;
 use crate::reconcile::completed_certificate;
 use crate::service::body::Field;
@@ -439,7 +439,7 @@ impl Workflow for UpdateCluster {
                     report.plugin(tenant, &cluster.name, policy).into()
                 })
             };
-            let progress = rollout(run, cluster, APPLY, generation, "have it", state_on);
+            let progress = rollout_with_users(run, cluster, APPLY, generation, state_on);
             if !matches!(progress, Progress::At(..)) {
                 replicas::removals(view, cluster)
                     .into_iter()

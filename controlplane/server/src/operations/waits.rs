@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tenure_control_model::{Cluster, Loading, NodeReport, PluginStanding, Replica, ReplicaState, Shard, Standing};
 use tenure_types::{NodeId, TenantId};
 
+use crate::bulletin::{outlast_leases, silent_hosts};
+use crate::desired;
 use crate::show::data_node;
 use crate::view::View;
 use crate::workflow::{Progress, Run};
@@ -92,6 +95,32 @@ pub(super) fn rollout(
             "{finished} of {all} nodes {done}; not responding, and updated when they return: {}",
             lost.join(", ")
         )),
+    }
+}
+
+/// Returns the progress of a [`rollout`] that may change a password. It also waits until no lost node accepts the old one.
+pub(super) fn rollout_with_users(
+    run: &mut Run<'_>,
+    cluster: &Cluster,
+    step: &'static str,
+    generation: u64,
+    state_on: impl Fn(&NodeReport, TenantId) -> OnNode,
+) -> Progress {
+    let (view, progress) = (run.view, rollout(run, cluster, step, generation, "have it", state_on));
+    let (Progress::Done(_), Some(node)) = (&progress, silent_hosts(view, cluster.id).pop_first()) else {
+        return progress;
+    };
+    let outlast = |log, _| outlast_leases(log, desired::users(view, cluster)).map(|()| Progress::Done(String::new()));
+    if matches!(run.task(step, outlast), Progress::Done(_)) {
+        return progress;
+    }
+    let detail = format!(
+        "{} is not responding, and has to get the users through the log",
+        data_node(node)
+    );
+    match run.is_late(ROLLOUT_TIMEOUT) {
+        true => Progress::failed("too-slow", detail),
+        false => Progress::At(step, detail),
     }
 }
 

@@ -1,18 +1,24 @@
 //! Requests about the users of a cluster, and about its login by client certificates.
-//! Guarantees that a change is answered only when it holds on every node that the control plane reaches, and that the users of one
+//! Guarantees that a change is answered only when every node has applied it, or serves no client before it has, and that the users of one
 //! tenant take a bounded part of the nodes' desired state.
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::{Fuse, FusedFuture};
 use serde::Deserialize;
 use serde_json::Value;
 use tenure_admin::{self as api, CreateUser, PasswordAction, UpdateUser};
 use tenure_control_model::{Change, Cluster, ClusterState, Role, Write};
 use tenure_identity::Certificate;
 use tenure_types::{Allowed, ClientCertificates, NodeId, Selector, User, WallTime};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
+use crate::bulletin::{outlast_leases, silent_hosts};
+use crate::desired;
 use crate::operations::change_password;
 use crate::service::body::Field;
 use crate::service::concurrency::WAITING_PER_CALLER_MAX;
@@ -35,8 +41,8 @@ const AUTHORITIES_BYTES_MAX: usize = 16 << 10;
 /// Maximum size of the users and authorities of all clusters of a tenant as JSON, in bytes: about 1500 users.
 const TENANT_BYTES_MAX: usize = 512 << 10;
 
-/// Timeout for the nodes to apply a change. Longer than it takes to notice that one is cut off.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout for the nodes to apply a change. Longer than it takes to notice that one is cut off, and to outlast its lease.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Minimum interval between looks at the reports of the nodes. Grows with the time waited.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -77,7 +83,7 @@ pub(crate) const GET: Request = Request {
 
 pub(crate) const CREATE: Request = Request {
     name: "create_user",
-    doc: "Creates a user of a cluster.\n\nThe response comes when it can log in on every node that the control plane reaches.",
+    doc: "Creates a user of a cluster.\n\nThe response comes when it can log in on every node.",
     body: Body::Json(Shape::of::<CreateUser>()),
     replies: &[Reply::of::<api::User>(201, "Created.")],
     run: |call| Box::pin(call.decide(|view| create(call, view))),
@@ -146,7 +152,7 @@ fn create(call: &Call, view: &View) -> Result<Decision, ApiError> {
 pub(crate) const UPDATE: Request = Request {
     name: "update_user",
     doc: "Changes a user of a cluster.\n\n\
-          The response comes when the change holds on every node that the control plane reaches. New permissions apply to open \
+          The response comes when the change holds on every node. New permissions apply to open \
           connections. These stay open if the user is disabled or loses a password.",
     body: Body::Json(Shape::of::<UpdateUser>()),
     replies: &[Reply::of::<api::User>(200, "State after the change.")],
@@ -196,7 +202,7 @@ fn update(call: &Call, view: &View) -> Result<Decision, ApiError> {
 
 pub(crate) const DELETE: Request = Request {
     name: "delete_user",
-    doc: "Deletes a user of a cluster.\n\nThe response comes when every node that the control plane reaches has closed its connections.",
+    doc: "Deletes a user of a cluster.\n\nThe response comes when no node serves the user any more.",
     replies: &[Reply(204, "Deleted.", None)],
     run: |call| {
         Box::pin(call.decide(|view| {
@@ -359,7 +365,7 @@ pub(crate) fn decide(view: &View, before: &Cluster, after: Cluster, answer: Answ
     ))
 }
 
-/// Waits until each replica of the request's cluster has the users that the database has now or later, unless its node is cut off.
+/// Waits until each replica of the request's cluster has the users that the database has now or later, or its node has no lease on older ones.
 async fn wait_for_nodes(call: Call) -> Result<(), ApiError> {
     let Ok(id) = call.cluster(&call.view).map(|cluster| cluster.id) else {
         return Ok(());
@@ -380,30 +386,37 @@ async fn wait_for_nodes(call: Call) -> Result<(), ApiError> {
     .await;
     let _permit = permit.map_err(|_| not_applied("a data node"))?;
     let (mut digests, mut revision, mut generation) = (Vec::new(), None, None);
+    let (mut silent, mut outlasting) = (BTreeSet::new(), pin!(Fuse::terminated()));
     loop {
         let view = service.view().await?;
         let Some(cluster) = view.cluster(id) else { return Ok(()) };
         if revision.replace(cluster.revision) != Some(cluster.revision) {
             digests.push(cluster.access_digest());
         }
-        let behind = view.with_other_users(cluster, &digests);
-        let (generation, lease) = (*generation.get_or_insert(view.generation), view.options.node_lease);
-        // After a start, or an outage of the database, no node has reported yet.
-        let would_hear = began.elapsed() >= lease
-            || view.watching_for >= lease && view.nodes.iter().any(|node| view.is_alive(node.id));
+        let earlier = std::mem::replace(&mut silent, silent_hosts(&view, id));
+        if !silent.is_subset(&earlier) {
+            let log = Arc::clone(&service.shared.log);
+            outlasting.set(outlast_leases(log, desired::users(&view, cluster)).fuse());
+        }
+        let (behind, generation) = (
+            view.with_other_users(cluster, &digests),
+            *generation.get_or_insert(view.generation),
+        );
         let is_awaited = |node: &NodeId| match view.report_of(*node) {
             // An older report may have the same digest by chance: a change and its reverse.
             Some(report) => behind.contains(node) || report.generation < generation,
-            None => view.is_alive(*node) || behind.contains(node) && !would_hear,
+            None => view.is_alive(*node),
         };
-        let Some(node) = view.awaited_replicas(id).map(|replica| replica.node).find(is_awaited) else {
+        let awaited = view.awaited_replicas(id).map(|replica| replica.node).find(is_awaited);
+        let Some(node) = awaited.or(silent.first().copied().filter(|_| !outlasting.is_terminated())) else {
             return Ok(());
         };
         if began.elapsed() > APPLY_TIMEOUT {
             return Err(not_applied(&data_node(node)));
         }
         drop(view);
-        sleep(POLL_INTERVAL_MIN + began.elapsed() / 8).await;
+        // Pending once it has ended.
+        let _ = timeout(POLL_INTERVAL_MIN + began.elapsed() / 8, &mut outlasting).await;
     }
 }
 

@@ -330,7 +330,7 @@ fn users_applied(view: &View, cluster: &Cluster) -> Finding {
         true => ("NotAppliedYet", "has not applied the last change of users yet"),
         false => (
             "NodeCutOff",
-            "has not confirmed the last change of users: it is not responding. If it still runs, it gets the change through the log",
+            "has not confirmed the last change of users: it is not responding. If it still runs, it gets the change through the log or stops serving",
         ),
     };
     (ConditionStatus::False, reason, format!("{} {state}", data_node(*node)))

@@ -15,6 +15,8 @@ pub(super) enum Ended {
     Socket { source: std::io::Error },
     #[error("its epoch ended before the log had acknowledged the writes of its held replies")]
     RepliesLost,
+    #[error("the node has no lease on its users")]
+    UsersUnconfirmed,
     #[error(transparent)]
     Export(#[from] ExportError),
     #[error("the server closed it: {reason}")]

@@ -1,33 +1,24 @@
 //! Users from the bulletin: the stream of the log in which the control plane notes them for nodes that it can't reach.
-//! Guarantees that a node without a session follows changes of users as long as it reaches the log, and that one which was away reads
-//! them before it serves data. They become part of its stored desired state, and only a whole state that is at least as new replaces them.
+//! Guarantees that they become part of the stored desired state, and that only a whole state which is at least as new replaces them.
+//! Leaves to `renewal` when the bulletin is read.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
 
 use futures::StreamExt;
 use prost::Message;
 use tenure_log::{Log, Unknown};
 use tenure_types::{Lsn, StreamId, TenantId};
+use tenure_wire::USERS_LEASE;
 use tenure_wire::control_v1::{Bulletin, Cluster, ClusterUsers, Desired, DesiredChange};
-use tokio::time::sleep;
-use tracing::{debug, error, info, warn};
+use tokio::time::timeout;
+use tracing::{error, info};
 
-use super::{Acceptance, Control, DesiredFileError, Received, changes};
+use super::{Acceptance, DesiredFileError, Received, changes};
 use crate::cluster_name::ClusterName;
 use crate::layout::Scope;
-use crate::node::Gate;
-use crate::replica::{Batches, error_chain};
-
-/// Pause between two reads.
-const INTERVAL: Duration = Duration::from_millis(500);
-
-/// Minimum pause after a read that has failed.
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+use crate::replica::Batches;
 
 /// Reason why a read has failed.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -37,59 +28,12 @@ type NewerUsers = BTreeMap<ClusterName, (u64, ClusterUsers)>;
 
 /// Progress of reading the bulletin. Outlives a failure.
 #[derive(Default)]
-struct Reader {
+pub(super) struct Reader {
     /// Number of losses of the log, which uses lost positions again.
     losses: u64,
     read: Option<Lsn>,
     /// Users that were read before the end was reached. They may be revoked there, so they don't count yet.
     users: NewerUsers,
-}
-
-impl Control {
-    /// Reads the bulletin whenever there is no session, and when the gate needs that. Never returns.
-    pub(super) async fn follow_bulletin(&self, gate: &Gate, log: &dyn Log) -> Infallible {
-        let (mut source, mut reader) = (self.source.subscribe(), Reader::default());
-        loop {
-            let began = gate.now();
-            match reader.read(log, gate.outdates(began)).await {
-                Ok(users) => {
-                    self.apply_users(users).await;
-                    gate.note_read(began);
-                }
-                Err(error) => {
-                    debug!(%error, "the bulletin cannot be read");
-                    sleep(RETRY_AFTER).await;
-                }
-            }
-            let is_due = async {
-                sleep(INTERVAL).await;
-                // The sender lives as long as this does.
-                let _ = source.wait_for(Option::is_none).await;
-            };
-            tokio::select! {
-                () = is_due => {}
-                () = gate.closed() => {}
-            }
-        }
-    }
-
-    /// Stores users, and waits until they hold. So must those from a session: the bulletin drops what a node has stored.
-    async fn apply_users(&self, users: NewerUsers) {
-        if !users.is_empty()
-            && let Err(error) = self.store(|received| received.accept_users(users)).await
-        {
-            warn!(
-                error = error_chain(&error),
-                "newer users are applied, but cannot be stored"
-            );
-        }
-        let changes = self.received.user_changes().count;
-        let _ = self
-            .configured
-            .subscribe()
-            .wait_for(|configured| *configured >= changes)
-            .await;
-    }
 }
 
 impl Received {
@@ -102,15 +46,13 @@ impl Received {
                 (&known.users, &known.client_certificates) != (&new.users, &new.client_certificates)
             })
         };
-        if let Some(changed) = new.and_then(|new| new.clusters.iter().find(|new| differs(new))) {
-            let mut changes = self.user_changes();
-            changes.count += 1;
-            changes.is_late |= changed.users_generation > 0 || self.is_catching_up.load(Ordering::Relaxed);
+        if new.is_some_and(|new| new.clusters.iter().any(differs)) {
+            self.user_changes.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Stores those users that change something here, and has them applied, even after an error of the disk.
-    fn accept_users(&self, users: NewerUsers) -> Result<Acceptance, DesiredFileError> {
+    pub(super) fn accept_users(&self, users: NewerUsers) -> Result<Acceptance, DesiredFileError> {
         let mut store = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.wanted.borrow().clone().unwrap_or_default();
         let changed = |(name, (generation, new)): (ClusterName, (u64, ClusterUsers))| {
@@ -150,10 +92,11 @@ pub(super) fn users_generation(wanted: &Option<Arc<Desired>>) -> u64 {
 }
 
 impl Reader {
-    /// Reads to the end of the bulletin, and returns the newest users. Doesn't wait for the leader any more once that is `outdated`.
-    async fn read(&mut self, log: &dyn Log, outdated: impl Future<Output = ()>) -> Result<NewerUsers, Failure> {
-        let mut answers = pin!(log.describe(vec![StreamId::BULLETIN]).take_until(outdated));
-        let Some(status) = answers.next().await.ok_or(Unknown::Disconnected)?.outcome? else {
+    /// Reads to the end of the bulletin, and returns the newest users.
+    pub(super) async fn read(&mut self, log: &dyn Log) -> Result<NewerUsers, Failure> {
+        // A later answer renews no lease.
+        let answer = timeout(USERS_LEASE, log.describe(vec![StreamId::BULLETIN]).next()).await?;
+        let Some(status) = answer.ok_or(Unknown::Disconnected)?.outcome? else {
             return Ok(NewerUsers::new());
         };
         let (stream, mut batches) = (status.description, Batches::of(StreamId::BULLETIN));
@@ -192,7 +135,6 @@ mod tests {
                 stored: file.into(),
                 unapplied: Default::default(),
                 user_changes: Default::default(),
-                is_catching_up: Default::default(),
                 refused: Default::default(),
             }
         };

@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
 use tenure_log::EngineVersion;
 use tenure_ownership::Standing;
-use tenure_types::{FailedCheck, Lsn, NodeId, TenantLoad, WallTime};
+use tenure_types::{BootTime, FailedCheck, Lsn, NodeId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{self as wire, Down, Up, down, up};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -45,10 +44,6 @@ const RECONNECT_AFTER_MAX: Duration = Duration::from_secs(2);
 
 /// Duration after which a session counts as successful.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
-
-/// Pause between two messages in which the control plane may have answered a change without this node. It sends two heartbeats a second.
-/// After such a pause, or that between two sessions, changes count as late for as long again.
-const LATE_AFTER: Duration = Duration::from_secs(2);
 
 /// Reason for the end of a session.
 #[derive(Debug, thiserror::Error)]
@@ -166,14 +161,7 @@ impl Control {
         ups: &mpsc::Sender<Up>,
     ) -> Ended {
         let mut downs = pin!(downs);
-        // A node without a state has missed nothing.
-        let (mut heard_at, mut late_until) = ((self.generation() == 0).then(Instant::now), Instant::now());
         while let Some(down) = downs.next().await {
-            let now = Instant::now();
-            if heard_at.replace(now).is_none_or(|before| now - before > LATE_AFTER) {
-                late_until = now + LATE_AFTER;
-            }
-            self.received.is_catching_up.store(now < late_until, Ordering::Relaxed);
             let message = match down {
                 Ok(Down { message }) => message,
                 Err(error) => {
@@ -207,6 +195,12 @@ impl Control {
                     node.engines().set(Some(engines_of(&engines)), silent);
                 }
                 Some(down::Message::Loads(others)) => node.set_loads_elsewhere(others.loads.iter().map(load_of)),
+                // A control plane whose state was refused doesn't know the users.
+                Some(down::Message::UsersLease(_)) if self.received.refused.borrow().is_some() => {}
+                Some(down::Message::UsersLease(sent_at)) => {
+                    self.granted
+                        .send_replace(BootTime::from_nanos(sent_at).min(node.clock().boot()));
+                }
                 Some(down::Message::Recall(_)) => {
                     let stored = self.received.wanted.borrow().as_deref().cloned().unwrap_or_default();
                     info!(
@@ -252,6 +246,7 @@ impl Control {
                 .chain(of_replicas)
                 .map(failed_check)
                 .collect(),
+            sent_at: node.clock().boot().as_nanos(),
             is_partial,
             removed: removed.into_iter().map(tenure_types::StreamId::to_bits).collect(),
             generation: self.generation(),

@@ -555,7 +555,7 @@ async fn a_node_introduces_itself_and_reports_changes_and_regular_signs_of_life(
 
 async fn report(sent: &mut mpsc::Receiver<Up>) -> Report {
     match sent.recv().await.unwrap().message {
-        Some(up::Message::Report(report)) => report,
+        Some(up::Message::Report(report)) => Report { sent_at: 0, ..report },
         other => panic!("{other:?}"),
     }
 }

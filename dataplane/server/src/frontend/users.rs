@@ -1,7 +1,6 @@
 //! Connections of users that change or expire.
 //! Guarantees that every client has the current permissions of its user before another request runs. A client is closed if its user is
 //! deleted or expired, if it lacks a certificate that is now required, or if it receives messages or lines that it may not any more.
-//! If a change arrives late, so is a client whose login it may have refused.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use tenure_engine::{DatabaseNumber, OwnedArgs};
 use tokio::time::timeout;
 
 use super::Frontend;
-use crate::access::{Users, check, may_subscribe};
+use crate::access::{check, may_subscribe};
 use crate::client::End;
 use crate::pubsub::Topic;
 
@@ -43,16 +42,6 @@ impl Frontend {
                 client.end(End::Revoked);
             }
         });
-    }
-
-    /// Closes the connections that may have logged in only because the current users have arrived late.
-    pub(crate) fn revoke_late_logins(&self, earlier: &Users) {
-        let users = &self.topology.layout().users;
-        for client in self.clients.list() {
-            if (client.user()).is_some_and(|user| users.may_refuse(earlier, &client, user.name.as_bytes())) {
-                client.end(End::Revoked);
-            }
-        }
     }
 
     /// Closes the connections of users when these expire. Never returns.

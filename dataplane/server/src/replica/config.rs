@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tenure_log::{EngineVersion, Log};
 use tenure_types::{LeaseLength, NodeId, StreamId};
 
-use crate::access::UserChanges;
+use crate::access::{UserChanges, UsersLease};
 use crate::budget::Budget;
 use crate::clocks::Clocks;
 use crate::engines::Engines;
@@ -53,6 +53,8 @@ pub(crate) struct Services {
     pub(crate) engines: Engines,
     /// Way to the control plane for changes of users.
     pub(crate) user_changes: UserChanges,
+    /// Lease without which no client is served.
+    pub(crate) users_lease: Arc<UsersLease>,
     /// Memory of the node for replicas that are awake.
     pub(crate) room: Arc<Room>,
     /// Resource budget of the tenant.

@@ -49,6 +49,7 @@ impl ReplicaParts {
                 pulse: Arc::default(),
                 engines: Engines::default(),
                 user_changes: UserChanges::default(),
+                users_lease: Arc::default(),
                 room: Arc::new(crate::room::Room::new(1 << 40)),
                 budget,
                 meter: Arc::default(),

@@ -260,6 +260,7 @@ impl Hosting {
                 pulse: Arc::clone(&self.watched.pulse),
                 engines: shared.engines.clone(),
                 user_changes: shared.user_changes.clone(),
+                users_lease: Arc::clone(&shared.users_lease),
                 room: Arc::clone(&shared.room),
                 budget: Rc::clone(&self.budget),
                 meter: shared.meters.add(&self.watched, stream),
@@ -394,11 +395,8 @@ impl Hosting {
         cluster.tls.replace(config.tls.clone());
         cluster.plugins.replace(&config.plugins);
         cluster.topology.set_layout(Arc::clone(&config.layout));
-        let earlier = std::mem::replace(&mut cluster.config, config).layout;
+        cluster.config = config;
         for running in self.running.values().filter(|running| running.cluster == name) {
-            if cluster.config.layout.users.is_late {
-                running.replica.frontend.revoke_late_logins(&earlier.users);
-            }
             running.replica.apply_limits();
         }
         self.reporter.publish();

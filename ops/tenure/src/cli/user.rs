@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
-use tenure_admin::{Call, ConditionType, CreateUser, PasswordAction, UpdateUser, User as Body, calls};
+use tenure_admin::{Call, CreateUser, PasswordAction, UpdateUser, User as Body, calls};
 
 use super::api_client::{ApiArguments, ApiClient, TenantArgument};
 use super::cluster::password;
@@ -150,7 +150,6 @@ impl User {
                 )?;
                 client.send(calls::delete_user(&tenant, cluster, &name))?;
                 say(&format!("user {name} is deleted"));
-                warn_if_not_applied(&client, &tenant, cluster);
                 Ok(())
             }
         }
@@ -182,9 +181,7 @@ fn create(arguments: Create) -> Result<(), Failure> {
         password: given.or_else(|| generated.clone()),
         expires_at: arguments.expires,
     };
-    send(&client, calls::create_user(&tenant, &of.cluster, &body), generated)?;
-    warn_if_not_applied(&client, &tenant, &of.cluster);
-    Ok(())
+    send(&client, calls::create_user(&tenant, &of.cluster, &body), generated)
 }
 
 fn update(arguments: Update) -> Result<(), Failure> {
@@ -217,21 +214,7 @@ fn update(arguments: Update) -> Result<(), Failure> {
         &client,
         calls::update_user(&tenant, &of.cluster, &name, &body),
         generated,
-    )?;
-    warn_if_not_applied(&client, &tenant, &of.cluster);
-    Ok(())
-}
-
-/// Names a node that a change has not reached. The change was made, so an error is no failure.
-pub(super) fn warn_if_not_applied(client: &ApiClient, tenant: &str, cluster: &str) {
-    let conditions = client
-        .send(calls::get_cluster(tenant, cluster))
-        .map(|cluster| cluster.conditions);
-    for condition in conditions.unwrap_or_default() {
-        if condition.kind == ConditionType::UsersApplied && condition.reason == "NodeCutOff" {
-            say(&format!("warning: {}", condition.message));
-        }
-    }
+    )
 }
 
 fn send(client: &ApiClient, change: Call<Body>, password: Option<String>) -> Result<(), Failure> {

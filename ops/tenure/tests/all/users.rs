@@ -140,7 +140,7 @@ async fn an_acknowledged_change_holds_on_all_nodes_after_a_failover_and_without_
     assert_eq!(accepting(&shop, "bob", "any").await, 2);
 }
 
-/// The node loses its network to the control plane, but not to its clients or the log. Then it gets `kill -9`.
+/// The node loses its network to the control plane, but not to its clients or the log. Then it gets `kill -9`, and is frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_restart() {
     let shape = Shape {
@@ -170,16 +170,9 @@ async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_r
 
     proxies[&node].refuse();
     proxies[&node].cut().await;
-    let deleted = plane.shell.run(&["user", "delete", "shop", "ann", "--yes"]);
-    assert!(
-        deleted.code == Some(0) && deleted.err.contains("has not confirmed"),
-        "{deleted:?}"
-    );
+    plane.shell.succeeds(&["user", "delete", "shop", "ann", "--yes"]);
+    assert_eq!(ask(&mut ann, "PING").await, "closed");
     assert_eq!(condition(&plane), (ConditionStatus::False, "NodeCutOff".to_owned()));
-    until_true("her connection is closed", async || {
-        ask(&mut ann, "PING").await == "closed"
-    })
-    .await;
     assert_eq!(accepting(&shop, "ann", PASSWORD).await, 0);
 
     let other = *shop
@@ -190,11 +183,23 @@ async fn a_node_that_is_cut_off_gets_a_revocation_through_the_log_also_after_a_r
     let mut admin = shop.connection_to(other).await.unwrap();
     assert_eq!(ask(&mut admin, "ACL SETUSER bob on nopass +@all").await, "OK");
     let has_bob = async || accepting(&shop, "bob", "any").await == 2;
-    until_true("both have the new user", &has_bob).await;
+    assert!(has_bob().await);
     plane.data.kill(node).await.unwrap();
     plane.data.restart(node).await.unwrap();
     assert!(has_bob().await);
     assert_eq!(accepting(&shop, "ann", PASSWORD).await, 0);
+
+    // The request waits at the node when that thaws, and needs no data.
+    assert_eq!(ask(&mut admin, "ACL SETUSER eve on nopass &* +@all").await, "OK");
+    let mut eve = shop.connection_to(primary.address.parse().unwrap()).await.unwrap();
+    assert_eq!(ask(&mut eve, "AUTH eve any").await, "OK");
+    plane.data.pause(node).unwrap();
+    assert_eq!(ask(&mut admin, "ACL DELUSER eve").await, "1");
+    let thaw = async {
+        tokio::task::yield_now().await;
+        plane.data.resume(node).unwrap();
+    };
+    assert_eq!(tokio::join!(ask(&mut eve, "PUBLISH news 1"), thaw).0, "closed");
 
     proxies[&node].heal();
     until_true("it has confirmed that", async || {

@@ -16,17 +16,27 @@ const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const USERS: &str = "/v1/tenants/demo/clusters/shop/users";
 const ANN: &str = "/v1/tenants/demo/clusters/shop/users/ann";
 
-/// Creates a cluster whose nodes are cut off, so that no change waits for them.
-async fn shop_alone(platform: &TestPlatform) -> (Cluster, Shard) {
+/// Creates a cluster whose nodes confirm every change by themselves.
+async fn confirming_shop(platform: &TestPlatform) -> (Cluster, Shard) {
     let made = platform.shop().await;
-    platform.advance(Duration::from_secs(10), &[3]).await;
+    let shared = platform.shared.clone();
+    tokio::spawn(async move {
+        while let Ok(world) = shared.store.world().await {
+            for node in [1, 2] {
+                let mut report = crate::testing::report(node, Vec::new());
+                (report.generation, report.at) = (world.generation, shared.now());
+                let _ = shared.store.apply(Write::PutReport(report).into()).await;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
     made
 }
 
 #[tokio::test]
 async fn rules_replace_the_permissions_and_leave_the_rest_of_a_user() {
     let platform = TestPlatform::new().await;
-    shop_alone(&platform).await;
+    confirming_shop(&platform).await;
     let created = platform
         .post(
             USERS,
@@ -113,7 +123,7 @@ async fn report_users(platform: &TestPlatform, node: u64) {
 }
 
 #[tokio::test]
-async fn a_change_is_answered_when_each_node_has_it_or_is_cut_off() {
+async fn a_change_is_answered_when_each_node_has_it_or_has_lost_its_lease() {
     let platform = TestPlatform::new().await;
     platform.shop().await;
     platform.advance(Duration::from_secs(10), &[1, 2, 3]).await;
@@ -136,6 +146,12 @@ async fn a_change_is_answered_when_each_node_has_it_or_is_cut_off() {
     );
     platform.advance(Duration::from_secs(10), &[1, 3]).await;
     report_users(&platform, 1).await;
+    assert!(
+        tokio::time::timeout(Duration::from_millis(200), creating.as_mut())
+            .await
+            .is_err()
+    );
+    crate::bulletin::tests::write_bulletin(&platform.shared).await;
     assert_eq!(creating.await.status, 201);
     assert_eq!(reason().await, "NodeCutOff");
     report_users(&platform, 2).await;
@@ -145,7 +161,7 @@ async fn a_change_is_answered_when_each_node_has_it_or_is_cut_off() {
 #[tokio::test]
 async fn a_node_changes_users_only_of_its_clusters_and_for_a_user_that_is_current() {
     let platform = TestPlatform::new().await;
-    let ((shop, shard), service) = (shop_alone(&platform).await, Service::new(platform.shared.clone()));
+    let ((shop, shard), service) = (confirming_shop(&platform).await, Service::new(platform.shared.clone()));
     let current = access_digest(&shop.users, None);
     for (node, caller, caller_digest, is_made) in [
         (3, "default", current, false),
@@ -172,7 +188,7 @@ async fn a_node_changes_users_only_of_its_clusters_and_for_a_user_that_is_curren
 #[tokio::test]
 async fn the_rules_of_the_largest_user_are_accepted_as_they_are_shown() {
     let platform = TestPlatform::new().await;
-    shop_alone(&platform).await;
+    confirming_shop(&platform).await;
     for (count, digits) in [(1998, 20), (49, 1000)] {
         let patterns =
             |range: std::ops::Range<usize>| Vec::from_iter(range.map(|at| format!("~{at:0digits$}"))).join(" ");
@@ -195,7 +211,7 @@ async fn the_users_of_a_tenant_have_a_limit_that_never_prevents_a_revocation() {
         ..crate::Options::default()
     })
     .await;
-    shop_alone(&platform).await;
+    confirming_shop(&platform).await;
     let patterns = |count: usize| Vec::from_iter((0..count).map(|at| format!("~{at:01000}"))).join(" ");
     let create = async |name: usize, count| {
         platform

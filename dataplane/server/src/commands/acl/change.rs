@@ -1,5 +1,5 @@
 //! ACL SETUSER, DELUSER and SAVE.
-//! Guarantees that no password leaves the node, and that the reply comes when the change holds on all nodes that the control plane reaches.
+//! Guarantees that no password leaves the node, and that the reply comes when the change holds on all nodes.
 
 use std::rc::Rc;
 

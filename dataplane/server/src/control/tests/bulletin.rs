@@ -4,6 +4,7 @@ use futures::StreamExt;
 use prost::Message;
 use tenure_log::{Append, Create, Draft, Fence};
 use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, Owner, TenantId};
+use tenure_wire::USERS_LEASE;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::*;
@@ -45,13 +46,6 @@ async fn note(world: &World, cluster: &wire::Cluster, generation: u64, users: &s
     log.append(append).await.unwrap();
 }
 
-fn with_password(cluster: &wire::Cluster) -> wire::Cluster {
-    wire::Cluster {
-        users: cluster.users.replace("null", &format!("{:?}", [9; 32])),
-        ..cluster.clone()
-    }
-}
-
 /// Returns whether a client without a password gets to read, before it is closed or refused.
 async fn reads(cluster: &wire::Cluster) -> bool {
     let mut socket = loop {
@@ -70,11 +64,9 @@ async fn reads(cluster: &wire::Cluster) -> bool {
     }
 }
 
-/// Shows a lost network to the log, at a node without a control plane. Reading the bulletin is slower than renewing a lease.
-#[tokio::test]
-async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
-    let (world, mut shop) = (World::new(), cluster("shop", 1));
-    shop.shards[0].stream = StreamId::new(StreamId::BULLETIN.group(), 1).to_bits();
+/// Runs a test at a node that has a cluster, and no session. Reading the bulletin is slower than renewing the lease of a shard.
+async fn at_node(test: impl AsyncFnOnce(&World, &FaultyLog, &DataNode, &Control, &wire::Cluster)) {
+    let (world, shop) = (World::new(), cluster("shop", 1));
     let log = FaultyLog::distant(world.log.clone(), LEASE.as_duration() / 3);
     let (mut options, given) = (DataNodeOptions::new(NodeId::new(1), 1), log.clone());
     options.lease = LEASE;
@@ -84,47 +76,63 @@ async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
     control.accept(desired(3, [shop.clone()])).await.unwrap();
     let test = async {
         assert!(reads(&shop).await);
-        log.cut();
-        world.clock.advance(2 * LEASE.as_duration());
-        note(&world, &shop, 4, "[]").await;
-        log.heal();
-        assert!(!reads(&shop).await);
-        note(&world, &shop, 5, &shop.users).await;
-        while !reads(&shop).await {}
-
-        // The client may have come after the password was set.
-        let mut peer = Peer(TcpStream::connect(address(&shop)).await.unwrap());
-        peer.ask("DBSIZE", ":0\r\n").await;
-        note(&world, &shop, 6, &with_password(&shop).users).await;
-        peer.expect_end().await;
+        test(&world, &log, &node, &control, &shop).await;
     };
     tokio::select! {
         never = Box::pin(control.run(&node, Vec::new())) => match never {},
-        () = soon(test) => {}
+        () = Box::pin(soon(test)) => {}
     }
+    log.heal();
     node.stop().await;
 }
 
+async fn connect(cluster: &wire::Cluster) -> Peer<TcpStream> {
+    Peer(TcpStream::connect(address(cluster)).await.unwrap())
+}
+
+/// Shows a lost network to the log, at a node without a control plane.
 #[tokio::test]
-async fn a_new_password_ends_connections_only_if_it_arrives_after_a_time_without_a_session() {
-    for is_late in [false, true] {
-        let (world, shop) = (World::new(), cluster("shop", 1));
-        let (node, control, ups) = (world.node(1), world.control(), mpsc::channel(1).0);
-        while_applying(&control, &node, async {
-            control.accept(desired(3, [shop.clone()])).await.unwrap();
-            control.ready(&node).await;
-            let mut peer = Peer(TcpStream::connect(address(&shop)).await.unwrap());
-            peer.ask("DBSIZE", ":0\r\n").await;
-            let changed = desired(4, [with_password(&shop)]);
-            if is_late {
-                control.receive(&node, stream::iter([down(changed)]), &ups).await;
-                return peer.expect_end().await;
-            }
-            control.accept(changed).await.unwrap();
-            while reads(&shop).await {}
-            peer.ask("DBSIZE", ":0\r\n").await;
-        })
-        .await;
-        node.stop().await;
-    }
+async fn a_node_that_was_away_serves_nobody_who_was_deleted_meanwhile() {
+    at_node(async |world, log, _, _, shop| {
+        let mut publisher = connect(shop).await;
+        publisher.ask("PUBLISH news 1", ":0\r\n").await;
+        log.cut();
+        note(world, shop, 4, "[]").await;
+        world.clock.advance(USERS_LEASE);
+        publisher.0.write_all(b"PUBLISH news 2\r\n").await.unwrap();
+        log.heal();
+        assert!(!reads(shop).await);
+        publisher.expect_end().await;
+
+        note(world, shop, 5, &shop.users).await;
+        world.clock.advance(USERS_LEASE);
+        while !reads(shop).await {}
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_without_the_log_serves_subscribers_only_while_the_control_plane_renews_its_lease() {
+    at_node(async |world, log, node, control, shop| {
+        let renew = async || {
+            let message = Some(down::Message::UsersLease(world.clock.boot().as_nanos()));
+            let downs = stream::iter([Ok::<_, Infallible>(Down { message })]);
+            control.receive(node, downs, &mpsc::channel(1).0).await;
+        };
+        let subscribed = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n";
+        log.cut();
+        world.clock.advance(USERS_LEASE);
+        renew().await;
+        let mut subscriber = connect(shop).await;
+        subscriber.ask("SUBSCRIBE a", subscribed).await;
+
+        world.clock.advance(USERS_LEASE);
+        subscriber.ask("PING", "-CLUSTERDOWN This node reaches neither").await;
+        renew().await;
+        while node.users_lease().left(world.clock.boot()).is_zero() {
+            tokio::task::yield_now().await;
+        }
+        connect(shop).await.ask("SUBSCRIBE a", subscribed).await;
+    })
+    .await;
 }

@@ -167,6 +167,7 @@ fn shared() -> Arc<Shared> {
         engine_version: ENGINE_VERSION,
         engines: Engines::default(),
         user_changes: UserChanges::default(),
+        users_lease: Arc::default(),
         forwarders: Forwarders::default(),
         meters: crate::meter::Meters::new(Clocks::new(Arc::clone(&clock) as _)),
         clock: Clocks::new(clock),

@@ -9,7 +9,6 @@ use tenure_admin::{ClientCertificates, calls};
 
 use crate::cli::api_client::{ApiArguments, TenantArgument};
 use crate::cli::output::say;
-use crate::cli::user::warn_if_not_applied;
 use crate::failure::{Failure, OrHint};
 
 #[derive(Args)]
@@ -43,7 +42,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.off {
         client.send(calls::delete_client_certificates(&tenant, name))?;
         say("clients log in by passwords only");
-        warn_if_not_applied(&client, &tenant, name);
         return Ok(());
     }
     let before = client.send(calls::get_cluster(&tenant, name))?.client_certificates;
@@ -59,7 +57,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         required: arguments.required || was_required && !arguments.optional,
     };
     let setting = client.send(calls::put_client_certificates(&tenant, name, &body))?;
-    warn_if_not_applied(&client, &tenant, name);
     let others = if setting.required {
         "are refused"
     } else {
