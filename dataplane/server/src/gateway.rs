@@ -95,12 +95,18 @@ pub(crate) struct ClosedPorts {
 }
 
 impl Gateway {
-    /// Starts without any port. Connections run on this runtime.
-    pub(crate) fn new(runtime: Handle, origin: Origin, watchers: &Arc<Watchers>, pools: &Pools) -> Self {
+    /// Starts without any port. Connections run on this runtime. `is_cut_off`: whether the node reaches neither log nor control plane.
+    pub(crate) fn new(
+        runtime: Handle,
+        origin: Origin,
+        watchers: &Arc<Watchers>,
+        pools: &Pools,
+        is_cut_off: watch::Receiver<bool>,
+    ) -> Self {
         let forwarding = Forwarding {
             origin: Arc::new(origin),
             arriving: Arc::default(),
-            destinations: Destinations::new(watchers, pools),
+            destinations: Destinations::new(watchers, pools, is_cut_off),
             lobby: pools.lobby.clone(),
             closer: pools.closer.sibling(),
             load_balancers: watch::Sender::default(),

@@ -189,10 +189,12 @@ impl Listener {
     /// Serves clients until `stop` is set, and then until every connection has ended. Dropping the future ends them at once.
     pub(crate) async fn serve(self, port: Port, stop: watch::Receiver<bool>) {
         let (frontend, this) = (Rc::clone(&self.replica.get().frontend), Rc::new(self));
+        let lease = Arc::clone(&this.replica.get().services.users_lease);
         tokio::select! {
             () = this.serve_until(port, stop) => {}
             never = frontend.see_off(|| this.replica.get().awaits_owner()) => match never {},
             never = frontend.expire_users() => match never {},
+            never = frontend.wake_at_loss_of(&lease) => match never {},
         }
     }
 

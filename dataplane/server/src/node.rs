@@ -223,7 +223,14 @@ impl DataNode {
         for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
         let (runtime, id) = (for_clients.runtime().clone(), ForwarderId(options.seed));
         let origin = Origin::new(options.node, options.listen, id, shared.forwarders.clone());
-        let gateway = Arc::new(Gateway::new(runtime.clone(), origin, &shared.watchers, &shared.pools));
+        let is_cut_off = shared.users_lease.losses();
+        let gateway = Arc::new(Gateway::new(
+            runtime.clone(),
+            origin,
+            &shared.watchers,
+            &shared.pools,
+            is_cut_off,
+        ));
         let observing = Arc::clone(&gateway);
         for_clients.run(move || observing.observe());
         let (stop, streams, workers_alive) = (watch::Sender::new(false), watch::Sender::default(), mpsc::channel(1));

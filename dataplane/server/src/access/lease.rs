@@ -4,13 +4,13 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tenure_types::BootTime;
 use tenure_wire::USERS_LEASE;
-use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -25,7 +25,7 @@ pub(crate) struct UsersLease {
     /// End, in nanoseconds of the boot clock.
     end: AtomicU64,
     /// Whether it was not renewed within [`PATIENCE`] of its end.
-    is_lost: AtomicBool,
+    is_lost: watch::Sender<bool>,
     changed: Arc<Notify>,
 }
 
@@ -44,7 +44,7 @@ impl Default for UsersLease {
     fn default() -> Self {
         Self {
             end: AtomicU64::new(u64::MAX),
-            is_lost: AtomicBool::new(false),
+            is_lost: watch::Sender::default(),
             changed: Arc::default(),
         }
     }
@@ -60,7 +60,7 @@ impl UsersLease {
     pub(crate) fn state(&self, now: BootTime) -> LeaseState {
         if !self.left(now).is_zero() {
             LeaseState::Valid
-        } else if self.is_lost.load(Ordering::Acquire) {
+        } else if *self.is_lost.borrow() {
             LeaseState::Lost
         } else {
             LeaseState::Lapsed
@@ -85,16 +85,21 @@ impl UsersLease {
         Arc::clone(&self.changed).notified_owned()
     }
 
+    /// Returns whether it is lost, as that changes.
+    pub(crate) fn losses(&self) -> watch::Receiver<bool> {
+        self.is_lost.subscribe()
+    }
+
     /// Gives the lease up while it can't be renewed. A process that was frozen gets the whole time to renew it. Never returns.
     pub(crate) async fn watch(&self, clock: &Clocks) -> Infallible {
         loop {
             sleep(self.left(clock.boot())).await;
             if timeout(PATIENCE, self.valid(clock)).await.is_err() {
                 warn!("closing all clients: neither the control plane nor the log confirms their users");
-                self.is_lost.store(true, Ordering::Release);
+                self.is_lost.send_replace(true);
                 self.changed.notify_waiters();
                 self.valid(clock).await;
-                self.is_lost.store(false, Ordering::Release);
+                self.is_lost.send_replace(false);
                 info!("serving clients again: their users are confirmed");
             }
         }

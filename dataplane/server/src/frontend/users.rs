@@ -11,7 +11,7 @@ use tenure_engine::{DatabaseNumber, OwnedArgs};
 use tokio::time::timeout;
 
 use super::Frontend;
-use crate::access::{check, may_subscribe};
+use crate::access::{UsersLease, check, may_subscribe};
 use crate::client::End;
 use crate::pubsub::Topic;
 
@@ -42,6 +42,15 @@ impl Frontend {
                 client.end(End::Revoked);
             }
         });
+    }
+
+    /// Lets idle connections find out that the lease is lost. A subscriber would otherwise wait here for ever. Never returns.
+    pub(crate) async fn wake_at_loss_of(&self, lease: &UsersLease) -> Infallible {
+        let mut losses = lease.losses();
+        while losses.changed().await.is_ok() {
+            self.clients.list().iter().for_each(|client| client.wake());
+        }
+        std::future::pending().await
     }
 
     /// Closes the connections of users when these expire. Never returns.

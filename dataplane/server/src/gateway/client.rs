@@ -87,6 +87,7 @@ impl Arrived {
         let reached = tokio::select! {
             reached = timeout(PRIMARY_TIMEOUT, self.reach(origin)) => reached.ok(),
             () = all.outdated(&self.destination), if !is_reader => None,
+            () = all.cut_off(ATTEMPT_TIMEOUT) => None,
             () = self.left() => Some(None),
         };
         let Some(reached) = reached else {

@@ -35,6 +35,7 @@ pub(super) struct Destinations {
     table: Mutex<Table>,
     /// Notified when another stream has clients.
     added: Notify,
+    is_cut_off: watch::Receiver<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -119,12 +120,13 @@ enum Primary {
 }
 
 impl Destinations {
-    pub(super) fn new(watchers: &Arc<Watchers>, pools: &Pools) -> Self {
+    pub(super) fn new(watchers: &Arc<Watchers>, pools: &Pools, is_cut_off: watch::Receiver<bool>) -> Self {
         Self {
             watcher: Watcher::new(watchers),
             connections: Arc::clone(&pools.connections),
             table: Mutex::default(),
             added: Notify::new(),
+            is_cut_off,
         }
     }
 
@@ -203,6 +205,14 @@ impl Destinations {
             // The destination is in use, so its sender exists.
             let _ = location.changed().await;
         }
+    }
+
+    /// Resolves when this node can learn of no new primary at all, and `grace` has passed: the last one may still answer.
+    pub(super) async fn cut_off(&self, grace: Duration) {
+        if self.is_cut_off.clone().wait_for(|is_so| *is_so).await.is_err() {
+            return std::future::pending().await;
+        }
+        sleep(grace).await;
     }
 
     /// Returns all ports.
@@ -502,7 +512,7 @@ mod tests {
     #[test]
     fn a_tenant_has_one_share_of_connections_however_many_clusters_it_has() {
         let pools = Pools::with(1000, 0);
-        let destinations = Destinations::new(&Arc::default(), &pools);
+        let destinations = Destinations::new(&Arc::default(), &pools, watch::channel(false).1);
         let route = |(port, tenant): (u16, u64)| RouteLayout {
             tenant: TenantId::new(tenant),
             port: Some(port),

@@ -25,6 +25,7 @@ struct World {
     address: SocketAddr,
     replicas: Vec<TcpListener>,
     route: RouteLayout,
+    is_cut_off: watch::Sender<bool>,
 }
 
 impl World {
@@ -37,11 +38,13 @@ impl World {
         log.create(Create::new(STREAM, TenantId::new(1))).await.unwrap();
         let watchers = Arc::<Watchers>::default();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let is_cut_off = watch::Sender::default();
         let gateway = Gateway::new(
             Handle::current(),
             Origin::new(NodeId::new(9), host, ForwarderId(1), Forwarders::default()),
             &watchers,
             &Pools::for_tests(),
+            is_cut_off.subscribe(),
         );
         tokio::spawn(gateway.observe());
         tokio::spawn(observe_all(
@@ -73,6 +76,7 @@ impl World {
         };
         let world = Self {
             gateway,
+            is_cut_off,
             log,
             address: port,
             replicas,
@@ -170,6 +174,17 @@ async fn a_node_that_has_missed_a_move_refuses_at_once_and_wants_no_clients_unti
         world.gateway.set_in_session(true);
         assert!(world.gateway.wants_clients());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_from_everything_lets_no_client_wait_for_a_primary() {
+    let mut world = World::new().await;
+    world.replicas.clear();
+    world.is_cut_off.send_replace(true);
+    let (mut client, began) = (world.connect().await, Instant::now());
+    client.send("PING").await;
+    client.expect_end().await;
+    assert!(began.elapsed() < Duration::from_secs(10));
 }
 
 #[tokio::test(start_paused = true)]

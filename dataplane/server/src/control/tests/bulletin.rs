@@ -127,7 +127,7 @@ async fn a_node_without_the_log_serves_subscribers_only_while_the_control_plane_
         subscriber.ask("SUBSCRIBE a", subscribed).await;
 
         world.clock.advance(USERS_LEASE);
-        subscriber.ask("PING", "-CLUSTERDOWN This node reaches neither").await;
+        subscriber.expect("-CLUSTERDOWN This node reaches neither").await;
         renew().await;
         while node.users_lease().left(world.clock.boot()).is_zero() {
             tokio::task::yield_now().await;
