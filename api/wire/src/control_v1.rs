@@ -584,6 +584,10 @@ pub struct Desired {
     /// Stable addresses of all clusters of the platform, also of those without a replica on the node.
     #[prost(message, optional, tag = "3")]
     pub gateway: ::core::option::Option<Gateway>,
+    /// Whether no control plane has made this state or will change it, as in tests of a data node alone. A node that starts with such a state
+    /// needs no lease on its users. Since 0.2.
+    #[prost(bool, tag = "4")]
+    pub is_fixed: bool,
 }
 /// Ports on which every data node accepts clients of any cluster. It forwards each connection, without decrypting it, to the primary of the
 /// cluster's first shard.

@@ -67,6 +67,7 @@ fn desired_of<'a>(world: &'a World, node: NodeId, clusters: impl Iterator<Item =
     wire::Desired {
         generation: world.generation,
         clusters: here.map(Hosted::cluster).collect(),
+        is_fixed: false,
         gateway: Some(wire::Gateway {
             host: world.gateway.host.clone().unwrap_or_default(),
             shared_port: world.gateway.shared_port.map_or(0, u32::from),

@@ -30,7 +30,6 @@ use tenure_ownership::Ticket;
 use tenure_resp::RequestParser;
 use tenure_types::BootTime;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Sleep, sleep};
 use tracing::debug;
 
@@ -88,8 +87,8 @@ pub(crate) struct Connection<S> {
     output: Output,
     /// Elapses when the socket has taken nothing of a full output for [`STALLED_AFTER`].
     stall: Option<Pin<Box<Sleep>>>,
-    /// Wait for a renewal of the lease on the users.
-    renewal: Option<Pin<Box<OwnedNotified>>>,
+    /// Whether it waits for a renewal of the lease on the users.
+    awaits_users: bool,
     phase: Phase,
     /// Reason to end the connection that was handled last.
     handled_end: Option<End>,
@@ -163,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             dropped_bytes: 0,
             output,
             stall: None,
-            renewal: None,
+            awaits_users: false,
             phase,
             handled_end: None,
             unflushed: false,
@@ -179,7 +178,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.follow_succession();
         self.handle_end()?;
         // Otherwise the input would grow during the wait.
-        if self.renewal.is_some() && self.poll_users(cx)?.is_pending() {
+        if self.awaits_users && self.poll_users(cx)?.is_pending() {
             return Ok(false);
         }
         self.take_pushes();
@@ -233,24 +232,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Pending until the user of the client is known to be current. Fails if that takes too long.
-    fn poll_users(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
-        loop {
-            match self.users_lease() {
-                LeaseState::Valid => break,
-                LeaseState::Lapsed if self.handled_end < Some(End::SentAway) => {}
-                LeaseState::Lapsed | LeaseState::Lost => return Poll::Ready(Err(Ended::UsersUnconfirmed)),
+    fn poll_users(&mut self, cx: &Context<'_>) -> Poll<Result<(), Ended>> {
+        self.awaits_users = false;
+        match self.users_lease() {
+            // A renewal may have come with new users since this poll began. The worker takes them before it answers.
+            LeaseState::Valid => self.replica.services.pulse.poll_answered(cx).map(Ok),
+            LeaseState::Lapsed if self.handled_end < Some(End::SentAway) => {
+                self.awaits_users = true;
+                self.replica.frontend.awaits_users.notify_one();
+                Poll::Pending
             }
-            self.renewal = match &mut self.renewal {
-                Some(renewal) => {
-                    ready!(renewal.as_mut().poll(cx));
-                    None
-                }
-                None => Some(Box::pin(self.replica.services.users_lease.changed())),
-            };
+            LeaseState::Lapsed | LeaseState::Lost => Poll::Ready(Err(Ended::UsersUnconfirmed)),
         }
-        self.renewal = None;
-        // A renewal may have come with new users since this poll began. The worker takes them before it answers.
-        self.replica.services.pulse.poll_answered(cx).map(Ok)
     }
 
     /// Goes on with the replica that has taken over the address. A script or an export first fails at the one where it began.

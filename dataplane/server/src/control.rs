@@ -227,6 +227,28 @@ impl Control {
     /// Never returns, and works without the control plane.
     pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
         // Before anything is hosted.
+        self.require_lease(node);
+        tokio::select! {
+            never = self.apply_all(node) => never,
+            never = Box::pin(node.probe()) => never,
+            never = Box::pin(self.report_traffic(node, channels.clone())) => never,
+            never = self.connect_all(node, channels) => never,
+            never = self.report_all_usage(node.meters()) => never,
+            never = Box::pin(self.report_plugin_logs(node)) => never,
+        }
+    }
+
+    /// Lets the node serve only with a lease on its users, and begins to renew that.
+    fn require_lease(&self, node: &DataNode) {
+        if self
+            .received
+            .wanted
+            .borrow()
+            .as_ref()
+            .is_some_and(|desired| desired.is_fixed)
+        {
+            return;
+        }
         node.users_lease().require();
         let renewal = Renewal {
             lease: Arc::clone(node.users_lease()),
@@ -237,14 +259,6 @@ impl Control {
         };
         let renewal = node.spawn(renewal.run(self.granted.subscribe()));
         *self.renewal.lock().unwrap_or_else(PoisonError::into_inner) = Some(renewal);
-        tokio::select! {
-            never = self.apply_all(node) => never,
-            never = Box::pin(node.probe()) => never,
-            never = Box::pin(self.report_traffic(node, channels.clone())) => never,
-            never = self.connect_all(node, channels) => never,
-            never = self.report_all_usage(node.meters()) => never,
-            never = Box::pin(self.report_plugin_logs(node)) => never,
-        }
     }
 
     /// [Stops](DataNode::stop) the node, and then reports the rest of its usage, or leaves that to the next process.

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tenure_engine::{Lookups, Message, Slot, key_slot};
+use tokio::sync::Notify;
 
 pub(crate) use self::acks::{Ack, Acks, Offset};
 pub(crate) use self::blocked::{Awaited, Blocked, BlockedRequest, Outcome};
@@ -48,6 +49,8 @@ pub(crate) struct Frontend {
     pub(crate) told_micros: Cell<u64>,
     /// Digest of the users that its clients have.
     pub(crate) access_digest: Cell<u64>,
+    /// Notified when a client waits for the lease on the users.
+    pub(crate) awaits_users: Notify,
     /// Number of times that the address has lost its shard. Wraps to 1.
     pub(crate) seals: Cell<u8>,
     watches: Rc<RefCell<Watches>>,
@@ -70,6 +73,7 @@ impl Frontend {
             tracking: Tracking::new(budget.memory_bytes.take_anyway(0), drop_in_background),
             told_micros: Cell::new(0),
             access_digest: Cell::new(0),
+            awaits_users: Notify::new(),
             seals: Cell::new(0),
             watches: Rc::default(),
             pause: Pause::default(),

@@ -194,7 +194,7 @@ impl Listener {
             () = this.serve_until(port, stop) => {}
             never = frontend.see_off(|| this.replica.get().awaits_owner()) => match never {},
             never = frontend.expire_users() => match never {},
-            never = frontend.wake_at_loss_of(&lease) => match never {},
+            never = frontend.follow_lease(&lease) => match never {},
         }
     }
 

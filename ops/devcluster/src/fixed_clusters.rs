@@ -1,6 +1,7 @@
 //! Clusters for tests that run no control plane.
 //! They are written to the desired state of each data node, as if a control plane had sent it before it went down. So
-//! the nodes start in the same way as in production. The clusters never change, and have no stable addresses.
+//! the nodes start in the same way as in production. The clusters never change, and have no stable addresses. So the nodes need no lease on their
+//! users, which would stop one that is cut off from the log before the leases of its shards could be tested.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -102,6 +103,7 @@ pub(crate) fn write_desired(clusters: &[ClusterLayout], data_dir: &Path) -> Resu
         generation: 1,
         clusters: clusters.iter().map(cluster).collect::<Result<_>>()?,
         gateway: None,
+        is_fixed: true,
     };
     Ok(DesiredFile::open(data_dir)?.replace(&desired)?)
 }

@@ -47,6 +47,13 @@ pub(super) fn rows() -> Vec<Row> {
             "59 0500000000000000",
         ),
         Row::of(
+            Desired {
+                is_fixed: true,
+                ..Desired::default()
+            },
+            "20 01",
+        ),
+        Row::of(
             Down {
                 message: Some(down::Message::UsersLease(5)),
             },

@@ -3,13 +3,11 @@
 //! to `connection` that no client is served without it.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tenure_types::BootTime;
 use tenure_wire::USERS_LEASE;
-use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -26,7 +24,7 @@ pub(crate) struct UsersLease {
     end: AtomicU64,
     /// Whether it was not renewed within [`PATIENCE`] of its end.
     is_lost: watch::Sender<bool>,
-    changed: Arc<Notify>,
+    renewed: Notify,
 }
 
 /// State of the lease at one moment.
@@ -45,7 +43,7 @@ impl Default for UsersLease {
         Self {
             end: AtomicU64::new(u64::MAX),
             is_lost: watch::Sender::default(),
-            changed: Arc::default(),
+            renewed: Notify::new(),
         }
     }
 }
@@ -77,12 +75,7 @@ impl UsersLease {
     pub(crate) fn renew(&self, asked_at: BootTime) {
         let end = asked_at.saturating_add(USERS_LEASE);
         self.end.fetch_max(end.as_nanos(), Ordering::AcqRel);
-        self.changed.notify_waiters();
-    }
-
-    /// Resolves when the lease is renewed or lost after this call.
-    pub(crate) fn changed(&self) -> OwnedNotified {
-        Arc::clone(&self.changed).notified_owned()
+        self.renewed.notify_waiters();
     }
 
     /// Returns whether it is lost, as that changes.
@@ -97,7 +90,6 @@ impl UsersLease {
             if timeout(PATIENCE, self.valid(clock)).await.is_err() {
                 warn!("closing all clients: neither the control plane nor the log confirms their users");
                 self.is_lost.send_replace(true);
-                self.changed.notify_waiters();
                 self.valid(clock).await;
                 self.is_lost.send_replace(false);
                 info!("serving clients again: their users are confirmed");
@@ -105,13 +97,14 @@ impl UsersLease {
         }
     }
 
-    async fn valid(&self, clock: &Clocks) {
+    /// Waits until the lease is valid.
+    pub(crate) async fn valid(&self, clock: &Clocks) {
         loop {
-            let changed = self.changed();
+            let renewed = self.renewed.notified();
             if self.state(clock.boot()) == LeaseState::Valid {
                 return;
             }
-            changed.await;
+            renewed.await;
         }
     }
 }

@@ -142,6 +142,7 @@ mod tests {
             generation,
             clusters: vec![Cluster::default()],
             gateway: None,
+            is_fixed: false,
         };
         let note = |received: &Received, generation, seed, users: &str| {
             let name = ClusterName {

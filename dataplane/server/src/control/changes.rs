@@ -83,6 +83,7 @@ pub(super) fn part(desired: &Desired, scope: &Scope) -> Desired {
             |names| names.iter().filter_map(cluster).collect(),
         ),
         gateway: desired.gateway.as_ref().map(gateway),
+        is_fixed: desired.is_fixed,
     }
 }
 

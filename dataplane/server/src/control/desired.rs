@@ -414,6 +414,7 @@ mod tests {
             generation: 1,
             clusters: vec![wire],
             gateway: None,
+            is_fixed: false,
         });
         assert_eq!(refused, []);
         let replica = |node, port| ReplicaLayout {
@@ -527,6 +528,7 @@ mod tests {
                 generation: 1,
                 clusters: vec![bad, good],
                 gateway: None,
+                is_fixed: false,
             });
             assert_eq!(converted.layout.clusters.len(), 1, "{reason}");
             let [refused] = &converted.refused[..] else {
@@ -581,6 +583,7 @@ mod tests {
             let converted = convert(&Desired {
                 generation: 1,
                 clusters: vec![valid_cluster()],
+                is_fixed: false,
                 gateway: Some(wire::Gateway {
                     host: String::new(),
                     shared_port: 7600,
@@ -613,6 +616,7 @@ mod tests {
             generation: 1,
             clusters: vec![valid_cluster(), valid_cluster()],
             gateway: None,
+            is_fixed: false,
         });
         assert_eq!((converted.layout.clusters.len(), converted.refused.len()), (1, 1));
         assert_eq!(converted.refused[0].reason, "there are two clusters c");

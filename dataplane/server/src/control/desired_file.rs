@@ -282,6 +282,7 @@ mod tests {
             generation,
             clusters: vec![valid_cluster()],
             gateway: None,
+            is_fixed: false,
         })
     }
 
@@ -314,6 +315,7 @@ mod tests {
             generation: 5,
             clusters: Vec::new(),
             gateway: None,
+            is_fixed: false,
         };
         let bytes = encode("0.1.0", &desired);
         assert_eq!(

@@ -100,6 +100,7 @@ fn desired(generation: u64, clusters: impl Into<Vec<wire::Cluster>>) -> Desired 
         generation,
         clusters: clusters.into(),
         gateway: None,
+        is_fixed: false,
     }
 }
 

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tenure_engine::command::specs;
 use tenure_engine::{DatabaseNumber, OwnedArgs};
 use tokio::time::timeout;
@@ -44,13 +45,17 @@ impl Frontend {
         });
     }
 
-    /// Lets idle connections find out that the lease is lost. A subscriber would otherwise wait here for ever. Never returns.
-    pub(crate) async fn wake_at_loss_of(&self, lease: &UsersLease) -> Infallible {
+    /// Wakes the clients when a lease that one waits for is renewed, and when it is lost: an idle subscriber would otherwise stay here for
+    /// ever. Never returns.
+    pub(crate) async fn follow_lease(&self, lease: &UsersLease) -> Infallible {
         let mut losses = lease.losses();
-        while losses.changed().await.is_ok() {
+        loop {
+            tokio::select! {
+                _ = losses.changed() => {}
+                () = self.awaits_users.notified().then(|()| lease.valid(&self.clock)) => {}
+            }
             self.clients.list().iter().for_each(|client| client.wake());
         }
-        std::future::pending().await
     }
 
     /// Closes the connections of users when these expire. Never returns.

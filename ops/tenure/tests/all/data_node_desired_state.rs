@@ -79,6 +79,7 @@ fn desired(generation: u64, address: Option<SocketAddr>) -> Desired {
         generation,
         clusters: address.map(cluster).into_iter().collect(),
         gateway: None,
+        is_fixed: false,
     }
 }
 

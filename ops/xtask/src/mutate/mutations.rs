@@ -1057,7 +1057,7 @@ pub(crate) const ALL: &[Mutation] = &[
         text: "confirm(call).await?;",
         without: "drop((confirm, call));",
         target: "--package tenure-control-server --lib",
-        test: "rest::tests::users::a_change_is_answered_when_each_node_has_it_or_is_cut_off",
+        test: "rest::tests::users::a_change_is_answered_when_each_node_has_it_or_has_lost_its_lease",
     },
     Mutation {
         name: "link-works-once",
