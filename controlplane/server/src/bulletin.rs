@@ -179,8 +179,17 @@ impl Bulletin {
     fn unwritten<'v>(&mut self, view: &'v View, status: &StreamStatus, end: Option<StreamPoint>) -> Vec<&'v Cluster> {
         let nodes = view.nodes.iter().map(|node| node.id);
         let stored = |node| view.last_report(node).map_or(0, |report| report.generation);
+        // A new leader doesn't know for which nodes the records were written.
+        let unknown = (self.occasion.is_none() && end.is_some()).then_some(&view.generation);
         let missed = |node| match view.is_alive(node) {
-            true => Some((node, *self.silent.get(&node).filter(|missed| stored(node) < **missed)?)),
+            true => Some((
+                node,
+                *self
+                    .silent
+                    .get(&node)
+                    .or(unknown)
+                    .filter(|missed| stored(node) < **missed)?,
+            )),
             false => Some((node, view.generation)),
         };
         self.silent = nodes.filter_map(missed).collect();
@@ -356,6 +365,9 @@ pub(crate) mod tests {
         }
         let is_kept = settle(&mut bulletin, shared).await.retained_bytes > 100;
         assert!(is_kept, "the nodes are back, but have not stored the users yet");
+        bulletin = Bulletin::default();
+        let is_kept = settle(&mut bulletin, shared).await.retained_bytes > 100;
+        assert!(is_kept, "nor have they for a new leader");
         let world = shared.store.world().await.unwrap();
         for node in &world.nodes {
             let mut report = report(node.id.get(), Vec::new());

@@ -258,6 +258,11 @@ fn plan(
         let rule = "a plugin as the old or the new policy applies to all shards at once: change it in a request without shards";
         return Err(ApiError::invalid_field("/eviction_policy", rule));
     }
+    // A resharding doesn't wait until silent nodes have given up the old one.
+    if reshards && after.users != before.users {
+        let rule = "the current one in a request that changes shards: change the password first";
+        return Err(ApiError::invalid_field("/password", rule));
+    }
     let new_port = new.reader_port.filter(|_| !old.reader);
     change.writes.extend(new_port.and_then(|port| port_taken(view, port)));
     if new.memory_bytes < old.memory_bytes && !reshards {

@@ -66,6 +66,19 @@ async fn a_password_can_be_replaced_during_another_operation() {
 }
 
 #[tokio::test]
+async fn a_password_is_not_changed_together_with_the_shards() {
+    let platform = TestPlatform::new().await;
+    platform.shop().await;
+    let body = json!({"name": "shop", "password": B, "shards": 2});
+    let reply = platform.send("PUT", SHOP, &platform.owner, &[], Some(&body)).await;
+    assert!(
+        reply.status == 400 && reply.text.contains("change the password first"),
+        "{}",
+        reply.text
+    );
+}
+
+#[tokio::test]
 async fn a_put_with_either_password_does_not_end_a_rotation() {
     let platform = TestPlatform::new().await;
     platform.shop().await;
