@@ -309,6 +309,11 @@ impl World {
         format!("{}/{}", cluster.as_deref().unwrap_or("?"), shard.name)
     }
 
+    /// Whether no platform has used this database yet.
+    pub fn is_unused(&self) -> bool {
+        self.tenants.is_empty() && self.nodes.is_empty() && self.object_store.is_none()
+    }
+
     /// Returns those who know a newer generation than this world. The database is then an outdated copy.
     pub fn all_ahead(&self) -> impl Iterator<Item = Ahead> {
         let of_nodes = self.reports.iter().map(|report| (Some(report.node), report.generation));

@@ -19,7 +19,7 @@ use tenure_types::{NodeName, NodeRole, WallTime};
 #[cfg(test)]
 pub(crate) use self::enrolment::{Refusal, decide, visit};
 pub use self::own::OwnIdentity;
-pub use self::port::renew_expired;
+pub(crate) use self::port::renew_expired;
 pub(crate) use self::port::{Peer, Port, connections};
 use crate::view::View;
 

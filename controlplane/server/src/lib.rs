@@ -11,6 +11,7 @@
 //! ```
 
 mod allocations;
+mod backup;
 mod built_in;
 mod bulletin;
 mod clients;
@@ -31,6 +32,7 @@ mod plugin_check;
 mod processes;
 mod reader;
 mod reconcile;
+mod recover;
 mod requests;
 mod rest;
 mod run;
@@ -48,20 +50,22 @@ mod timeline;
 mod view;
 mod workflow;
 
+pub use backup::{BackupPlan, BackupState, BackupTarget};
 pub use built_in::{BuiltInPlugin, BuiltInPlugins};
 pub use clients::Clients;
 pub use history::History;
-pub use identity::{OwnIdentity, ca_pem, first_authorities, renew_expired};
+pub use identity::{OwnIdentity, ca_pem, first_authorities};
 pub use metrics::Metrics;
 pub use observed::{Observed, Unsaved};
 pub use options::Options;
 pub use plugin_check::{PluginCheck, PluginCheckError};
 pub use processes::OwnProcess;
+pub use recover::{abandon_missing, recover};
 pub use rest::{Bounds, RestError, router, serve_rest};
 pub use run::{Parts, RunError, run};
 pub use service::{ParseTokenError, Token};
-pub use shared::{BackupState, Shared};
-pub use timeline::{TimelineError, begin_recovery, is_superseded};
+pub use shared::Shared;
+pub use timeline::{TimelineError, is_superseded};
 
 /// Returns an error and its causes in one line.
 fn error_chain(error: &dyn std::error::Error) -> String {

@@ -15,11 +15,12 @@ use tenure_identity::{Credentials, IdentityError, PublicFace, Supplied, server_c
 use tenure_log::Log;
 use tenure_types::{Clock, Timeline, Vocabulary};
 use tokio::runtime::Builder;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tonic::transport::Server;
-use tracing::error;
+use tracing::{error, warn};
 
+use crate::backup::{Backup, BackupPlan, BackupState};
 use crate::built_in::BuiltInPlugins;
 use crate::generated::nodes_server::NodesServer;
 use crate::generated::snapshotters_server::SnapshottersServer;
@@ -34,7 +35,7 @@ use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::service::Service;
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
-use crate::shared::{BackupState, Shared};
+use crate::shared::Shared;
 use crate::snapshots::Exchanges;
 
 /// Maximum size of a message from a node or snapshotter: the desired state that a node returns for a recovery.
@@ -48,6 +49,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for releasing the lease to reconcile at a stop.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Timeout of the backup at a stop.
+const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Dependencies and configuration of a control plane.
 pub struct Parts {
@@ -69,8 +73,8 @@ pub struct Parts {
     pub vocabulary: Vocabulary,
     /// Whether the command with this name can wait for other clients, or has replies without end.
     pub waits: fn(&[u8]) -> bool,
-    /// State of the backups of the database.
-    pub backups: watch::Receiver<BackupState>,
+    /// Way in which the database is backed up.
+    pub backups: BackupPlan,
     /// Certificate that the operator has supplied for clients.
     pub supplied: watch::Receiver<Option<Arc<Supplied>>>,
     /// Receives all that users of the API have to trust, in PEM format, whenever it changes.
@@ -119,8 +123,11 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let (world_sender, world) = watch::channel(None);
     let (engines_sender, engines) = watch::channel(None);
     let (observed_sender, observed) = watch::channel(Arc::new(Observed::default()));
+    let (backup_state, backups) = watch::channel(BackupState::default());
+    let (store, clock) = (Arc::clone(&parts.store), Arc::clone(&parts.clock));
+    let backup = Backup::of(parts.backups, store, clock, &parts.registry, backup_state)?;
     let shared = Shared {
-        backups: parts.backups,
+        backups,
         process: rand::random(),
         own: Arc::clone(&parts.process),
         store: parts.store,
@@ -177,6 +184,8 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     tasks.spawn(forever(
         Reconcilers::new(shared.clone(), world_sender, engines_sender).run(),
     ));
+    let (tell_last, last) = oneshot::channel::<()>();
+    let mut backing_up = JoinSet::from_iter(backup.map(|backup| backup.run(last)));
     let mut rest = std::pin::pin!(rest);
     tokio::select! {
         () = stop => {}
@@ -189,7 +198,15 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     tasks.shutdown().await;
     // If that fails, the lease expires.
     let _ = tokio::time::timeout(RESIGN_TIMEOUT, resign(&shared)).await;
-    ended
+    ended?;
+    drop(tell_last);
+    if tokio::time::timeout(LAST_BACKUP_TIMEOUT, backing_up.join_next())
+        .await
+        .is_err()
+    {
+        warn!("the last changes are in no backup");
+    }
+    Ok(())
 }
 
 async fn wait_for_stop(mut stopped: watch::Receiver<bool>) {

@@ -15,6 +15,7 @@ use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
 use crate::allocations::Allocations;
+use crate::backup::BackupState;
 use crate::built_in::BuiltInPlugins;
 use crate::history::History;
 use crate::metrics::Metrics;
@@ -66,15 +67,6 @@ pub struct Shared {
     pub options: Arc<Options>,
     /// Metrics of this process.
     pub metrics: Metrics,
-}
-
-/// State of the backups of the database.
-#[derive(Debug, Clone, Default)]
-pub struct BackupState {
-    /// Reason why the database is not backed up, if it should be.
-    pub problem: Option<String>,
-    /// Time before which all changes are in a backup. `None` if this process makes none.
-    pub complete_at: Option<WallTime>,
 }
 
 impl Shared {

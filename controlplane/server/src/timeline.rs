@@ -35,9 +35,8 @@ pub async fn is_superseded(log: &dyn Log, timeline: Timeline) -> Option<bool> {
     Some(answer.outcome.ok()?.is_some())
 }
 
-/// Makes this database the platform's, in place of all others, and returns its new timeline. The next control plane that runs on it
-/// completes the recovery.
-pub async fn begin_recovery(store: &dyn Store, log: &dyn Log, now: WallTime) -> Result<Timeline, TimelineError> {
+/// Makes one attempt to begin a recovery, and returns the new timeline.
+pub(crate) async fn begin_recovery(store: &dyn Store, log: &dyn Log, now: WallTime) -> Result<Timeline, TimelineError> {
     let world = store.world().await?;
     // 1. Mark the timeline. 2. Begin it in the database. After a crash in between, the next attempt takes the next one.
     let timeline = mark_next(log, world.timeline()).await?;

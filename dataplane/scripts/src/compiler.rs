@@ -1,12 +1,17 @@
 //! Compilation of code that nobody trusts.
 //! Guarantees that an interpreter gets all code of scripts from its [`Compiler`], and that only Lua 5.1 is compiled.
-//! Leaves to the caller the process in which that happens: Luau's compiler has no limits on its stack, its memory and its time.
+//! Luau's compiler has no limits on its stack, its memory and its time, so a node runs it in the processes of a [`CompilerPool`].
+
+mod frame;
+mod pool;
 
 use std::fmt;
 use std::time::Instant;
 
 use mlua::Error;
 
+pub use self::frame::serve_compilations;
+pub use self::pool::CompilerPool;
 use crate::syntax;
 
 /// Maximum length of code, in bytes. Dense code of this length exceeds the compiler's memory: that takes up to 300 times as much.

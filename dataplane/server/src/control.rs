@@ -38,6 +38,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
 use tenure_types::{BootTime, Host, NodeId};
@@ -225,7 +226,12 @@ impl Control {
 
     /// Applies the stored desired state and all new ones, and holds a session with the control plane over one of these channels at a time.
     /// Never returns, and works without the control plane.
-    pub async fn run(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
+    pub fn run<'a>(&'a self, node: &'a DataNode, channels: Vec<Channel>) -> BoxFuture<'a, Infallible> {
+        // Boxed, so that it is compiled in this package, which is optimized.
+        Box::pin(self.run_all(node, channels))
+    }
+
+    async fn run_all(&self, node: &DataNode, channels: Vec<Channel>) -> Infallible {
         // Before anything is hosted.
         self.require_lease(node);
         tokio::select! {

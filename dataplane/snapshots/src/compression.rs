@@ -19,7 +19,12 @@ const MAGIC_BYTES: usize = 4;
 
 /// Returns a reader of the RDB file within a file that may be compressed. The decoders take up to 200 MiB of memory, and a few MiB for files
 /// of Valkey.
-pub fn decompressed<'a>(mut file: impl Read + 'a) -> Result<Box<dyn Read + 'a>> {
+pub fn decompressed<'a>(file: impl Read + 'a) -> Result<Box<dyn Read + 'a>> {
+    decoder_for(Box::new(file))
+}
+
+/// Not generic, so that the decoders are compiled once, and optimized.
+fn decoder_for<'a>(mut file: Box<dyn Read + 'a>) -> Result<Box<dyn Read + 'a>> {
     let mut start = Vec::new();
     let mut first_bytes = file.by_ref().take((ENVELOPE_BYTES + MAGIC_BYTES) as u64);
     first_bytes.read_to_end(&mut start)?;

@@ -46,7 +46,7 @@ pub use compression::decompressed;
 pub use manifest::{Manifest, ManifestError};
 pub use objects::ObjectError;
 pub use snapshotter::{Snapshotter, SnapshotterOptions};
-pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, Loaded, OpenError, Store};
+pub use store::{Bucket, Copied, Copier, CopyError, Damage, LoadError, Loaded, OnProgress, OpenError, Store};
 
 /// Formats an error with all its causes, separated by colons.
 fn error_chain(error: &dyn std::error::Error) -> String {

@@ -328,7 +328,7 @@ impl Rounds {
         }
         match self
             .store
-            .load(manifest, Subset::all(), self.image_options(), |_, _| ())
+            .load(manifest, Subset::all(), self.image_options(), Arc::new(|_, _| ()))
             .await
         {
             Ok(image) => Ok(Some(Data {

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, future, stream};
 use prometheus::Registry;
 use tenure_log::Log;
@@ -164,19 +165,28 @@ impl Snapshotter {
 
     /// Runs until `stop` completes, with the orders of the control planes behind these channels.
     pub async fn run(&self, channels: Vec<Channel>, stop: impl Future<Output = ()>) {
+        tokio::select! {
+            () = stop => {}
+            never = self.boxed_work(channels) => match never {},
+        }
+    }
+
+    /// Boxed, so that it is compiled in this package, which is optimized.
+    fn boxed_work(&self, channels: Vec<Channel>) -> BoxFuture<'_, Infallible> {
         let exchanging = async {
             // Read before the first report, which would otherwise contain no store name.
             self.check_name().await;
             self.learn_timeline().await;
             self.exchange_all(channels).await
         };
-        tokio::select! {
-            () = stop => {}
-            never = exchanging => match never {},
-            never = Box::pin(self.work()) => match never {},
-            never = self.watch_store_name() => match never {},
-            never = Box::pin(self.outlast_outages()) => match never {},
-        }
+        Box::pin(async {
+            tokio::select! {
+                never = exchanging => never,
+                never = Box::pin(self.work()) => never,
+                never = self.watch_store_name() => never,
+                never = Box::pin(self.outlast_outages()) => never,
+            }
+        })
     }
 
     /// Checks the name of the store periodically, since its volume may be unmounted and leave an empty folder.

@@ -12,6 +12,7 @@
 //! ```
 
 mod active_tenants;
+mod auto_join;
 mod bootstrap;
 mod change_voters;
 mod client;
@@ -37,6 +38,7 @@ mod spread;
 pub mod transport;
 mod zones;
 
+pub use auto_join::AutoJoin;
 pub use bootstrap::{Bootstrap, JoinRefused, Member};
 pub use change_voters::{ChangeVoters, ChangeVotersError, QuorumView, Stage};
 pub use client::{ClientError, ClientOptions, NodeAddress, QuorumLog};

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
-use tenure_devcluster::{Authority, PRIVATE, PUBLIC, Port, Process, replace};
+use tenure_devcluster::{Authority, Port, Process};
+use tenure_program::atomic_file::{PRIVATE, PUBLIC, replace};
 
 use crate::channel::{Channel, Endpoint};
 use crate::redis_raft::{self, RedisRaft};

@@ -38,7 +38,7 @@ export DIST=$1 CACHE=$cache CLIENTS=$target/clients PYTHONDONTWRITEBYTECODE=1
 shift
 python=$CLIENTS/venv/bin/python
 scenarios=${*:-$("$python" "$here/scenarios.py")}
-[[ $scenarios != *upgrade_and_rollback* ]] || "$here/previous.sh" "$cache/previous" "$target"
+[[ $scenarios != *upgrade_and_rollback* ]] || "$here/previous.sh" "$cache/previous"
 failed=()
 for scenario in $scenarios; do
     echo "== $scenario"

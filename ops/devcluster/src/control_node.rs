@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::Serialize;
+use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
 use tenure_types::NodeId;
 
-use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
 use crate::snapshot_node::SnapshotsSection;
 use crate::{Authority, Fleet, LogNodes, Port, Ports};
@@ -195,7 +195,7 @@ impl ControlNode {
     }
 }
 
-/// Configuration of `tenure server control`, limited to the settings used here. `ops/tenure` defines their meaning.
+/// Configuration of `tenure server control`, limited to the settings used here. `ops/wiring` defines their meaning.
 #[derive(Serialize)]
 struct Config<'a> {
     data_dir: &'a Path,

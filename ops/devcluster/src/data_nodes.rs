@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::Serialize;
+use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
 use tenure_server::ClusterLayout;
 use tenure_types::{NodeId, NodeRole};
 
-use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fixed_clusters::{self, ClusterOptions};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
 use crate::snapshot_node::SnapshotsSection;
@@ -203,7 +203,7 @@ fn ports_of(node: NodeId, count: u16, ports: &[Port]) -> impl Iterator<Item = &P
     ports.iter().skip(first).step_by(count.max(1).into())
 }
 
-/// Configuration of `tenure server data`, limited to the settings used here. `ops/tenure` defines their meaning.
+/// Configuration of `tenure server data`, limited to the settings used here. `ops/wiring` defines their meaning.
 #[derive(Serialize)]
 struct Config<'a> {
     node: u64,

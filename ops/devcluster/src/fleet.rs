@@ -279,7 +279,7 @@ pub(crate) fn log_section(log: &BTreeMap<NodeId, SocketAddr>) -> BTreeMap<String
         .collect()
 }
 
-/// Section `[metrics]` of a node's configuration, limited to the settings used here. `ops/tenure` defines their
+/// Section `[metrics]` of a node's configuration, limited to the settings used here. `ops/wiring` defines their
 /// meaning.
 #[derive(Serialize)]
 pub(crate) struct MetricsSection {

@@ -3,7 +3,6 @@
 //! clusters on the machine. Waits are always for a state, with a timeout. This package never touches processes or files
 //! that it did not create.
 
-mod atomic_file;
 mod control_node;
 mod data_nodes;
 mod delay;
@@ -20,7 +19,6 @@ mod process;
 mod proxy;
 mod snapshot_node;
 
-pub use atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
 pub use control_node::{CLIENT_PORTS, ControlNode, ControlNodeOptions};
 pub use data_nodes::{DataNodes, DataNodesOptions};
 pub use delay::Delay;

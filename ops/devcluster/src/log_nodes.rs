@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
+use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
 use tenure_types::{LeaseLength, NodeId, NodeRole};
 
-use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::delay::Delay;
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet};
 use crate::{Authority, Fleet, IdentitySection, Links, Port, Ports};
@@ -434,7 +434,7 @@ async fn claim(options: &LogNodesOptions, fleet: &Fleet, bootstrap_file: &Path) 
     Ok(ports)
 }
 
-/// Required fields of a quorum's bootstrap file. `ops/tenure` defines it.
+/// Required fields of a quorum's bootstrap file. `ops/wiring` defines it.
 #[derive(Deserialize)]
 struct Bootstrap {
     members: Vec<Member>,
@@ -464,7 +464,7 @@ impl Member {
     }
 }
 
-/// Configuration of `tenure server log`, limited to the settings used here. `ops/tenure` defines their meaning.
+/// Configuration of `tenure server log`, limited to the settings used here. `ops/wiring` defines their meaning.
 #[derive(Serialize)]
 struct Config<'a> {
     node: u64,

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use serde::Serialize;
+use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
 use tenure_types::{NodeId, NodeRole};
 
-use crate::atomic_file::{PRIVATE, make_folder, replace};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
 use crate::{Fleet, IdentitySection, LogNodes, Ports};
 
@@ -98,14 +98,14 @@ impl SnapshotNode {
     }
 }
 
-/// Section `[snapshots]` of a node's configuration, limited to the settings used here. `ops/tenure` defines their
+/// Section `[snapshots]` of a node's configuration, limited to the settings used here. `ops/wiring` defines their
 /// meaning.
 #[derive(Serialize)]
 pub(crate) struct SnapshotsSection {
     pub(crate) folder: PathBuf,
 }
 
-/// Configuration of `tenure server snapshot`, limited to the settings used here. `ops/tenure` defines their meaning.
+/// Configuration of `tenure server snapshot`, limited to the settings used here. `ops/wiring` defines their meaning.
 #[derive(Serialize)]
 struct Config {
     node: u64,

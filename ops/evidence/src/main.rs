@@ -56,9 +56,6 @@ use crate::report::{Head, Report};
 use crate::results::Results;
 use crate::scenario::{Profile, Scenario, Selection};
 
-/// Option with which cargo builds the same profile as that of this program.
-const RELEASE: &str = if cfg!(debug_assertions) { "" } else { " --release" };
-
 /// Measures failovers, recovery and isolation on real processes, and checks for lost writes and stale reads.
 #[derive(Debug, Parser)]
 #[command(name = "tenure-evidence")]
@@ -201,14 +198,25 @@ fn conclude(results: &Results, head: &Head, measured: Result<()>) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the cargo command `verb` for the profile with which this program was built.
+fn cargo(verb: &str) -> String {
+    let own = std::env::current_exe().unwrap_or_default();
+    match own.parent() {
+        Some(folder) if folder.ends_with("packaged") => format!("cargo {verb} --profile packaged"),
+        _ if cfg!(debug_assertions) => format!("cargo {verb}"),
+        _ => format!("cargo {verb} --release"),
+    }
+}
+
 /// Returns the binary to measure, which is in the same folder as this program.
 fn find_binary() -> Result<PathBuf> {
     let own = std::env::current_exe().context("could not find this program's own file")?;
     let binary = own.with_file_name("tenure");
     ensure!(
         binary.is_file(),
-        "{} does not exist\nhint: cargo build{RELEASE} -p tenure",
-        binary.display()
+        "{} does not exist\nhint: {} -p tenure",
+        binary.display(),
+        cargo("build")
     );
     Ok(binary)
 }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use time::OffsetDateTime;
 
-use crate::RELEASE;
+use crate::cargo;
 use crate::clusters::Clusters;
 use crate::comparison::{Comparison, Cost, Neighbour, Ratio};
 use crate::machine::Machine;
@@ -484,7 +484,7 @@ impl Report {
 
 /// Returns the command that runs a seed of the simulation.
 fn rerun_command(seed: u64) -> String {
-    format!("cargo run{RELEASE} -p tenure-log-sim -- --seed {seed}")
+    format!("{} -p tenure-log-sim -- --seed {seed}", cargo("run"))
 }
 
 fn median(figures: impl Iterator<Item = f64>) -> f64 {
@@ -554,7 +554,7 @@ impl Head {
             built.time()
         );
         for command in results.commands()? {
-            writeln!(text, "cargo run{RELEASE} -p tenure-evidence -- {command}")?;
+            writeln!(text, "{} -p tenure-evidence -- {command}", cargo("run"))?;
         }
         write!(text, "```\n\n{machine}")?;
         Ok(text)

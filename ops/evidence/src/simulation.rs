@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::origin::Origin;
 use crate::results::{Entry, Seeds};
 use crate::scenario::{Profile, Scenario};
-use crate::{RELEASE, Settings, print_progress};
+use crate::{Settings, cargo, print_progress};
 
 /// Number of seeds per batch. After an interruption, the current batch starts again.
 const BATCH: u64 = 100;
@@ -37,12 +37,14 @@ async fn run_batch(settings: &Settings, from: u64, seeds: u64) -> Result<Seeds> 
     let name = program.display();
     ensure!(
         program.is_file(),
-        "{name} does not exist\nhint: cargo build{RELEASE} -p tenure-log-sim"
+        "{name} does not exist\nhint: {} -p tenure-log-sim",
+        cargo("build")
     );
     // `touch` is needed in the hint, because a build without changes does not update the file.
     ensure!(
         !Origin::of(&program)?.is_older,
-        "{name} was built before this commit\nhint: touch log-quorum/sim/src/main.rs && cargo build{RELEASE} -p tenure-log-sim"
+        "{name} was built before this commit\nhint: touch log-quorum/sim/src/main.rs && {} -p tenure-log-sim",
+        cargo("build")
     );
     let mut command = Command::new(&program);
     command

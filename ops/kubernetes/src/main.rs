@@ -18,8 +18,11 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Secret};
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client, ResourceExt};
+use tracing::Level;
 use tracing::{info, warn};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 /// Maximum length of the name of a zone, in bytes. Names of nodes can be longer, and labels cannot.
 const ZONE_BYTES_MAX: usize = 63;
@@ -39,10 +42,17 @@ enum Command {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let command = Command::parse();
-    let filter = EnvFilter::try_from_env("TENURE_LOG").unwrap_or_else(|_| EnvFilter::new("info,kube_runtime=warn"));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+    let text = std::env::var("TENURE_LOG").unwrap_or_default();
+    // `Targets` would read an empty part as the level `error`.
+    let parts = Vec::from_iter(text.split(',').map(str::trim).filter(|part| !part.is_empty()));
+    let filter = parts.join(",").parse().ok().filter(|_| !parts.is_empty());
+    let default = Targets::new()
+        .with_default(Level::INFO)
+        .with_target("kube_runtime", Level::WARN);
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    tracing_subscriber::registry()
+        .with(lines)
+        .with(filter.unwrap_or(default))
         .init();
     match Box::pin(run(command)).await {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,25 +1,13 @@
 //! Program `tenure`: every process of the platform, and the commands for operators.
-//! The exit code is 0 if the command succeeded, and 2 if the command line was invalid; `failure` lists the others. An
+//! The exit code is 0 if the command succeeded, and 2 if the command line was invalid; `tenure_program::failure` lists the others. An
 //! error goes to stderr, with its causes and a hint.
 //!
-//! Imports point one way: `commands` → `dev` → `cli` → `server` → the other files here, which several of these use.
+//! This package only parses the command line. `tenure_dev`, `tenure_cli` and `tenure_wiring` run the commands.
 
-mod cli;
 mod commands;
 #[cfg(test)]
 mod commands_page;
-mod dev;
-mod failure;
-mod machine_clock;
-mod parent;
-mod printable;
-mod ready_line;
-mod server;
-mod settings;
-mod stop_signals;
-mod timestamp;
-mod version;
-mod wrap;
+mod completion;
 
 use std::io::IsTerminal;
 use std::io::Write;
@@ -27,9 +15,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
 use rustix::fs::Mode;
+use tenure_program::wrap::{self, wrapped};
 
 use crate::commands::{Cli, Command};
-use crate::wrap::wrapped;
 
 /// Memory allocator. The engine arranges and counts keys by the size classes of jemalloc (see `keyspace::memory` there).
 #[global_allocator]
@@ -96,9 +84,8 @@ fn with_hint(text: &str, words: impl Iterator<Item = String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use clap::CommandFactory;
+    use clap::Parser;
 
     use super::*;
 

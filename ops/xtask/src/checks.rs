@@ -8,6 +8,7 @@ mod docs;
 mod doors;
 mod edges;
 mod features;
+mod first_build;
 mod fmt;
 mod generated;
 mod links;
@@ -106,8 +107,13 @@ pub(crate) const ALL: &[Check] = &[
     },
     Check {
         name: "features",
-        rule: "our programs compile shared packages with the same features",
+        rule: "the usual commands compile external packages with the same features",
         run: Run::Tree(features::run),
+    },
+    Check {
+        name: "first-build",
+        rule: "the product has no more packages than recorded, and no feature for tests",
+        run: Run::Tree(first_build::run),
     },
     Check {
         name: "lints",

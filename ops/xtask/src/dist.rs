@@ -23,7 +23,7 @@ const LICENCE_DEPTH: usize = 2;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Program to package, with `tenure-kubernetes` next to it. Default: a release build, with the commit in its version.
+    /// Program to package, with `tenure-kubernetes` next to it. Default: a build of the profile `packaged`, with the commit in its version.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -137,13 +137,13 @@ fn build(repo: &Repo) -> Result<PathBuf> {
     } else {
         ".dirty"
     };
-    let mut build = cargo(repo, "build --release --locked -p tenure -p tenure-kubernetes");
+    let mut build = cargo(repo, "build --profile packaged --locked -p tenure -p tenure-kubernetes");
     build.env(
         "TENURE_VERSION",
         format!("{}+{count}.g{commit}{dirty}", env!("CARGO_PKG_VERSION")),
     );
     command::run(build)?;
-    Ok(repo.target_folder()?.join("release/tenure"))
+    Ok(repo.target_folder()?.join("packaged/tenure"))
 }
 
 /// Returns the licences of all external crates in the program, and of the libraries of the console. A text that several have is there once.

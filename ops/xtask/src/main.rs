@@ -20,6 +20,7 @@ mod pictures;
 mod release;
 mod repo;
 mod soak;
+mod tree;
 mod verify;
 mod workspace;
 

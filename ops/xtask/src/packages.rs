@@ -11,6 +11,9 @@ use crate::repo::Repo;
 /// Name of this package.
 const XTASK: &str = "xtask";
 
+/// Package that gives external packages the features that they have in the whole workspace, so that they are not compiled again.
+const FEATURES: &str = "tenure-features";
+
 /// Packages to check.
 pub(crate) enum Packages {
     /// The whole workspace.
@@ -42,7 +45,11 @@ impl Packages {
             Packages::All => return vec![format!("--workspace --exclude {XTASK}"), format!("--package {XTASK}")],
             Packages::Named(named) => named,
         };
-        let (xtask, others): (Vec<_>, Vec<_>) = named.iter().partition(|name| *name == XTASK);
+        let names = named.iter().map(String::as_str).filter(|name| *name != FEATURES);
+        let (xtask, mut others): (Vec<_>, Vec<_>) = names.partition(|name| *name == XTASK);
+        if !others.is_empty() {
+            others.push(FEATURES);
+        }
         [others, xtask]
             .iter()
             .filter(|names| !names.is_empty())
@@ -68,7 +75,10 @@ mod tests {
 
         assert_eq!(
             selections(&["tenure", "tenure-types", "xtask"]),
-            ["--package tenure --package tenure-types", "--package xtask"]
+            [
+                "--package tenure --package tenure-types --package tenure-features",
+                "--package xtask"
+            ]
         );
         assert_eq!(selections(&[]), [""; 0]);
     }

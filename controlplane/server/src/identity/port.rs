@@ -216,7 +216,13 @@ async fn welcome(
 
 /// Renews expired certificates from a database that does not serve yet, and never ends. A recovery needs the log, whose nodes may have
 /// been without a control plane for too long. Stores nothing.
-pub async fn renew_expired(listener: TcpListener, world: World, options: Options, own: Credentials, now: WallTime) {
+pub(crate) async fn renew_expired(
+    listener: TcpListener,
+    world: World,
+    options: Options,
+    own: Credentials,
+    now: WallTime,
+) {
     let view = View {
         awaits_bulletin: false,
         world,

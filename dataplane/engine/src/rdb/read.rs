@@ -81,8 +81,8 @@ impl Subset {
 ///
 /// Eviction treats the keys as created at the time of the image, so [`Image::begin_turn`] must be called before. After an error the image
 /// contains some of the keys, and must be discarded.
-pub fn read<R: ReadBytes>(
-    from: R,
+pub fn read(
+    from: impl ReadBytes,
     image: &mut Image,
     wanted: impl FnMut(&[u8], Option<WallTime>) -> bool,
 ) -> Result<Read, RdbError> {
@@ -90,14 +90,22 @@ pub fn read<R: ReadBytes>(
 }
 
 /// Does the same as [`read`], but fails before it exceeds a limit.
-pub fn read_within<R: ReadBytes>(
+pub fn read_within(
     limits: Limits,
-    from: R,
+    mut from: impl ReadBytes,
     image: &mut Image,
-    wanted: impl FnMut(&[u8], Option<WallTime>) -> bool,
+    mut wanted: impl FnMut(&[u8], Option<WallTime>) -> bool,
 ) -> Result<Read, RdbError> {
+    read_file(Source::new(&mut from, limits), image, &mut wanted)
+}
+
+/// Decides whether a key with this expiry is added.
+type Wanted<'w> = &'w mut dyn FnMut(&[u8], Option<WallTime>) -> bool;
+
+/// Not generic, so that the reader is compiled once, and optimized whoever calls it.
+fn read_file<'i>(source: Source<'i>, image: &'i mut Image, wanted: Wanted<'i>) -> Result<Read, RdbError> {
     let mut reader = Reader {
-        source: Source::new(from, limits),
+        source,
         image,
         wanted,
         dialect: Dialect::Redis,
@@ -116,10 +124,10 @@ pub fn read_within<R: ReadBytes>(
     Ok(reader.done)
 }
 
-struct Reader<'i, R, W> {
-    source: Source<R>,
+struct Reader<'i> {
+    source: Source<'i>,
     image: &'i mut Image,
-    wanted: W,
+    wanted: Wanted<'i>,
     dialect: Dialect,
     /// Key that is being read, and its position.
     key: Vec<u8>,
@@ -130,7 +138,7 @@ struct Reader<'i, R, W> {
     facts_bytes: usize,
 }
 
-impl<R: ReadBytes, W: FnMut(&[u8], Option<WallTime>) -> bool> Reader<'_, R, W> {
+impl Reader<'_> {
     /// Reads the header, and returns the version with its dialect.
     fn header(&mut self) -> Result<(u16, Dialect), RdbError> {
         let start: [u8; 9] = self.source.array()?;

@@ -18,8 +18,8 @@ const ROOM_BYTES_MIN: usize = 1 << 20;
 /// Maximum length of a string: the default limit of Redis. No command creates a longer one.
 const STRING_BYTES_MAX: u64 = 512 << 20;
 
-pub(super) struct Source<R> {
-    from: R,
+pub(super) struct Source<'r> {
+    from: &'r mut dyn Read,
     chunk: Box<[u8]>,
     /// Number of bytes of the chunk that were read, and number of bytes in it.
     taken: usize,
@@ -42,7 +42,7 @@ pub(super) struct Source<R> {
     memory_bytes: usize,
 }
 
-impl<R: Read> Input for Source<R> {
+impl Input for Source<'_> {
     type Error = RdbError;
 
     const REPAIRS: bool = true;
@@ -110,8 +110,8 @@ impl<R: Read> Input for Source<R> {
     }
 }
 
-impl<R: Read> Source<R> {
-    pub(super) fn new(from: R, limits: Limits) -> Self {
+impl<'r> Source<'r> {
+    pub(super) fn new(from: &'r mut dyn Read, limits: Limits) -> Self {
         Self {
             from,
             chunk: vec![0; CHUNK_BYTES].into(),

@@ -26,12 +26,17 @@ pub struct Written {
 
 /// Writes a whole RDB file. `facts` are names and values that readers skip if they don't know them. Expired keys are written too, because
 /// later effects in the log may refer to them.
-pub fn write<W: Write>(image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
+pub fn write(image: &Image, facts: &[(&str, &str)], out: impl Write) -> Result<Written> {
     write_for(Target::default(), image, facts, out)
 }
 
 /// Does the same as [`write()`], for another server.
-pub fn write_for<W: Write>(target: Target, image: &Image, facts: &[(&str, &str)], out: W) -> Result<Written> {
+pub fn write_for(target: Target, image: &Image, facts: &[(&str, &str)], mut out: impl Write) -> Result<Written> {
+    write_file(target, image, facts, &mut out)
+}
+
+/// Not generic, so that the writer is compiled once, and optimized whoever calls it.
+fn write_file(target: Target, image: &Image, facts: &[(&str, &str)], out: &mut dyn Write) -> Result<Written> {
     let keyspace = image.keyspace();
     let mut version = lowest_version(image.libraries());
     for database in keyspace.databases() {

@@ -1,7 +1,9 @@
 //! Loading of snapshots.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use object_store::path::Path;
 use tenure_engine::rdb::{self, Limits, RdbError, Subset};
 use tenure_engine::{Image, ImageOptions, Mode, Slots};
@@ -100,17 +102,31 @@ pub enum Damage {
     },
 }
 
+/// Receiver of the snapshot that is being read, and of the number of bytes that were read from its file. Is called on another thread.
+pub type OnProgress = Arc<dyn Fn(&Manifest, u64) + Send + Sync>;
+
 impl Store {
     /// Loads the newest intact snapshot. Returns `None` if there are no snapshots. Damaged ones are logged and skipped. If the object store
     /// does not answer, an error is returned, since it may have snapshots.
     ///
-    /// Loads only the keys of `subset`. Calls `on_progress` on another thread with the snapshot that is being read, and the number of bytes that were read from its file.
-    pub async fn load_newest(
+    /// Loads only the keys of `subset`.
+    pub fn load_newest<'a>(
+        &'a self,
+        stream: StreamId,
+        subset: &'a Subset,
+        options: ImageOptions,
+        on_progress: OnProgress,
+    ) -> BoxFuture<'a, Result<Option<Loaded>, LoadError>> {
+        // Boxed, so that it is compiled in this package, which is optimized.
+        Box::pin(self.load_first_intact(stream, subset, options, on_progress))
+    }
+
+    async fn load_first_intact(
         &self,
         stream: StreamId,
         subset: &Subset,
         options: ImageOptions,
-        on_progress: impl Fn(&Manifest, u64) + Clone + Send + 'static,
+        on_progress: OnProgress,
     ) -> Result<Option<Loaded>, LoadError> {
         let mut damaged_names = Vec::new();
         loop {
@@ -126,7 +142,7 @@ impl Store {
                 };
             };
             match self
-                .load_named(stream, name, subset, options, on_progress.clone())
+                .load_named(stream, name, subset, options, Arc::clone(&on_progress))
                 .await
             {
                 Ok(loaded) => return Ok(Some(loaded)),
@@ -145,7 +161,7 @@ impl Store {
         name: SnapshotName,
         subset: &Subset,
         options: ImageOptions,
-        on_progress: impl Fn(&Manifest, u64) + Send + 'static,
+        on_progress: OnProgress,
     ) -> Result<Loaded, LoadError> {
         let found = self
             .manifest(stream, name)
@@ -162,7 +178,7 @@ impl Store {
         manifest: &Manifest,
         subset: Subset,
         options: ImageOptions,
-        on_progress: impl Fn(&Manifest, u64) + Send + 'static,
+        on_progress: OnProgress,
     ) -> Result<Image, LoadError> {
         let (file, stored) = (Path::from(manifest.file.as_str()), manifest.bytes);
         match self.objects.head(&file).await.map(|found| found.size) {
@@ -176,7 +192,7 @@ impl Store {
         let _permits = self.load_permits.acquire_many(pieces.clamp(1, PIECES_OF_ONE_MAX)).await;
         let (to, from) = pipe::to_thread();
         let expected = manifest.clone();
-        let reading = spawn_blocking(move || read(&expected, &subset, options, from, on_progress));
+        let reading = spawn_blocking(move || read(&expected, &subset, options, from, &*on_progress));
         let (given, read) = tokio::join!(self.objects.read(&file, stored, to), reading);
         match given {
             Err(ObjectError::Missing { .. }) => return Err(self.damaged(&manifest.file, Damage::Missing)),
@@ -202,7 +218,7 @@ fn read(
     subset: &Subset,
     options: ImageOptions,
     mut from: PieceReader,
-    on_progress: impl Fn(&Manifest, u64),
+    on_progress: &dyn Fn(&Manifest, u64),
 ) -> Result<Image, Damage> {
     let mut image = Image::new(options);
     image.begin_turn(manifest.written_at, Mode::Replica);

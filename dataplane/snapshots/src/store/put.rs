@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use object_store::path::Path;
@@ -126,7 +127,9 @@ impl Store {
             appended_bytes: draft.appended_bytes,
             begins_with_data: draft.begins_with_data,
         };
-        let verified = self.load(&manifest, rdb::Subset::all(), options, |_, _| {}).await?;
+        let verified = self
+            .load(&manifest, rdb::Subset::all(), options, Arc::new(|_, _| {}))
+            .await?;
         // Dropped on a worker thread, since large data takes a while to free.
         spawn_blocking(move || drop(verified)).await?;
         Ok(manifest)

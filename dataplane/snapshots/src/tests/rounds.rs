@@ -1,5 +1,6 @@
 //! Rounds: which snapshots are created, which records the log drops, and which files are removed.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -802,7 +803,7 @@ async fn a_damaged_snapshot_of_an_idle_shard_is_replaced() {
         let newest = &snapshots.last().unwrap().manifest;
         world
             .clean
-            .load(newest, tenure_engine::rdb::Subset::all(), OPTIONS, |_, _| ())
+            .load(newest, tenure_engine::rdb::Subset::all(), OPTIONS, Arc::new(|_, _| ()))
             .await
             .unwrap();
     }

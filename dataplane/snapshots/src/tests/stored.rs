@@ -89,7 +89,12 @@ async fn loading_reports_the_snapshot_and_its_progress() {
     };
     let loaded = world
         .clean
-        .load_newest(STREAM, &tenure_engine::rdb::Subset::all(), OPTIONS, on_progress)
+        .load_newest(
+            STREAM,
+            &tenure_engine::rdb::Subset::all(),
+            OPTIONS,
+            Arc::new(on_progress),
+        )
         .await
         .unwrap()
         .unwrap();
@@ -126,7 +131,12 @@ async fn snapshots_are_loaded_concurrently() {
         let store = &world.clean;
         async move {
             store
-                .load_newest(STREAM, &tenure_engine::rdb::Subset::all(), OPTIONS, on_progress)
+                .load_newest(
+                    STREAM,
+                    &tenure_engine::rdb::Subset::all(),
+                    OPTIONS,
+                    Arc::new(on_progress),
+                )
                 .await
         }
     });

@@ -45,7 +45,7 @@ pub(super) const OPTIONS: ImageOptions = ImageOptions {
 impl Store {
     /// Loads the newest intact snapshot without reporting progress.
     pub(super) async fn newest(&self, stream: StreamId, options: ImageOptions) -> Result<Option<Loaded>, LoadError> {
-        self.load_newest(stream, &tenure_engine::rdb::Subset::all(), options, |_, _| {})
+        self.load_newest(stream, &tenure_engine::rdb::Subset::all(), options, Arc::new(|_, _| {}))
             .await
     }
 }

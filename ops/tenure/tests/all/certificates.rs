@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use redis::cmd;
 use tenure_admin::{List, NewJoinToken, NodeCertificate};
-use tenure_devcluster::{Authority, PRIVATE, State, credentials_file, replace};
+use tenure_devcluster::{Authority, State, credentials_file};
 use tenure_identity::{Credentials, Grant, Validity};
+use tenure_program::atomic_file::{PRIVATE, replace};
 use tenure_types::{NodeId, WallTime};
 
 use crate::support::control_plane::cluster::write_keys;

@@ -5,7 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use tenure_devcluster::{Authority, PRIVATE, Process, replace};
+use tenure_devcluster::{Authority, Process};
+use tenure_program::atomic_file::{PRIVATE, replace};
 
 use crate::certificates::{DAY, reissue};
 use crate::support::control_plane::command_line::CommandLine;

@@ -25,7 +25,7 @@ fn the_real_page_parses() {
     let architecture = Architecture::parse(&page).unwrap();
 
     assert_eq!(architecture.map.get(&folder("ops/xtask")), Some(&State::Built));
-    assert!(architecture.edges.allow(&folder("ops/xtask"), &folder("api/types")));
+    assert!(architecture.edges.allow(&folder("ops/tenure"), &folder("api/types")));
     assert!(!architecture.edges.allow(&folder("api/types"), &folder("ops/xtask")));
     assert!(architecture.purity.covers(&folder("log-quorum/protocol")));
     assert!(architecture.purity.never_see.iter().any(|library| library == "tokio"));

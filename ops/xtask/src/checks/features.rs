@@ -1,52 +1,46 @@
-//! Checks that our programs agree on the features of the packages that they share. Otherwise a build of one after another compiles such a
-//! package again, with everything that depends on it.
-
-use std::collections::BTreeSet;
+//! Checks that the usual commands agree on the features of external packages. Otherwise one after another compiles such a package again,
+//! with everything that depends on it.
 
 use anyhow::Result;
 
 use super::Outcome;
-use crate::command::{self, cargo};
 use crate::finding::Finding;
 use crate::repo::Repo;
+use crate::tree::Tree;
 
-/// Program that is built first.
-const FIRST: &str = "tenure";
-const OTHERS: [&str; 3] = ["tenure-bench", "tenure-evidence", "tenure-kubernetes"];
+/// Packages whose tests take longest to build.
+const TESTED: [&str; 4] = ["tenure", "tenure-control-server", "tenure-log-node", "tenure-server"];
 
 pub(super) fn run(repo: &Repo) -> Result<Outcome> {
-    let (first, mut findings) = (tree(repo, FIRST)?, Vec::new());
-    for program in OTHERS {
-        findings.extend(differing(&first, &tree(repo, program)?).map(|package| {
-            Finding {
-                at: "build/features/Cargo.toml".to_owned(),
-                problem: format!("{package} has other features in {program} than in {FIRST}"),
-                hint: "run `cargo hakari generate`. If the package is ours, remove the feature or enable it for both"
-                    .to_owned(),
-            }
+    let mut findings = Vec::new();
+    let all = Tree::read(repo, "--edges=normal,dev,no-proc-macro --workspace --exclude xtask")?;
+    for tested in TESTED {
+        let tree = Tree::read(repo, &format!("--edges=normal,dev,no-proc-macro --package {tested}"))?;
+        findings.extend(differing(&tree, &all).map(|package| Finding {
+            at: "build/features/Cargo.toml".to_owned(),
+            problem: format!("{package} has other features in the tests of {tested} than in those of the workspace"),
+            hint: "run `cargo hakari generate`".to_owned(),
         }));
     }
+    let product = Tree::read(repo, "--edges=normal --package tenure")?;
+    let measured = Tree::read(repo, "--edges=normal --package tenure --package tenure-bench")?;
+    findings.extend(differing(&product, &measured).map(|package| Finding {
+        at: "ops/bench/Cargo.toml".to_owned(),
+        problem: format!(
+            "the benchmark changes the features of {package}, so it measures another tenure than users have"
+        ),
+        hint: "do without that feature".to_owned(),
+    }));
     Ok(findings.into())
 }
 
-/// Returns a line `PACKAGE|FEATURES|` for each dependency of a program.
-fn tree(repo: &Repo, program: &str) -> Result<String> {
-    let mut tree = cargo(repo, "tree --locked --edges=normal --prefix=none --format={p}|{f}|");
-    tree.args(["--package", program]);
-    command::output(tree)
-}
-
-/// Returns the packages that both trees have, with different features.
-fn differing<'t>(first: &'t str, other: &'t str) -> impl Iterator<Item = &'t str> {
-    let packages = |tree: &'t str| -> BTreeSet<_> {
-        let lines = tree.lines().filter_map(|line| line.rsplit_once('|'));
-        lines.filter_map(|(line, _)| line.split_once('|')).collect()
+/// Returns the external packages that both trees have, with different features.
+fn differing<'t>(first: &'t Tree, other: &'t Tree) -> impl Iterator<Item = &'t str> {
+    let differs = |(package, features): (&'t String, _)| {
+        let is_different = other.features.get(package).is_some_and(|others| others != features);
+        (is_different && !package.starts_with("tenure")).then_some(package.as_str())
     };
-    let (first, other) = (packages(first), packages(other));
-    let others: Vec<_> = other.difference(&first).map(|(package, _)| *package).collect();
-    others
-        .into_iter()
-        .filter(move |package| first.iter().any(|(known, _)| known == package))
+    first.features.iter().filter_map(differs)
 }
 
 #[cfg(test)]
@@ -55,8 +49,8 @@ mod tests {
 
     #[test]
     fn only_shared_packages_with_other_features_are_found() {
-        let first = "a v1|std|\nb v1||\nc v1|std|";
-        let other = "a v1|std| (*)\nb v1|std|\nc v2||\nd v1||";
-        assert_eq!(differing(first, other).collect::<Vec<_>>(), ["b v1"]);
+        let first = Tree::parse("a v1|std|\nb v1||\nc v1|std|");
+        let other = Tree::parse("a v1|std| (*)\nb v1|std|\nc v2||\nd v1||");
+        assert_eq!(differing(&first, &other).collect::<Vec<_>>(), ["b v1"]);
     }
 }

@@ -10,7 +10,7 @@ use syn::{Attribute, Expr, ExprLit, GenericArgument, Item, ItemEnum, ItemStruct,
 use crate::markdown::cell;
 use crate::repo::Repo;
 
-const FOLDER: &str = "ops/tenure/src/server/";
+const FOLDER: &str = "ops/wiring/src/";
 
 /// Folder and heading of each role.
 const ROLES: [(&str, &str); 4] = [

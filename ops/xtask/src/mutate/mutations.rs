@@ -517,9 +517,9 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "compiler-process",
-        file: "ops/tenure/src/server/data/compilers.rs",
+        file: "dataplane/scripts/src/compiler/pool.rs",
         text: "self.compile_uncounted(code, deadline);",
-        without: "tenure_scripts::CompileInProcess.compile(code, deadline);",
+        without: "crate::CompileInProcess.compile(code, deadline);",
         target: "--package tenure --test all",
         test: "scripts::code_that_ends_the_compiler_is_an_error_and_ends_no_node",
     },

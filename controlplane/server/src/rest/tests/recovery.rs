@@ -20,7 +20,8 @@ use super::plugins::{attach, push};
 use crate::desired::desired;
 use crate::reconcile::Reconcilers;
 use crate::testing::TestDatabase;
-use crate::{Observed, begin_recovery, is_superseded};
+use crate::timeline::begin_recovery;
+use crate::{Observed, is_superseded};
 
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 

@@ -87,7 +87,7 @@ async fn responses_for_the_console_do_not_grow_with_the_number_of_clusters() {
 }
 
 #[tokio::test]
-#[ignore = "a measurement: cargo test --release -p tenure-control-server scale -- --ignored --nocapture"]
+#[ignore = "a measurement: cargo test --profile packaged -p tenure-control-server scale -- --ignored --nocapture"]
 async fn cost_with_one_and_with_ten_thousand_clusters() {
     let mut platforms = [Settled::with_clusters(1).await, Settled::with_clusters(10_000).await];
     for (what, rounds) in [

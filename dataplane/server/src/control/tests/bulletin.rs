@@ -79,7 +79,7 @@ async fn at_node(test: impl AsyncFnOnce(&World, &FaultyLog, &DataNode, &Control,
         test(&world, &log, &node, &control, &shop).await;
     };
     tokio::select! {
-        never = Box::pin(control.run(&node, Vec::new())) => match never {},
+        never = control.run(&node, Vec::new()) => match never {},
         () = Box::pin(soon(test)) => {}
     }
     log.heal();
