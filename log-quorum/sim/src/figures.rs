@@ -1,5 +1,5 @@
 //! Results of seeds as numbers that can be added up.
-//! `ops/evidence` reads them as JSON, so their names must match. A seed that broke a rule is distinguished from one
+//! `ops/testing/evidence` reads them as JSON, so their names must match. A seed that broke a rule is distinguished from one
 //! that didn't finish because this machine was too slow or ran out of memory.
 
 use std::collections::BTreeMap;

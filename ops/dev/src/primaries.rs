@@ -162,10 +162,9 @@ impl ReportedOwner {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{SocketAddr, TcpListener};
 
-    use tenure_devcluster::Placement;
-    use tenure_server::ClusterLayout;
+    use tenure_server::{ClusterLayout, ReplicaLayout};
     use tenure_types::ClusterSpec;
     use tenure_types::{GroupId, TenantId, TenantSpec};
     use tokio::time::timeout;
@@ -174,12 +173,20 @@ mod tests {
 
     /// Shard 0001 on data-1 and data-2, shard 0002 on data-2 and data-3, each with its primary first.
     fn layout() -> Layout {
-        let placement = Placement {
-            shards: 2,
-            replicas: 1,
-            data_nodes: 3,
+        let replica = |shard: u16, node: u16| ReplicaLayout {
+            node: NodeId::new(node.into()),
+            address: SocketAddr::from(([127, 0, 0, 1], 7500 + 10 * shard + node)).into(),
+            shares_port: false,
         };
-        let mut addresses = (7501..7505).map(|port| ([127, 0, 0, 1], port).into());
+        let shard = |shard: u16| ShardLayout {
+            name: format!("000{shard}"),
+            stream: StreamId::new(GroupId::new(0), shard.into()),
+            slots: Vec::new(),
+            primary: NodeId::new(shard.into()),
+            replicas: vec![replica(shard, shard), replica(shard, shard + 1)],
+            give_up: None,
+            begins_with_snapshot: false,
+        };
         let cluster = ClusterLayout {
             name: "demo".to_owned(),
             tenant: TenantId::new(1),
@@ -189,7 +196,7 @@ mod tests {
             users: tenure_server::Users::of_default(None),
             spec: ClusterSpec::default(),
             tls: None,
-            shards: placement.plan(1, |_| addresses.next()).unwrap(),
+            shards: vec![shard(1), shard(2)],
             plugins: Vec::new(),
             resharding: None,
             retired: Vec::new(),

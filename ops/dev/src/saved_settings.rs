@@ -11,7 +11,8 @@ use clap::Args;
 use rand::RngExt;
 use serde::Deserialize;
 use tenure_cli::output::size;
-use tenure_devcluster::{CLIENT_PORTS, Placement};
+use tenure_devcluster::CLIENT_PORTS;
+use tenure_engine::SLOTS;
 use tenure_program::atomic_file::{PRIVATE, replace};
 use tenure_program::failure::{Failure, OrHint};
 use tenure_program::settings;
@@ -21,6 +22,8 @@ use super::folder::Folder;
 
 /// Format of the folder. It grows when older folders cannot be used any more.
 const FORMAT: u32 = 5;
+/// Maximum number of replicas of a shard, as in the control plane.
+const REPLICAS_MAX: u16 = 5;
 /// Ports of each data node in addition to those that the first cluster needs.
 const SPARE_PORTS: u16 = 16;
 const FILE: &str = "dev.toml";
@@ -248,15 +251,6 @@ impl Shape {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// Returns the number of shards, replicas and data nodes, which determine the placement.
-    pub(super) fn placement(&self) -> Placement {
-        Placement {
-            shards: self.shards,
-            replicas: self.replicas,
-            data_nodes: self.data_nodes,
-        }
-    }
-
     fn check(&self) -> anyhow::Result<()> {
         let (log_nodes, base_port) = (self.log_nodes, self.base_port);
         ensure!(
@@ -270,11 +264,23 @@ impl Shape {
         );
         let data_nodes = self.data_nodes;
         ensure!(
-            data_nodes <= DATA_NODES_MAX,
-            "a dev platform has at most {DATA_NODES_MAX} data nodes, not {data_nodes}"
+            (1..=DATA_NODES_MAX).contains(&data_nodes),
+            "a dev platform has 1 to {DATA_NODES_MAX} data nodes, not {data_nodes}"
         );
-        self.placement().check()?;
-        let shards = self.shards;
+        let (shards, replicas) = (self.shards, self.replicas);
+        ensure!(
+            (1..=SLOTS).contains(&shards),
+            "{SLOTS} slots cannot be divided among {shards} shards"
+        );
+        ensure!(
+            replicas <= REPLICAS_MAX,
+            "a shard has at most {REPLICAS_MAX} replicas, not {replicas}"
+        );
+        ensure!(
+            replicas < data_nodes,
+            "a primary and {replicas} replicas need {} data nodes, but there are {data_nodes}",
+            replicas + 1
+        );
         ensure!(
             self.mode.allows(shards.into()),
             "a standalone cluster has one shard, not {shards}"

@@ -1,7 +1,7 @@
 //! Data nodes on loopback: processes `tenure server data`, each with its own folder.
 //! Folders and ports stay the same after a restart, and when an existing folder is used again with the same numbers of
 //! nodes and ports. Nothing is shared with other clusters on the machine. A control plane assigns shards to the nodes,
-//! or `fixed_clusters` does; `fleet` manages the processes. The caller provides the log, and creates and removes the folder.
+//! and `fleet` manages the processes. The caller provides the log, and creates and removes the folder.
 //!
 //! ```text
 //! <folder>/data-1/config.toml, output.log, credentials.pem
@@ -13,16 +13,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde::Serialize;
 use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
-use tenure_server::ClusterLayout;
 use tenure_types::{NodeId, NodeRole};
 
-use crate::fixed_clusters::{self, ClusterOptions};
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet, log_section};
 use crate::snapshot_node::SnapshotsSection;
-use crate::{Fleet, IdentitySection, LogNodes, LogRoutes, Port, Ports, Profile};
+use crate::{Fleet, IdentitySection, LogNodes, Port, Ports, Profile};
 
 /// Options of data nodes.
 #[derive(Debug, Clone)]
@@ -40,16 +38,12 @@ pub struct DataNodesOptions {
     pub own_addresses: bool,
     /// Ports for `/metrics`. Default: none.
     pub metrics: Option<Ports>,
-    /// Whether connections to the log use proxies that tests can interrupt ([`LogRoutes`]). Default false.
-    pub log_routes: bool,
     /// Timers. Default [`Profile::Fast`], because tests wait for failovers.
     pub profile: Profile,
     /// Number of worker threads per node. Default 1.
     pub workers: NonZeroUsize,
     /// Maximum time that a reply waits for the log. Default: that of `tenure server data`.
     pub reply_deadline_millis: Option<u64>,
-    /// Clusters that the nodes host if there is no `control`. Default none.
-    pub clusters: Vec<ClusterOptions>,
     /// Port of the control plane that assigns replicas to the nodes. Default: a port on which nobody listens.
     pub control: Option<SocketAddr>,
     /// Number of ports that each node offers for shards. Ports are assigned to the nodes in rotation: with three
@@ -71,11 +65,9 @@ impl DataNodesOptions {
             ports: Ports::default(),
             own_addresses: false,
             metrics: None,
-            log_routes: false,
             profile: Profile::default(),
             workers: NonZeroUsize::MIN,
             reply_deadline_millis: None,
-            clusters: Vec::new(),
             control: None,
             ports_per_node: 6,
             snapshots: folder.join("snapshots"),
@@ -95,24 +87,15 @@ impl DataNodesOptions {
 #[derive(Debug)]
 pub struct DataNodes {
     fleet: Fleet,
-    clusters: Vec<ClusterLayout>,
-    /// `None` if the nodes connect to the log directly.
-    log_routes: Option<LogRoutes>,
-    /// Claims on the ports, also while their nodes are down.
-    _ports: Vec<Port>,
+    /// Claims on the ports for shards, also while their nodes are down.
+    ports: Vec<Port>,
+    /// Claim on the port of the control plane, if there is none.
+    _unused: Option<Port>,
 }
 
 controls_its_fleet!(DataNodes);
 
 impl DataNodes {
-    /// Prepares and starts all nodes, and waits until they are ready. The log must be running.
-    pub async fn start(options: DataNodesOptions, log: &LogNodes) -> Result<Self> {
-        let mut nodes = Self::prepare(options, log).await?;
-        nodes.launch_all()?;
-        nodes.wait_all_ready().await?;
-        Ok(nodes)
-    }
-
     /// Writes all files that the nodes need, without starting them.
     pub async fn prepare(mut options: DataNodesOptions, log: &LogNodes) -> Result<Self> {
         // Relative paths in a configuration are relative to its own folder.
@@ -127,36 +110,23 @@ impl DataNodes {
             Some(control) => (control, None),
             None => Port::claim().map(|unused| (unused.address(), Some(unused)))?,
         };
-        let clusters = {
-            let of_node = |node| (node, ports_of(node, options.count, &ports));
-            let mut free: BTreeMap<_, _> = fleet.nodes().into_iter().map(of_node).collect();
-            let next_port = |node| free.get_mut(&node)?.next().map(Port::address);
-            fixed_clusters::place(&options.clusters, options.count, log.authority(), next_port)?
+        let nodes = Self {
+            fleet,
+            ports,
+            _unused: unused,
         };
-        let log_addresses = log.addresses();
-        let log_routes = if options.log_routes {
-            Some(LogRoutes::start(&fleet.nodes(), &log_addresses).await?)
-        } else {
-            None
-        };
-        for node in fleet.nodes() {
-            let folder = fleet.folder(node)?;
+        for node in nodes.nodes() {
+            let folder = nodes.folder(node)?;
             let identity = log.authority().admit(NodeRole::Data.node(node), folder)?;
-            let dial = log_routes.as_ref().map(|routes| routes.addresses_for(node));
-            let dial = dial.as_ref().unwrap_or(&log_addresses);
-            let data_dir = folder.join("data");
-            if options.control.is_none() {
-                fixed_clusters::write_desired(&clusters, &data_dir)?;
-            }
             let config = Config {
                 node: node.get(),
-                data_dir: &data_dir,
+                data_dir: &nodes.data_dir(node)?,
                 workers: options.workers,
                 profile: options.profile,
                 reply_deadline_millis: options.reply_deadline_millis,
-                log: log_section(dial),
+                log: log_section(&log.addresses()),
                 identity,
-                metrics: fleet.metrics_section(node),
+                metrics: nodes.metrics_section(node),
                 snapshots: SnapshotsSection {
                     folder: snapshots.clone(),
                 },
@@ -164,43 +134,33 @@ impl DataNodes {
                     addresses: [control],
                     host: options.host_of(node)?,
                     zone: format!("zone-{}", node.get()),
-                    ports: ports_of(node, options.count, &ports)
-                        .map(|port| port.number().to_string())
+                    ports: nodes
+                        .addresses_of(node)
+                        .map(|address| address.port().to_string())
                         .collect(),
                 },
             };
             replace(&config_file(folder), &toml::to_string(&config)?, PRIVATE)?;
         }
-        Ok(Self {
-            fleet,
-            clusters,
-            log_routes,
-            _ports: ports.into_iter().chain(unused).collect(),
-        })
+        Ok(nodes)
     }
 
-    /// Proxies between the data nodes and the log.
-    pub fn log_routes(&self) -> Result<&LogRoutes> {
-        let routes = self.log_routes.as_ref();
-        routes.context("the data nodes connect to the log directly\nhint: set DataNodesOptions::log_routes")
+    /// Data folder of a node.
+    pub fn data_dir(&self, node: NodeId) -> Result<PathBuf> {
+        Ok(self.folder(node)?.join("data"))
     }
 
-    /// Returns one of [`DataNodesOptions::clusters`] by name, with the addresses of its replicas.
-    pub fn cluster(&self, name: &str) -> Result<&ClusterLayout> {
-        let cluster = self.clusters.iter().find(|cluster| cluster.name == name);
-        cluster.with_context(|| format!("there is no cluster {name}"))
+    /// Returns the ports that a node offers for shards, on 127.0.0.1.
+    pub fn addresses_of(&self, node: NodeId) -> impl Iterator<Item = SocketAddr> {
+        let owners = self.nodes().into_iter().cycle();
+        let own = self.ports.iter().zip(owners).filter(move |(_, owner)| *owner == node);
+        own.map(|(port, _)| port.address())
     }
 }
 
 fn port_names(options: &DataNodesOptions) -> Vec<String> {
     let rounds = (0..options.ports_per_node).flat_map(|_| 1..=options.count);
     rounds.map(|node| format!("data-{node}")).collect()
-}
-
-/// Returns every `count`-th port, starting with the node's first one.
-fn ports_of(node: NodeId, count: u16, ports: &[Port]) -> impl Iterator<Item = &Port> {
-    let first = usize::try_from(node.get() - 1).unwrap_or(usize::MAX);
-    ports.iter().skip(first).step_by(count.max(1).into())
 }
 
 /// Configuration of `tenure server data`, limited to the settings used here. `ops/wiring` defines their meaning.

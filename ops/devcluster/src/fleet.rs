@@ -122,6 +122,11 @@ impl Fleet {
         Ok(&self.member(node)?.folder)
     }
 
+    /// Path of a node's configuration.
+    pub fn config_file(&self, node: NodeId) -> Result<PathBuf> {
+        self.folder(node).map(config_file)
+    }
+
     /// Last started process of a node.
     pub fn process(&self, node: NodeId) -> Result<&Process> {
         let process = self.member(node)?.process.as_ref();
@@ -147,7 +152,7 @@ impl Fleet {
             self.role,
             &format!("--die-with-parent={}", std::process::id()),
         ]);
-        command.arg("--config").arg(config_file(self.folder(node)?));
+        command.arg("--config").arg(self.config_file(node)?);
         // Ctrl-C in a terminal must reach only this process, which then stops the others in the right order.
         command.process_group(0);
         command.envs(&self.environment);

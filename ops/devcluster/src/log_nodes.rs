@@ -15,16 +15,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use tenure_program::atomic_file::{PRIVATE, make_folder, replace};
 use tenure_types::{LeaseLength, NodeId, NodeRole};
 
-use crate::delay::Delay;
 use crate::fleet::{MetricsSection, config_file, controls_its_fleet};
-use crate::{Authority, Fleet, IdentitySection, Links, Port, Ports};
+use crate::{Authority, Fleet, IdentitySection, Port, Ports};
 
 /// Options of a log quorum.
 #[derive(Debug, Clone)]
@@ -44,10 +42,6 @@ pub struct LogNodesOptions {
     pub authority: Option<Arc<Authority>>,
     /// Port of the control plane that renews the certificates. Default none.
     pub control: Option<SocketAddr>,
-    /// Whether the nodes connect to each other through [`Links`] that a test can interrupt. Default true.
-    pub links: bool,
-    /// Time that is added to each round trip between two nodes. Replaces `links`. Default none.
-    pub round_trip: Option<Duration>,
     /// Number of log groups. Default 1.
     pub groups: u32,
     /// Maximum length of a lease that a fence can request. Default: the length that data nodes of this profile use. A
@@ -99,8 +93,6 @@ impl LogNodesOptions {
             metrics: None,
             authority: None,
             control: None,
-            links: true,
-            round_trip: None,
             groups: 1,
             lease_max: None,
             profile: Profile::default(),
@@ -119,8 +111,6 @@ pub struct LogNodes {
     fleet: Fleet,
     authority: Arc<Authority>,
     ports: BTreeMap<NodeId, Port>,
-    links: Links,
-    _delays: BTreeMap<NodeId, Delay>,
 }
 
 controls_its_fleet!(LogNodes);
@@ -152,16 +142,6 @@ impl LogNodes {
         apply_membership_changes(&options.folder, &mut fleet, &mut ports).await?;
         fleet.claim_metrics(options.metrics).await?;
         let addresses: BTreeMap<_, _> = ports.iter().map(|(node, port)| (*node, port.address())).collect();
-        let linked = if options.links {
-            addresses.clone()
-        } else {
-            BTreeMap::new()
-        };
-        let links = Links::start(&linked).await?;
-        let delay = |(node, address): (&NodeId, &SocketAddr)| {
-            Some(Delay::start(*address, options.round_trip?).map(|delay| (*node, delay)))
-        };
-        let delays: BTreeMap<_, _> = addresses.iter().filter_map(delay).collect::<Result<_, _>>()?;
         if !bootstrap_file.exists() {
             bootstrap(&options, &addresses, &bootstrap_file)?;
         }
@@ -170,17 +150,12 @@ impl LogNodes {
             make_folder(folder)?;
             make_folder(&data_dir(folder))?;
             let is_founder = founders.contains(node);
-            let delayed = delays.iter().filter(|(to, _)| *to != node);
-            let dial = links
-                .addresses_for(*node)
-                .chain(delayed.map(|(to, delay)| (*to, delay.address())));
             let config = Node {
                 number: *node,
                 listen: *address,
                 bootstrap_file: is_founder.then_some(&bootstrap_file),
                 join_file: (!is_founder).then(|| join_file(&options.folder)),
                 metrics: fleet.metrics_section(*node),
-                dial: dial.map(|(to, link)| (addresses[&to].to_string(), link)).collect(),
             };
             config.write(folder, &options, &authority)?;
         }
@@ -189,8 +164,6 @@ impl LogNodes {
             fleet,
             authority,
             ports,
-            links,
-            _delays: delays,
         })
     }
 
@@ -198,7 +171,7 @@ impl LogNodes {
     pub(crate) fn set_control(&mut self, control: SocketAddr) -> Result<()> {
         self.options.control = Some(control);
         self.nodes().into_iter().try_for_each(|node| {
-            let file = config_file(self.folder(node)?);
+            let file = self.config_file(node)?;
             replace(
                 &file,
                 &(fs::read_to_string(&file)? + &control_section(control)),
@@ -207,8 +180,7 @@ impl LogNodes {
         })
     }
 
-    /// Prepares a node that will join, except for its join file, without starting it. Other nodes connect to it
-    /// directly, not through [`Links`].
+    /// Prepares a node that will join, except for its join file, without starting it.
     pub async fn prepare_newcomer(&mut self, node: NodeId) -> Result<()> {
         let name = self.name(node);
         ensure!(!self.ports.contains_key(&node), "{name} already exists");
@@ -243,7 +215,6 @@ impl LogNodes {
             bootstrap_file: None,
             join_file: Some(self.join_file()),
             metrics: None,
-            dial: BTreeMap::new(),
         };
         let folder = self.options.folder.join(self.name(node));
         make_folder(&folder)?;
@@ -256,8 +227,7 @@ impl LogNodes {
         join_file(&self.options.folder)
     }
 
-    /// Address of a node, bypassing all proxies. For clients in tests, and as the target of their own
-    /// [`Proxy`](crate::Proxy).
+    /// Address of a node.
     pub fn address(&self, node: NodeId) -> Result<SocketAddr> {
         let port = self.ports.get(&node);
         Ok(port
@@ -265,7 +235,7 @@ impl LogNodes {
             .address())
     }
 
-    /// Addresses of all nodes, bypassing all proxies.
+    /// Addresses of all nodes.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.ports.iter().map(|(node, port)| (*node, port.address())).collect()
     }
@@ -273,11 +243,6 @@ impl LogNodes {
     /// CA of the quorum, which also issues certificates for clients.
     pub fn authority(&self) -> &Arc<Authority> {
         &self.authority
-    }
-
-    /// Proxies between the nodes.
-    pub fn links(&self) -> &Links {
-        &self.links
     }
 
     /// Data folder of a node.
@@ -379,7 +344,6 @@ struct Node<'a> {
     bootstrap_file: Option<&'a PathBuf>,
     join_file: Option<PathBuf>,
     metrics: Option<MetricsSection>,
-    dial: BTreeMap<String, SocketAddr>,
 }
 
 impl Node<'_> {
@@ -399,7 +363,6 @@ impl Node<'_> {
                 segment_bytes: options.segment_bytes,
             },
             metrics: self.metrics,
-            dial: self.dial,
         };
         let control = options.control.map(control_section).unwrap_or_default();
         replace(&config_file(folder), &(toml::to_string(&config)? + &control), PRIVATE)
@@ -476,7 +439,6 @@ struct Config<'a> {
     identity: IdentitySection,
     disk: Disk,
     metrics: Option<MetricsSection>,
-    dial: BTreeMap<String, SocketAddr>,
 }
 
 #[derive(Serialize)]

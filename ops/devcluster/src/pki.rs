@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 use tenure_identity::{Certificate, Credentials, Grant, Key, Name, Validity};
 use tenure_program::atomic_file::{PRIVATE, PUBLIC, make_folder, replace};
-use tenure_server::ServerCertificate;
 use tenure_types::{NodeId, NodeName, NodeRole, WallTime};
+use tenure_wire::control_v1::ServerCertificate;
 
 /// Validity of certificates. That of a control plane by default, which therefore has no reason to replace them.
 const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);

@@ -13,7 +13,7 @@ use crate::{
 /// Options of a platform.
 #[derive(Debug, Clone)]
 pub struct PlatformOptions {
-    /// Log nodes. They have no [`Links`](crate::Links) by default, and the CA of the folder.
+    /// Log nodes. They have the CA of the folder.
     pub log: LogNodesOptions,
     /// Control plane.
     pub control: ControlNodeOptions,
@@ -28,10 +28,7 @@ impl PlatformOptions {
     pub fn new(binary: &Path, folder: &Path) -> Self {
         let data = DataNodesOptions::new(binary, folder);
         Self {
-            log: LogNodesOptions {
-                links: false,
-                ..LogNodesOptions::new(binary, folder)
-            },
+            log: LogNodesOptions::new(binary, folder),
             control: ControlNodeOptions::new(binary, folder),
             snapshot: SnapshotNodeOptions::new(binary, folder, data.snapshots.clone()),
             data,

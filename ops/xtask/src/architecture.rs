@@ -54,7 +54,7 @@ pub(crate) struct Edges {
     always: Vec<Edge>,
     /// Rows that start with `tests:`, for dev-dependencies only.
     in_tests: Vec<Edge>,
-    /// Rows that start with `nothing`: folders that no package outside of them may depend on, regardless of other rows.
+    /// Rows that start with `nothing`: folders that no code outside of them may depend on, regardless of other rows. Tests may.
     closed: Vec<Pattern>,
 }
 
@@ -124,10 +124,10 @@ impl Edges {
 
     /// Whether a `tests:` row lets the tests of `from` depend on `to`.
     pub(crate) fn allow_in_tests(&self, from: &Folder, to: &Folder) -> bool {
-        !self.is_closed(from, to) && self.in_tests.iter().any(|edge| edge.covers(from, to))
+        self.in_tests.iter().any(|edge| edge.covers(from, to))
     }
 
-    /// Whether `to` is closed to packages outside of it, and `from` is one of them.
+    /// Whether `to` is closed to the code of packages outside of it, and `from` is one of them.
     pub(crate) fn is_closed(&self, from: &Folder, to: &Folder) -> bool {
         self.closed
             .iter()

@@ -95,7 +95,7 @@ mod tests {
     use crate::architecture::Folder;
     use crate::workspace::{Dependency, Kind};
 
-    /// Returns a workspace in which `ops/tenure` depends on `dataplane/engine` and, for tests, on `ops/histories`, and
+    /// Returns a workspace in which `ops/tenure` depends on `dataplane/engine` and, for tests, on `ops/testing/histories`, and
     /// `dataplane/engine` on `api/types`.
     fn members() -> Vec<Member> {
         let member = |folder: &str, on: &[(&str, Kind)]| Member {
@@ -114,10 +114,10 @@ mod tests {
         vec![
             member("api/types", &[]),
             member("dataplane/engine", &[("api/types", Kind::Normal)]),
-            member("ops/histories", &[]),
+            member("ops/testing/histories", &[]),
             member(
                 "ops/tenure",
-                &[("dataplane/engine", Kind::Normal), ("ops/histories", Kind::Dev)],
+                &[("dataplane/engine", Kind::Normal), ("ops/testing/histories", Kind::Dev)],
             ),
             member("ops/xtask", &[]),
         ]
@@ -138,7 +138,10 @@ mod tests {
             affected_by("api/types/src/lib.rs"),
             ["api/types", "dataplane/engine", "ops/tenure"]
         );
-        assert_eq!(affected_by("ops/histories/src/lib.rs"), ["ops/histories", "ops/tenure"]);
+        assert_eq!(
+            affected_by("ops/testing/histories/src/lib.rs"),
+            ["ops/tenure", "ops/testing/histories"]
+        );
         assert_eq!(affected_by("ops/xtask/src/main.rs"), ["ops/xtask"]);
     }
 

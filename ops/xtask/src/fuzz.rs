@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: builds the targets of `ops/fuzz` with cargo-fuzz, and runs them one at a time, on one core.
+//! `cargo xtask fuzz`: builds the targets of `ops/testing/fuzz` with cargo-fuzz, and runs them one at a time, on one core.
 //! Writes only to `fuzz` in the target folder. The corpus stays there, so that a run continues where the last one ended.
 
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use crate::command::{self, cargo, is_on_path};
 use crate::repo::Repo;
 
 /// Folder with one file for each target.
-const TARGETS: &str = "ops/fuzz/src/targets/";
+const TARGETS: &str = "ops/testing/fuzz/src/targets/";
 
 /// Limits of one input. A shard is given up after 10 s. The decoders of compressed files take up to 200 MiB.
 const LIMITS: [&str; 4] = [
@@ -28,7 +28,7 @@ pub(crate) struct Options {
     /// Duration in minutes for each target.
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     minutes: u32,
-    /// Name of a file in ops/fuzz/src/targets, without `.rs`. Default: all targets.
+    /// Name of a file in ops/testing/fuzz/src/targets, without `.rs`. Default: all targets.
     target: Option<String>,
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn build(repo: &Repo) -> Result<Option<PathBuf>> {
         }
     }
     let (folder, platform) = (folder(repo)?, format!("{}-unknown-linux-gnu", std::env::consts::ARCH));
-    let mut build = cargo(repo, "fuzz build --fuzz-dir ops/fuzz --features libfuzzer-sys");
+    let mut build = cargo(repo, "fuzz build --fuzz-dir ops/testing/fuzz --features libfuzzer-sys");
     build.args(["--target", &platform, "--target-dir"]).arg(&folder).envs([
         // The stable toolchain contains AddressSanitizer, but not its option. libFuzzer also needs it to limit allocations.
         ("RUSTC_BOOTSTRAP", "1"),

@@ -133,7 +133,28 @@ fn invalid_settings_are_refused_and_not_saved() {
                 data_nodes: Some(41),
                 ..flags.clone()
             },
-            "a dev platform has at most 40 data nodes, not 41",
+            "a dev platform has 1 to 40 data nodes, not 41",
+        ),
+        (
+            Flags {
+                data_nodes: Some(0),
+                ..flags.clone()
+            },
+            "a dev platform has 1 to 40 data nodes, not 0",
+        ),
+        (
+            Flags {
+                replicas: Some(6),
+                ..flags.clone()
+            },
+            "a shard has at most 5 replicas, not 6",
+        ),
+        (
+            Flags {
+                shards: Some(16_385),
+                ..flags.clone()
+            },
+            "cannot be divided among 16385 shards",
         ),
         (
             Flags {

@@ -9,7 +9,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use tenure_compat::{Fuzzer, Mode, Purpose, Reference, Report, Script, Target, compare, seeds};
 
-use tenure_devcluster::{LogNodesOptions, Process, Profile};
+use tenure_devcluster::{Process, Profile};
 use tenure_types::ClusterMode;
 
 use crate::support::redis_server::program;
@@ -69,15 +69,11 @@ async fn fuzz(purpose: Purpose, program: PathBuf) {
     while seeds.peek().is_some() {
         // With long leases, so that none expires because this machine is busy.
         let folder = log_folder();
-        let adjust_log = |log: &mut LogNodesOptions| {
-            log.profile = Profile::Conservative;
-            log.folder = folder.path().to_owned();
-        };
-        let shards = Shards::start_on(adjust_log, 1, 1, 0, |options| {
-            options.profile = Profile::Conservative;
-            options.clusters[0].spec.mode = Some(ClusterMode::Standalone);
-            options.clusters[0].tls = false;
-            options.clusters[0].password = None;
+        let shards = Shards::start_adjusted(1, 1, 0, |options| {
+            (options.log.profile, options.data.profile) = (Profile::Conservative, Profile::Conservative);
+            options.log.folder = folder.path().to_owned();
+            options.cluster.spec.mode = Some(ClusterMode::Standalone);
+            options.cluster.is_plain = true;
         })
         .await;
         let ours = Target::open(shards.addresses()[0].1);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use tenure_devcluster::{Direction, Flow};
 use tenure_log::Log;
 use tenure_log::contract::World;
+use tenure_proxies::{Direction, Flow};
 use tenure_types::{BootTime, GroupId, LeaseLength, StreamId};
 
 use crate::support::quorum::{CALL_DEADLINE, LEASE_MAX_MILLIS, Quorum, block_on};

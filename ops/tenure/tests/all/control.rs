@@ -7,7 +7,8 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use tenure_admin::{ClusterChange, ClusterState, NewApiKey, Replica, ReplicaRole};
-use tenure_devcluster::{Direction, Flow, Profile};
+use tenure_devcluster::Profile;
+use tenure_proxies::{Direction, Flow};
 use tenure_types::{NodeId, NodeRole};
 use tenure_wire::control_v1::{Down, Hello, Up, up};
 

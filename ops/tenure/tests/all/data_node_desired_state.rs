@@ -104,7 +104,6 @@ async fn a_data_node_serves_its_desired_state_also_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodesOptions {
         count: 1,
-        links: false,
         ..LogNodesOptions::new(env!("CARGO_BIN_EXE_tenure"), folder.path())
     };
     let log = LogNodes::start(log).await.unwrap();

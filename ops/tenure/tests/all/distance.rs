@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use redis::AsyncCommands;
 use tenure_admin::Status;
-use tenure_devcluster::{Delay, Fleet, Profile};
+use tenure_devcluster::{Fleet, Profile};
+use tenure_proxies::redirect;
 use tokio::task::JoinSet;
 
 use crate::resharding::{log_leader, reshard};
-use crate::support::control_plane::{Plane, Shape, edit_config};
+use crate::support::control_plane::{Plane, Shape};
 use crate::support::wait::until_true;
 
 const ROUND_TRIP: Duration = Duration::from_millis(300);
@@ -19,8 +20,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(300);
 /// Number of clients. Enough to have a write in flight at all times.
 const WRITERS: u32 = 8;
 
-/// Returns the platform, and the relays that its processes use for the log.
-async fn distant_platform() -> (Plane, Vec<Delay>) {
+async fn distant_platform() -> Plane {
     let shape = Shape {
         log_nodes: 3,
         log_round_trip: Some(ROUND_TRIP),
@@ -28,29 +28,24 @@ async fn distant_platform() -> (Plane, Vec<Delay>) {
         snapshot_after_bytes: Some(256 << 10),
         ..Shape::default()
     };
-    let (mut plane, mut delays) = (Plane::without_data_nodes("distance", shape).await, Vec::new());
+    let mut plane = Plane::without_data_nodes("distance", shape).await;
     plane.kill_control().await;
-    for (log_node, address) in plane.log.addresses() {
-        let delay = Delay::start(address, ROUND_TRIP).unwrap();
+    for (address, delay) in plane.log.addresses().into_values().zip(&plane.delays) {
         let fleets: [&Fleet; 3] = [&plane.control, &plane.data, plane.snapshot.as_ref().unwrap()];
         for fleet in fleets {
             for node in fleet.nodes() {
-                let address = delay.address().to_string().into();
-                edit_config(fleet, node, |config| {
-                    config["log"][&log_node.get().to_string()] = address
-                });
+                redirect(fleet, node, address, delay.address()).unwrap();
             }
         }
-        delays.push(delay);
     }
     plane.restart_control().await;
     plane.start_nodes().await;
-    (plane, delays)
+    plane
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_a_distant_log_survives_an_election_and_can_be_resharded_and_deleted() {
-    let (plane, _delays) = distant_platform().await;
+    let plane = distant_platform().await;
     until_true("the status has the round trip", async || {
         let status: Status =
             serde_json::from_str(&plane.shell.for_platform().run(&["status", "--output", "json"]).out).unwrap();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tenure_devcluster::{LogNodesOptions, LogRoutes};
+use tenure_proxies::Links;
 use tenure_types::NodeId;
 
 use crate::support::power_loss_disks::PowerLossDisks;
@@ -62,12 +62,12 @@ fn acknowledged_writes_survive_a_power_loss_of_the_whole_log() {
         return;
     };
     block_on(async {
-        let adjust_log = |options: &mut LogNodesOptions| {
+        let mut shards = Shards::start_adjusted(1, 1, 0, |options| {
             // Small segments, so that several fit on the disks.
-            options.segment_bytes = Some(1 << 20);
-            disks.link_at((1..=3).map(|node| options.folder.join(format!("log-{node}/data"))));
-        };
-        let mut shards = Shards::start_on(adjust_log, 1, 1, 0, |_| {}).await;
+            options.log.segment_bytes = Some(1 << 20);
+            disks.link_at((1..=3).map(|node| options.log.folder.join(format!("log-{node}/data"))));
+        })
+        .await;
         let load = Load::start(&shards).await;
         for _ in 0..3 {
             load.wait_for_writes(200).await;
@@ -108,10 +108,10 @@ async fn without_a_majority_of_the_log_no_request_succeeds_and_nothing_is_lost()
 #[tokio::test]
 async fn a_data_node_without_the_log_refuses_requests_and_resumes_with_the_same_epoch() {
     let node = NodeId::new(1);
-    let shards = Shards::start_adjusted(1, 1, 0, |options| options.log_routes = true).await;
-    let log = shards.data.log_routes().unwrap();
+    let shards = Shards::start_adjusted(1, 1, 0, |options| options.data_links = true).await;
+    let log = &shards.data_links;
     let load = Load::start(&shards).await;
-    for partition in [LogRoutes::isolate, LogRoutes::hold_calls, LogRoutes::hold_answers] {
+    for partition in [Links::isolate, Links::hold_sent, Links::hold_received] {
         load.wait_for_writes(200).await;
         partition(log, node).unwrap();
         shards.wait_until_lapsed().await;

@@ -27,7 +27,8 @@ const DIFFERENCE_MAX: u64 = 5;
 #[tokio::test]
 #[ignore = "takes a minute; `cargo xtask soak` runs it"]
 async fn a_cluster_misses_as_many_requests_as_in_the_simulation() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulator/tests/traces/cache2k_web12.trace.zst");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
     let trace = Trace::read(&path, Some(Format::Keys32)).unwrap().stored();
     let report = simulate(&trace, &[MEMORY_BYTES], None, |_, _| ());
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysS3Fifo] {
@@ -46,8 +47,8 @@ async fn a_cluster_misses_as_many_requests_as_in_the_simulation() {
 /// Replays a trace through a client, which stores what it misses. Returns the number of misses.
 async fn replay(policy: EvictionPolicy, trace: &Trace) -> u64 {
     let shards = Shards::start_adjusted(1, 1, 0, |options| {
-        options.clusters[0].spec.memory_bytes = MEMORY_BYTES;
-        options.clusters[0].spec.eviction_policy = policy;
+        options.cluster.spec.memory_bytes = MEMORY_BYTES;
+        options.cluster.spec.eviction_policy = policy;
     })
     .await;
     shards.until_a_write_is_acknowledged().await;
@@ -75,7 +76,8 @@ fn a_plugin_is_simulated_together_with_the_built_in_policies() {
     let policies = tenure_plugin_examples::eviction_policies();
     let (_, sieve) = policies.iter().find(|(name, _)| *name == "sieve").unwrap();
     std::fs::write(&module, sieve).unwrap();
-    let trace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulator/tests/traces/cache2k_web12.trace.zst");
+    let trace =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
     let output = Command::new(env!("CARGO_BIN_EXE_tenure"))
         .args(["plugin", "simulate"])
         .arg(&module)
@@ -160,7 +162,8 @@ async fn advice_for_a_replayed_trace_is_within_two_points_of_the_full_simulation
     let mut connection = shop.connection_to(shop.url_address()).await.unwrap();
     connection.set_response_timeout(TIMEOUT);
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulator/tests/traces/cache2k_web12.trace.zst");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/simulator/tests/traces/cache2k_web12.trace.zst");
     let mut trace = Trace::read(&path, Some(Format::Keys32)).unwrap().stored();
     trace.requests.truncate(30_000);
     let advise = Advise::begin(&plane, "shop", &shop, &["--memory", "1MiB", "--memory", "4MiB"]);

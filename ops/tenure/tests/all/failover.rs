@@ -75,7 +75,7 @@ async fn the_successor_of_a_stopped_primary_does_not_wait_for_its_lease() {
 
 #[tokio::test]
 async fn no_shard_loses_its_lease_with_the_log_leader() {
-    let mut shards = Shards::start_with(1, 2, 1).await;
+    let mut shards = Shards::start_adjusted(1, 2, 1, |options| options.log_links = true).await;
     // On a busy machine the lease may have expired. Then the fault is repeated.
     let mut to_try = vec![true, false];
     for _ in 0..TRIES {
@@ -86,7 +86,7 @@ async fn no_shard_loses_its_lease_with_the_log_leader() {
         let leader = shards.log_leader().await;
         let started = Instant::now();
         if cut_off {
-            shards.log.links().isolate(leader);
+            shards.log_links.isolate(leader).unwrap();
         } else {
             shards.log.kill(leader).await.unwrap();
         }
@@ -99,7 +99,7 @@ async fn no_shard_loses_its_lease_with_the_log_leader() {
             to_try.pop();
         }
         if cut_off {
-            shards.log.links().heal();
+            shards.log_links.heal(leader).unwrap();
         } else {
             shards.log.restart(leader).await.unwrap();
         }
@@ -110,7 +110,7 @@ async fn no_shard_loses_its_lease_with_the_log_leader() {
 /// The reason for the wait-out: the old primary still has its lease and its clients, and does not know of the new one.
 #[tokio::test]
 async fn a_new_primary_acknowledges_nothing_while_the_old_one_may_still_be_read() {
-    let shards = Shards::start_adjusted(1, 2, 1, |options| options.log_routes = true).await;
+    let shards = Shards::start_adjusted(1, 2, 1, |options| options.data_links = true).await;
     // On a busy machine the old lease may expire before the first read. Then the test is repeated.
     for _ in 0..TRIES {
         if is_read_and_then_overwritten(&shards).await {
@@ -129,7 +129,7 @@ async fn is_read_and_then_overwritten(shards: &Shards) -> bool {
     let set = |value: &str| redis::cmd("SET").arg("k").arg(value).to_owned();
     set("old").query_async::<()>(&mut at_old).await.unwrap();
 
-    shards.data.log_routes().unwrap().isolate(old).unwrap();
+    shards.data_links.isolate(old).unwrap();
     let fence = Fence::by_control_plane(
         shards.stream(),
         epoch,
@@ -156,7 +156,7 @@ async fn is_read_and_then_overwritten(shards: &Shards) -> bool {
     }
     let is_stale = shards.reads(&mut at_old, "old").await;
     assert!(!is_stale, "a write was acknowledged, and the value before it read");
-    shards.data.log_routes().unwrap().heal(old).unwrap();
+    shards.data_links.heal(old).unwrap();
     shards.wait_until_replica(old).await;
     stale_reads.get() > 0
 }

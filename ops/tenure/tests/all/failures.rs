@@ -32,8 +32,8 @@ const TRIES: usize = 10;
 #[tokio::test]
 async fn without_the_log_a_primary_refuses_everything_and_a_replica_does_once_it_is_stale() {
     let [primary, replica] = [1, 2].map(NodeId::new);
-    let shards = Shards::start_adjusted(1, 2, 1, |options| options.log_routes = true).await;
-    let routes = shards.data.log_routes().unwrap();
+    let shards = Shards::start_adjusted(1, 2, 1, |options| options.data_links = true).await;
+    let links = &shards.data_links;
     let before = shards.owner().await;
     let (mut at_primary, mut at_replica) = (
         connect_with_long_timeout(&shards, 0).await,
@@ -45,7 +45,7 @@ async fn without_the_log_a_primary_refuses_everything_and_a_replica_does_once_it
 
     // Both nodes, because otherwise the replica would take over the shard.
     for node in [primary, replica] {
-        routes.isolate(node).unwrap();
+        links.isolate(node).unwrap();
     }
     shards.wait_until_lapsed().await;
     for request in [get(), set("w")] {
@@ -59,10 +59,10 @@ async fn without_the_log_a_primary_refuses_everything_and_a_replica_does_once_it
     assert_eq!(refusal(&mut at_replica, &get()).await, "MASTERDOWN");
 
     // The log must hear from the owner before the replica asks for the time since its last contact.
-    routes.heal(primary).unwrap();
+    links.heal(primary).unwrap();
     until_true("the primary resumes", async || shards.reads(&mut at_primary, "v").await).await;
     set("w").query_async::<()>(&mut at_primary).await.unwrap();
-    routes.heal(replica).unwrap();
+    links.heal(replica).unwrap();
     until_true("the replica resumes", async || {
         shards.read_at(replica, "k").await.as_deref() == Some("w")
     })
@@ -73,7 +73,8 @@ async fn without_the_log_a_primary_refuses_everything_and_a_replica_does_once_it
 #[tokio::test]
 async fn a_reply_that_waits_for_a_majority_of_the_log_is_sent_when_there_is_one() {
     let patience = u64::try_from(TIMEOUT.as_millis()).unwrap();
-    let mut shards = Shards::start_adjusted(1, 1, 0, |options| options.reply_deadline_millis = Some(patience)).await;
+    let mut shards =
+        Shards::start_adjusted(1, 1, 0, |options| options.data.reply_deadline_millis = Some(patience)).await;
     for _ in 0..TRIES {
         let (client, mut other) = (
             connect_with_long_timeout(&shards, 0).await,
@@ -108,14 +109,14 @@ async fn a_reply_that_waits_for_a_majority_of_the_log_is_sent_when_there_is_one(
 #[tokio::test]
 async fn a_primary_that_was_paused_past_its_lease_executes_nothing_before_its_renewal() {
     let node = NodeId::new(1);
-    let shards = Shards::start_adjusted(1, 1, 0, |options| options.log_routes = true).await;
-    let routes = shards.data.log_routes().unwrap();
+    let shards = Shards::start_adjusted(1, 1, 0, |options| options.data_links = true).await;
+    let links = &shards.data_links;
     let (before, log) = (shards.owner().await, shards.log_client());
     let mut client = connect_with_long_timeout(&shards, 0).await;
     set("v").query_async::<()>(&mut client).await.unwrap();
 
     // When it resumes, it has a request to read, but cannot renew its lease.
-    routes.isolate(node).unwrap();
+    links.isolate(node).unwrap();
     shards.data.pause(node).unwrap();
     let reply = ask(client.clone(), get());
     until_true("its lease has expired", async || is_silent(&log, shards.stream()).await).await;
@@ -123,14 +124,14 @@ async fn a_primary_that_was_paused_past_its_lease_executes_nothing_before_its_re
     let refusal = reply.await.unwrap().unwrap_err();
     assert_eq!(refusal.code(), Some("CLUSTERDOWN"), "{refusal}");
 
-    routes.heal(node).unwrap();
+    links.heal(node).unwrap();
     until_true("it resumes", async || shards.reads(&mut client, "v").await).await;
     assert_eq!(shards.owner().await, before);
 }
 
 #[tokio::test]
 async fn a_fenced_primary_drops_writes_that_the_log_never_had() {
-    let shards = Shards::start_adjusted(1, 2, 1, |options| options.log_routes = true).await;
+    let shards = Shards::start_adjusted(1, 2, 1, |options| options.data_links = true).await;
     for _ in 0..TRIES {
         shards.until_a_write_is_acknowledged().await;
         if drops_a_lost_write(&shards).await {
@@ -148,11 +149,11 @@ async fn drops_a_lost_write(shards: &Shards) -> bool {
     set("kept").query_async::<()>(&mut client).await.unwrap();
     let incarnation = shards.incarnation_of(old);
 
-    let routes = shards.data.log_routes().unwrap();
-    routes.hold_calls(old).unwrap();
+    let links = &shards.data_links;
+    links.hold_sent(old).unwrap();
     let reply = ask(client, set("lost"));
     assert_ne!(shards.owner_after(epoch).await, old);
-    routes.heal(old).unwrap();
+    links.heal(old).unwrap();
     let error = reply.await.unwrap().expect_err("the log never had it");
     shards.wait_until_replica(old).await;
     assert_eq!(shards.read_at(old, "k").await.as_deref(), Some("kept"));
@@ -237,19 +238,13 @@ async fn one_slow_disk_of_the_log_delays_no_write_and_three_cost_no_lease() {
     const SLOW: Duration = Duration::from_millis(150);
     const WRITES: usize = 21;
     let syncs = SlowSyncs::compile();
-    let shards = Shards::start_on(
-        |options| {
-            // For slow disks, and so that no lease expires because this machine is busy.
-            options.profile = Profile::Conservative;
-            // Segments that are created before the disks are slow.
-            options.segment_bytes = Some(1 << 20);
-            options.environment = syncs.environment();
-        },
-        1,
-        1,
-        0,
-        |options| options.profile = Profile::Conservative,
-    )
+    let shards = Shards::start_adjusted(1, 1, 0, |options| {
+        // For slow disks, and so that no lease expires because this machine is busy.
+        (options.log.profile, options.data.profile) = (Profile::Conservative, Profile::Conservative);
+        // Segments that are created before the disks are slow.
+        options.log.segment_bytes = Some(1 << 20);
+        options.log.environment = syncs.environment();
+    })
     .await;
     let before = shards.owner().await;
     let (mut writer, mut reader) = (

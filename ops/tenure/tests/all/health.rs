@@ -4,7 +4,8 @@ use std::fs;
 
 use redis::AsyncCommands;
 use tenure_admin::Status;
-use tenure_devcluster::{Direction, Flow, Profile};
+use tenure_devcluster::Profile;
+use tenure_proxies::{Direction, Flow};
 use tenure_types::{GroupId, StreamId};
 
 use crate::support::control_plane::{Plane, Shape};

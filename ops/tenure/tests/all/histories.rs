@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tenure_devcluster::{LogNodesOptions, LogRoutes, Profile};
+use tenure_devcluster::{LogNodesOptions, Profile};
+use tenure_proxies::Links;
 use tenure_types::NodeId;
 
 use crate::support::power_loss_disks::PowerLossDisks;
 use crate::support::scenario::{Scenario, run};
+use crate::support::shard::Shards;
 use crate::support::slow_syncs::SlowSyncs;
 use crate::support::small_disk::SmallDisk;
 use crate::support::wait::until_true;
@@ -122,13 +124,13 @@ fn a_primary_that_lost_its_shard_during_a_pause_answers_nothing_stale() {
 
 #[test]
 fn a_primary_whose_requests_do_not_reach_the_log_is_replaced() {
-    run(partition("lost_calls", LogRoutes::hold_calls));
+    run(partition("lost_calls", Links::hold_sent));
 }
 
 /// The log may have records whose acknowledgement the primary never receives.
 #[test]
 fn a_primary_that_gets_no_responses_from_the_log_is_replaced() {
-    run(partition("lost_answers", LogRoutes::hold_answers));
+    run(partition("lost_answers", Links::hold_received));
 }
 
 /// A lease counts from the sending of a record, however late its verdict arrives.
@@ -136,15 +138,15 @@ fn a_primary_that_gets_no_responses_from_the_log_is_replaced() {
 fn a_late_response_of_the_log_does_not_extend_a_lease() {
     run(async {
         let scenario = Scenario::start("late_answers").await;
-        let routes = scenario.shards.data.log_routes().unwrap();
+        let links = &scenario.shards.data_links;
         let owner = scenario.owner().await;
         let node = owner.owner.node;
         scenario.fault(&format!("data-{} gets no responses from the log", node.get()));
-        routes.hold_answers(node).unwrap();
+        links.hold_received(node).unwrap();
         // Its lease has expired by then, but nobody has fenced it yet.
         tokio::time::sleep(owner.lease.as_duration().mul_f64(1.05)).await;
-        routes.hold_calls(node).unwrap();
-        routes.release_answers(node).unwrap();
+        links.hold_sent(node).unwrap();
+        links.release_received(node).unwrap();
         scenario.say("it gets the old responses, and its requests are lost");
         scenario.load().until_all_are_stuck().await.unwrap();
         for other in scenario.shards.addresses() {
@@ -154,7 +156,7 @@ fn a_late_response_of_the_log_does_not_extend_a_lease() {
         }
         scenario.wait_for_owner_other_than(node).await;
         scenario.wait_for_replies(200).await;
-        routes.heal(node).unwrap();
+        links.heal(node).unwrap();
         scenario.say("healed");
         scenario.wait_for_replies(100).await;
         scenario.wait_until_following(node).await;
@@ -164,23 +166,23 @@ fn a_late_response_of_the_log_does_not_extend_a_lease() {
 
 #[test]
 fn a_primary_that_is_cut_off_from_the_log_is_replaced() {
-    run(partition("cut_off", LogRoutes::isolate));
+    run(partition("cut_off", Links::isolate));
 }
 
-async fn partition(name: &'static str, cut: fn(&LogRoutes, NodeId) -> Result<()>) {
+async fn partition(name: &'static str, cut: fn(&Links, NodeId) -> Result<()>) {
     let scenario = Scenario::start(name).await;
-    let routes = scenario.shards.data.log_routes().unwrap();
+    let links = &scenario.shards.data_links;
     let node = scenario.owner().await.owner.node;
     let during = scenario.load().witnesses_at(node).await.unwrap();
     let after = scenario.load().witnesses_at(node).await.unwrap();
     scenario.fault(&format!("{name}: data-{}", node.get()));
-    cut(routes, node).unwrap();
+    cut(links, node).unwrap();
     scenario.wait_for_owner_other_than(node).await;
     scenario.wait_for_replies(200).await;
     scenario.wait_for_witnesses(during.ask().await).await;
     scenario.wait_for_replies(200).await;
     let asked = after.ask().await;
-    routes.heal(node).unwrap();
+    links.heal(node).unwrap();
     scenario.say("healed");
     scenario.wait_for_witnesses(asked).await;
     scenario.wait_for_replies(200).await;
@@ -194,14 +196,14 @@ async fn partition(name: &'static str, cut: fn(&LogRoutes, NodeId) -> Result<()>
 fn a_new_owner_waits_until_the_lease_of_the_previous_one_has_expired() {
     run(async {
         let scenario = Scenario::start("fenced_alive").await;
-        let routes = scenario.shards.data.log_routes().unwrap();
+        let links = &scenario.shards.data_links;
         for _ in 0..TRIES {
             let before = scenario.owner().await;
             let node = before.owner.node;
             let next = scenario.another(node);
             let cut = Instant::now();
             scenario.fault(&format!("data-{} is cut off from the log", node.get()));
-            routes.isolate(node).unwrap();
+            links.isolate(node).unwrap();
             scenario.load().until_all_are_stuck().await.unwrap();
             scenario.say("all clients wait");
             for _ in 0..2 {
@@ -211,7 +213,7 @@ fn a_new_owner_waits_until_the_lease_of_the_previous_one_has_expired() {
             let is_granted = scenario.fence_for(next).await;
             let is_early = cut.elapsed() < before.lease.as_duration().mul_f64(0.75);
             scenario.wait_for_replies(200).await;
-            routes.heal(node).unwrap();
+            links.heal(node).unwrap();
             scenario.say("healed");
             scenario.wait_for_replies(200).await;
             scenario.wait_until_following(node).await;
@@ -232,10 +234,10 @@ fn writes_continue_with_the_same_epoch_while_the_log_leader_is_cut_off() {
             let before = scenario.owner().await;
             let leader = scenario.shards.log_leader().await;
             scenario.fault(&format!("log-{} is cut off from its peers", leader.get()));
-            scenario.shards.log.links().isolate(leader);
+            scenario.shards.log_links.isolate(leader).unwrap();
             let gap = scenario.wait_for_replies(300).await;
             let after = scenario.owner().await;
-            scenario.shards.log.links().heal();
+            scenario.shards.log_links.heal(leader).unwrap();
             scenario.say("healed");
             scenario.wait_for_replies(300).await;
             // On a busy machine the lease may have expired.
@@ -418,29 +420,39 @@ impl Fault {
     ];
 
     async fn begin(self, scenario: &mut Scenario, primary: NodeId, leader: NodeId) {
-        let (data, log) = (&scenario.shards.data, &scenario.shards.log);
+        let Shards {
+            data,
+            log,
+            data_links,
+            log_links,
+            ..
+        } = &scenario.shards;
         match self {
             Self::PrimaryKilled => _ = data.kill(primary).await.unwrap(),
             Self::PrimaryPaused => data.pause(primary).unwrap(),
-            Self::CallsLost => data.log_routes().unwrap().hold_calls(primary).unwrap(),
-            Self::AnswersLost => data.log_routes().unwrap().hold_answers(primary).unwrap(),
-            Self::PrimaryCutOff => data.log_routes().unwrap().isolate(primary).unwrap(),
+            Self::CallsLost => data_links.hold_sent(primary).unwrap(),
+            Self::AnswersLost => data_links.hold_received(primary).unwrap(),
+            Self::PrimaryCutOff => data_links.isolate(primary).unwrap(),
             Self::LogLeaderKilled => _ = log.kill(leader).await.unwrap(),
-            Self::LogLeaderCutOff => log.links().isolate(leader),
+            Self::LogLeaderCutOff => log_links.isolate(leader).unwrap(),
             Self::BothKilled => _ = tokio::try_join!(data.kill(primary), log.kill(leader)).unwrap(),
         }
     }
 
     async fn end(self, scenario: &mut Scenario, primary: NodeId, leader: NodeId) {
-        let (data, log) = (&mut scenario.shards.data, &mut scenario.shards.log);
+        let Shards {
+            data,
+            log,
+            data_links,
+            log_links,
+            ..
+        } = &mut scenario.shards;
         match self {
             Self::PrimaryKilled => data.restart(primary).await.unwrap(),
             Self::PrimaryPaused => data.resume(primary).unwrap(),
-            Self::CallsLost | Self::AnswersLost | Self::PrimaryCutOff => {
-                data.log_routes().unwrap().heal(primary).unwrap()
-            }
+            Self::CallsLost | Self::AnswersLost | Self::PrimaryCutOff => data_links.heal(primary).unwrap(),
             Self::LogLeaderKilled => log.restart(leader).await.unwrap(),
-            Self::LogLeaderCutOff => log.links().heal(),
+            Self::LogLeaderCutOff => log_links.heal(leader).unwrap(),
             Self::BothKilled => {
                 log.restart(leader).await.unwrap();
                 data.restart(primary).await.unwrap();

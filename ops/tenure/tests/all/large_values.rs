@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, cmd};
-use tenure_devcluster::LogNodesOptions;
 use tenure_log::Log;
 use tenure_types::{Epoch, Lsn, NodeId};
 
@@ -43,9 +42,9 @@ fn value(seed: u64) -> Vec<u8> {
 
 /// Starts a shard with a replica that accepts such values, on a log of the given size.
 async fn start(log_bytes: u64) -> Shards {
-    let adjust_log = |options: &mut LogNodesOptions| options.cap_bytes = log_bytes;
-    let shards = Shards::start_on(adjust_log, 1, 2, 1, |options| {
-        options.clusters[0].spec.request_bytes_max = REQUEST_BYTES_MAX;
+    let shards = Shards::start_adjusted(1, 2, 1, |options| {
+        options.log.cap_bytes = log_bytes;
+        options.cluster.spec.request_bytes_max = REQUEST_BYTES_MAX;
     })
     .await;
     shards.until_a_write_is_acknowledged().await;

@@ -1,14 +1,16 @@
 //! Start and stop of a data node as a process, also without a log. Serving clients is tested elsewhere.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use tenure_devcluster::{ClusterOptions, DataNodes, DataNodesOptions, LogNodes, LogNodesOptions, State};
+use tenure_devcluster::{DataNodes, DataNodesOptions, LogNodes, LogNodesOptions, State};
 use tenure_types::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use crate::support::fixed_cluster::FixedCluster;
 use crate::support::wait::until_true;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -18,16 +20,17 @@ const NODE: NodeId = NodeId::new(1);
 fn log_options(folder: &Path) -> LogNodesOptions {
     LogNodesOptions {
         count: 1,
-        links: false,
         ..LogNodesOptions::new(BINARY, folder)
     }
 }
 
-fn data_options(folder: &Path) -> DataNodesOptions {
-    DataNodesOptions {
-        clusters: vec![ClusterOptions::new(7, Some("secret".to_owned()))],
-        ..DataNodesOptions::new(BINARY, folder)
-    }
+/// Prepares three data nodes with a cluster. Also returns the address of its primary, on [`NODE`].
+async fn data_nodes(folder: &Path, log: &LogNodes) -> (DataNodes, SocketAddr) {
+    let nodes = DataNodes::prepare(DataNodesOptions::new(BINARY, folder), log)
+        .await
+        .unwrap();
+    let shards = FixedCluster::new(1, 1).install(&nodes, log.authority());
+    (nodes, shards[0].replicas[0].1)
 }
 
 /// Waits until a node has started its work. From then on it handles signals.
@@ -44,7 +47,9 @@ async fn until_started(nodes: &DataNodes) {
 async fn data_nodes_become_ready_and_stop_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodes::start(log_options(folder.path())).await.unwrap();
-    let nodes = DataNodes::start(data_options(folder.path()), &log).await.unwrap();
+    let (mut nodes, _) = data_nodes(folder.path(), &log).await;
+    nodes.launch_all().unwrap();
+    nodes.wait_all_ready().await.unwrap();
     for node in nodes.nodes() {
         assert_eq!(nodes.process(node).unwrap().state(), State::Ready);
         assert!(nodes.stop(node).await.unwrap().success());
@@ -55,7 +60,7 @@ async fn data_nodes_become_ready_and_stop_cleanly() {
 async fn a_node_without_a_log_stops_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodes::prepare(log_options(folder.path())).await.unwrap();
-    let mut nodes = DataNodes::prepare(data_options(folder.path()), &log).await.unwrap();
+    let (mut nodes, _) = data_nodes(folder.path(), &log).await;
     nodes.launch(NODE).unwrap();
     until_started(&nodes).await;
     let ended = nodes.stop(NODE).await.unwrap();
@@ -66,14 +71,10 @@ async fn a_node_without_a_log_stops_cleanly() {
 async fn a_node_is_not_ready_before_the_log_is_available() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = LogNodes::prepare(log_options(folder.path())).await.unwrap();
-    let mut nodes = DataNodes::prepare(data_options(folder.path()), &log).await.unwrap();
+    let (mut nodes, address) = data_nodes(folder.path(), &log).await;
     nodes.launch(NODE).unwrap();
     until_started(&nodes).await;
     // Its port is open already.
-    let address = nodes.cluster("demo").unwrap().shards[0]
-        .primary_address()
-        .unwrap()
-        .to_string();
     while TcpStream::connect(&address).await.is_err() {
         sleep(POLL_INTERVAL).await;
     }
@@ -86,7 +87,7 @@ async fn a_node_is_not_ready_before_the_log_is_available() {
 async fn an_invalid_key_is_refused_before_anything_is_started() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogNodes::prepare(log_options(folder.path())).await.unwrap();
-    let mut nodes = DataNodes::prepare(data_options(folder.path()), &log).await.unwrap();
+    let (mut nodes, _) = data_nodes(folder.path(), &log).await;
     fs::write(nodes.folder(NODE).unwrap().join("credentials.pem"), "no key").unwrap();
     let message = nodes.restart(NODE).await.unwrap_err().to_string();
     assert!(

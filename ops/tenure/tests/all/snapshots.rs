@@ -11,7 +11,8 @@ use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster_async::ClusterConnection;
 use redis::{Value, cmd, pipe};
 use tenure_admin::{ConditionType, List, LogGroups, Snapshot};
-use tenure_devcluster::{Direction, Flow, Profile, Seen};
+use tenure_devcluster::Profile;
+use tenure_proxies::{Direction, Flow, Seen};
 use tenure_types::{Lsn, StreamId};
 
 use crate::support::control_plane::cluster::{check_keys, lacks_keys, read_only, write_keys};

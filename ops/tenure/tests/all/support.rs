@@ -2,6 +2,7 @@
 //! Everything that a test starts here ends when its value is dropped.
 
 pub(crate) mod control_plane;
+pub(crate) mod fixed_cluster;
 pub(crate) mod log_client;
 pub(crate) mod mounted;
 pub(crate) mod nodes_service;

@@ -11,9 +11,9 @@ use super::Folder;
 pub(crate) enum Pattern {
     /// `everything`
     Everything,
-    /// `plane/*`
-    Plane(String),
-    /// `plane/package`
+    /// `plane/*` or `plane/group/*`: all folders below, at any depth.
+    Below(String),
+    /// `plane/package` or `plane/group/package`
     One(Folder),
 }
 
@@ -21,10 +21,10 @@ impl Pattern {
     pub(crate) fn covers(&self, folder: &Folder) -> bool {
         match self {
             Pattern::Everything => true,
-            Pattern::Plane(plane) => folder
-                .as_str()
-                .split_once('/')
-                .is_some_and(|(parent, _)| parent == plane),
+            Pattern::Below(parent) => {
+                let rest = folder.as_str().strip_prefix(parent);
+                rest.is_some_and(|rest| rest.starts_with('/'))
+            }
             Pattern::One(one) => one == folder,
         }
     }
@@ -34,7 +34,7 @@ impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Pattern::Everything => f.write_str("everything"),
-            Pattern::Plane(plane) => write!(f, "{plane}/*"),
+            Pattern::Below(parent) => write!(f, "{parent}/*"),
             Pattern::One(folder) => folder.fmt(f),
         }
     }
@@ -80,10 +80,10 @@ fn pattern(word: &str) -> Result<Pattern> {
                 .chars()
                 .all(|letter| letter.is_ascii_alphanumeric() || letter == '-')
     };
-    match word.split_once('/') {
+    match word.rsplit_once('/') {
         None if word == "everything" => Ok(Pattern::Everything),
-        Some((plane, "*")) if named(plane) => Ok(Pattern::Plane(plane.to_owned())),
-        Some((plane, package)) if named(plane) && named(package) => Ok(Pattern::One(Folder::new(word))),
+        Some((parent, "*")) if parent.split('/').all(named) => Ok(Pattern::Below(parent.to_owned())),
+        Some(_) if word.split('/').all(named) => Ok(Pattern::One(Folder::new(word))),
         _ => bail!("`{word}` must be `plane/package`, `plane/*`, `plane/{{a, b}}` or `everything`"),
     }
 }

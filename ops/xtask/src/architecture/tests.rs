@@ -27,10 +27,30 @@ fn the_real_page_parses() {
     assert_eq!(architecture.map.get(&folder("ops/xtask")), Some(&State::Built));
     assert!(architecture.edges.allow(&folder("ops/tenure"), &folder("api/types")));
     assert!(!architecture.edges.allow(&folder("api/types"), &folder("ops/xtask")));
+    assert!(
+        !architecture
+            .edges
+            .allow(&folder("ops/dev"), &folder("ops/testing/proxies"))
+    );
     assert!(architecture.purity.covers(&folder("log-quorum/protocol")));
     assert!(architecture.purity.never_see.iter().any(|library| library == "tokio"));
     assert!(architecture.purity.may_use.iter().any(|library| library == "bytes"));
     assert!(architecture.doors.iter().any(|door| door.library == "openraft"));
+}
+
+#[test]
+fn the_top_level_has_six_folders() {
+    let map = Architecture::load(&Repo::open().unwrap()).unwrap().map;
+    let mut top: Vec<_> = map
+        .keys()
+        .filter_map(|folder| folder.as_str().split('/').next())
+        .collect();
+    top.dedup();
+
+    assert_eq!(
+        top,
+        ["api", "controlplane", "dataplane", "log-quorum", "ops", "plugins"]
+    );
 }
 
 #[test]
@@ -67,8 +87,20 @@ fn a_closed_folder_stays_closed_regardless_of_other_rows() {
     let edges = edges_of("nothing → ops/*\neverything → everything");
 
     assert!(!edges.allow(&folder("log-quorum/log"), &folder("ops/xtask")));
-    assert!(edges.allow(&folder("ops/bench"), &folder("ops/xtask")));
+    assert!(edges.allow(&folder("ops/testing/bench"), &folder("ops/xtask")));
     assert!(edges.allow(&folder("log-quorum/log"), &folder("api/types")));
+}
+
+#[test]
+fn a_closed_group_is_open_to_itself_and_to_tests_with_a_row() {
+    let edges = edges_of("nothing → ops/testing/*\nops/* → everything\ntests: api/* → ops/testing/bench");
+    let bench = folder("ops/testing/bench");
+
+    assert!(!edges.allow(&folder("ops/xtask"), &bench));
+    assert!(!edges.allow(&folder("ops/testing-not"), &bench));
+    assert!(edges.allow(&folder("ops/testing/fuzz"), &bench));
+    assert!(edges.allow_in_tests(&folder("api/types"), &bench));
+    assert!(!edges.allow_in_tests(&folder("log-quorum/log"), &bench));
 }
 
 #[test]
@@ -97,6 +129,6 @@ fn errors_name_the_line() {
     assert!(refusal("never see: rand", "never sees: rand").contains("does not start with one of"));
     assert!(refusal("built    ids", "begun    ids").contains("the state of api/types is `begun`"));
     assert!(refusal("built    ids", "built").contains("api/types has no description"));
-    assert!(refusal("ops/bench ", "ops/xtask ").contains("ops/xtask occurs twice on the map"));
+    assert!(refusal("ops/testing/bench ", "ops/xtask ").contains("ops/xtask occurs twice on the map"));
     assert!(refusal("## One door", "## Two doors").contains("after the heading \"One door\""));
 }

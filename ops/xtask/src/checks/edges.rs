@@ -80,7 +80,7 @@ fn forbidden_edges(architecture: &Architecture, members: &[Member]) -> Vec<Findi
             if allowed {
                 continue;
             }
-            let hint = if architecture.edges.is_closed(from, to) {
+            let hint = if dependency.kind != Kind::Dev && architecture.edges.is_closed(from, to) {
                 format!(
                     "{to} is closed to other packages ({FILE}, \"{EDGES}\"): move the code that you need to another package"
                 )
@@ -217,7 +217,7 @@ openraft → log-quorum/node
             let findings = forbidden_edges(&architecture(), &[member("log-quorum/log", &[(kind, "ops/xtask")])]);
 
             assert_eq!(findings.len(), 1);
-            assert!(findings[0].hint.contains("ops/xtask is closed"));
+            assert_eq!(findings[0].hint.contains("ops/xtask is closed"), kind != Kind::Dev);
         }
     }
 

@@ -17,7 +17,7 @@ pub(super) fn run(repo: &Repo) -> Result<Outcome> {
     for tested in TESTED {
         let tree = Tree::read(repo, &format!("--edges=normal,dev,no-proc-macro --package {tested}"))?;
         findings.extend(differing(&tree, &all).map(|package| Finding {
-            at: "build/features/Cargo.toml".to_owned(),
+            at: "ops/testing/features/Cargo.toml".to_owned(),
             problem: format!("{package} has other features in the tests of {tested} than in those of the workspace"),
             hint: "run `cargo hakari generate`".to_owned(),
         }));
@@ -25,7 +25,7 @@ pub(super) fn run(repo: &Repo) -> Result<Outcome> {
     let product = Tree::read(repo, "--edges=normal --package tenure")?;
     let measured = Tree::read(repo, "--edges=normal --package tenure --package tenure-bench")?;
     findings.extend(differing(&product, &measured).map(|package| Finding {
-        at: "ops/bench/Cargo.toml".to_owned(),
+        at: "ops/testing/bench/Cargo.toml".to_owned(),
         problem: format!(
             "the benchmark changes the features of {package}, so it measures another tenure than users have"
         ),

@@ -197,7 +197,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "revoked-keys",
-        file: "net/identity/src/secured.rs",
+        file: "api/identity/src/secured.rs",
         text: "self.is_revoked |= ",
         without: "self.is_revoked &= ",
         target: "--package tenure-identity --lib",
@@ -741,7 +741,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "lingering-close",
-        file: "net/lobby/src/linger.rs",
+        file: "api/lobby/src/linger.rs",
         text: "self.closer.close(&self.socket);",
         without: "",
         target: "--package tenure-server --lib",

@@ -14,11 +14,11 @@ use futures::StreamExt;
 use tempfile::TempDir;
 use tenure_admin::{ClusterChange, Event, List, Node, Replica, ReplicaRole, Shard};
 use tenure_devcluster::{
-    ControlNode, DataNodes, Direction, Fleet, Flow, LogNodes, Platform, PlatformOptions, Ports, Profile, Proxy, Seen,
-    SnapshotNode,
+    ControlNode, DataNodes, Fleet, LogNodes, Platform, PlatformOptions, Ports, Profile, SnapshotNode,
 };
 use tenure_log::{Log, StreamStatus};
 use tenure_log_node::QuorumLog;
+use tenure_proxies::{Delay, Direction, Flow, Proxy, Seen, redirect};
 use tenure_types::{NodeId, StreamId};
 
 use self::cluster::Cluster;
@@ -90,6 +90,8 @@ pub(crate) struct Plane {
     pub(crate) control: ControlNode,
     pub(crate) log: LogNodes,
     pub(crate) shell: CommandLine,
+    /// Relays in front of the log nodes, in their order, if there is a [`Shape::log_round_trip`].
+    pub(crate) delays: Vec<Delay>,
     name: &'static str,
     folder: TempDir,
 }
@@ -113,7 +115,6 @@ impl Plane {
         let mut options = PlatformOptions::new(Path::new(env!("CARGO_BIN_EXE_tenure")), folder.path());
         (options.log.count, options.log.groups) = (shape.log_nodes, shape.log_groups);
         (options.log.cap_bytes, options.log.profile) = (shape.log_cap_bytes, shape.profile);
-        options.log.round_trip = shape.log_round_trip;
         options.log.segment_bytes = Some(SEGMENT_BYTES);
         options.control.rescue_after_seconds = shape.rescue_after_seconds;
         options.control.replace_after_seconds = shape.replace_after_seconds;
@@ -129,6 +130,9 @@ impl Plane {
             disk.link_at(&options.log.folder.join(format!("log-{node}/data")));
         }
         let mut platform = Platform::prepare(options).await.unwrap();
+        let delays = shape
+            .log_round_trip
+            .map(|round_trip| Delay::between(&platform.log, round_trip).unwrap());
         platform.start_control().await.unwrap();
         let Platform {
             snapshot,
@@ -146,6 +150,7 @@ impl Plane {
             control,
             log,
             shell,
+            delays: delays.unwrap_or_default(),
             name,
             folder,
         }
@@ -376,25 +381,12 @@ impl Drop for Plane {
 /// Puts a proxy between a process and an address that it connects to, from the next start of the process on.
 pub(crate) async fn proxy(caller: &Fleet, node: NodeId, called: SocketAddr) -> Proxy {
     let proxy = Proxy::start(called).await.unwrap();
-    let path = config_of(caller, node);
-    let config = fs::read_to_string(&path).unwrap();
-    let [called, replacement] = [called, proxy.address()].map(|address| format!("\"{address}\""));
-    assert!(config.contains(&called), "{} does not call {called}", caller.name(node));
-    fs::write(&path, config.replace(&called, &replacement)).unwrap();
+    redirect(caller, node, called, proxy.address()).unwrap();
     proxy
 }
 
 pub(crate) fn edit_config(fleet: &Fleet, node: NodeId, edit: impl FnOnce(&mut toml::Table)) -> toml::Table {
-    let path = config_of(fleet, node);
-    let before: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
-    let mut after = before.clone();
-    edit(&mut after);
-    fs::write(&path, after.to_string()).unwrap();
-    before
-}
-
-fn config_of(fleet: &Fleet, node: NodeId) -> PathBuf {
-    fleet.folder(node).unwrap().join("config.toml")
+    tenure_proxies::edit_config(fleet, node, edit).unwrap()
 }
 
 /// Returns the node with this name.

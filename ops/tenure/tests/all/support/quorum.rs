@@ -9,11 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tenure_devcluster::{Direction, Flow, LogNodes, LogNodesOptions, Proxy};
+use tenure_devcluster::{LogNodes, LogNodesOptions};
 use tenure_log::Log;
 use tenure_log_node::transport::{TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_log_storage::QuorumId;
+use tenure_proxies::{Direction, Flow, Proxy};
 use tenure_types::{Incarnation, LeaseLength, NodeId};
 use tokio::sync::Mutex as AsyncMutex;
 

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use tenure_devcluster::{DataNodesOptions, LogNodesOptions, Profile};
+use tenure_devcluster::{LogNodesOptions, Profile};
 use tenure_evidence::clients::{Asked, Endpoint, Load};
 use tenure_histories::Judge;
 use tenure_log::{Fence, Log, Ownership};
@@ -60,15 +60,12 @@ impl Scenario {
         };
         println!("{name}: TENURE_SEED={seed}");
         let _ = std::fs::remove_dir_all(folder_of(name));
-        let adjust_log = |options: &mut LogNodesOptions| {
-            options.profile = profile;
-            adjust_log(options);
-        };
-        let adjust = |options: &mut DataNodesOptions| {
-            options.profile = profile;
-            options.log_routes = true;
-        };
-        let shards = Shards::start_on(adjust_log, 1, 3, 2, adjust).await;
+        let shards = Shards::start_adjusted(1, 3, 2, |options| {
+            (options.log.profile, options.data.profile) = (profile, profile);
+            (options.log_links, options.data_links) = (true, true);
+            adjust_log(&mut options.log);
+        })
+        .await;
         let started = Instant::now();
         let scenario = Self {
             name,

@@ -11,17 +11,17 @@ use redis::cluster::{ClusterClient, ClusterClientBuilder};
 use redis::cluster_async::ClusterConnection;
 use redis::{AsyncConnectionConfig, TlsCertificates};
 use tempfile::TempDir;
-use tenure_devcluster::{ClusterOptions, DataNodes, DataNodesOptions, LogNodes, LogNodesOptions};
+use tenure_devcluster::{DataNodes, DataNodesOptions, LogNodes, LogNodesOptions};
 use tenure_log::{Log, Ownership};
 use tenure_log_node::QuorumLog;
-use tenure_types::ClusterMode;
-use tenure_types::{Epoch, Incarnation, NodeId, StreamId};
+use tenure_proxies::Links;
+use tenure_types::{ClusterMode, Epoch, Incarnation, NodeId, StreamId};
 
+use super::fixed_cluster::{FixedCluster, FixedShard, PASSWORD};
 use super::log_client::log_client;
 use super::wait::{TIMEOUT, until, until_true};
 use super::{SEGMENT_BYTES, quorum};
 
-const PASSWORD: &str = "a password";
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout of clients, which outlasts a busy machine.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,7 +32,22 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Shards {
     pub(crate) log: LogNodes,
     pub(crate) data: DataNodes,
+    /// Proxies between the log nodes, and from the data nodes to them, if the [`Options`] ask for them.
+    pub(crate) log_links: Links,
+    pub(crate) data_links: Links,
+    shards: Vec<FixedShard>,
     folder: TempDir,
+}
+
+/// Options of the processes and their cluster.
+pub(crate) struct Options {
+    pub(crate) log: LogNodesOptions,
+    pub(crate) data: DataNodesOptions,
+    pub(crate) cluster: FixedCluster,
+    /// Whether [`Shards::log_links`] has proxies. Default false.
+    pub(crate) log_links: bool,
+    /// Whether [`Shards::data_links`] has proxies. Default false.
+    pub(crate) data_links: bool,
 }
 
 impl Shards {
@@ -44,54 +59,57 @@ impl Shards {
     /// Starts one shard without TLS, password and replicas, for a comparison with another server.
     pub(crate) async fn start_plain(mode: ClusterMode) -> Self {
         Self::start_adjusted(1, 1, 0, |options| {
-            options.clusters[0].spec.mode = Some(mode);
-            options.clusters[0].tls = false;
-            options.clusters[0].password = None;
+            options.cluster.spec.mode = Some(mode);
+            options.cluster.is_plain = true;
         })
         .await
     }
 
-    pub(crate) async fn start_with(shards: u16, data_nodes: u16, replicas: u16) -> Self {
+    pub(crate) async fn start_with(shards: u16, data_nodes: u16, replicas: u8) -> Self {
         Self::start_adjusted(shards, data_nodes, replicas, |_| {}).await
     }
 
-    /// Does the same as [`start_with`](Self::start_with), with adjusted options of the data nodes.
+    /// Does the same as [`start_with`](Self::start_with), with adjusted options.
     pub(crate) async fn start_adjusted(
         shards: u16,
         data_nodes: u16,
-        replicas: u16,
-        adjust: impl FnOnce(&mut DataNodesOptions),
+        replicas: u8,
+        adjust: impl FnOnce(&mut Options),
     ) -> Self {
-        Self::start_on(|_| {}, shards, data_nodes, replicas, adjust).await
-    }
-
-    /// Does the same as [`start_adjusted`](Self::start_adjusted), with adjusted options of the log nodes, too.
-    pub(crate) async fn start_on(
-        adjust_log: impl FnOnce(&mut LogNodesOptions),
-        shards: u16,
-        data_nodes: u16,
-        replicas: u16,
-        adjust: impl FnOnce(&mut DataNodesOptions),
-    ) -> Self {
-        let mut cluster = ClusterOptions {
-            shards,
-            replicas,
-            ..ClusterOptions::new(0x7e57, Some(PASSWORD.to_owned()))
+        let (binary, folder) = (env!("CARGO_BIN_EXE_tenure"), tempfile::tempdir().unwrap());
+        let mut options = Options {
+            log: LogNodesOptions::new(binary, folder.path()),
+            data: DataNodesOptions::new(binary, folder.path()),
+            cluster: FixedCluster::new(shards, replicas),
+            log_links: false,
+            data_links: false,
         };
+        options.log.segment_bytes = Some(SEGMENT_BYTES);
+        options.data.count = data_nodes;
         // Without a control plane there is no URL, so clients find the primary as in Redis Cluster.
-        cluster.spec.mode = Some(ClusterMode::Cluster);
-        let folder = tempfile::tempdir().unwrap();
-        let binary = env!("CARGO_BIN_EXE_tenure");
-        let mut log_options = LogNodesOptions::new(binary, folder.path());
-        log_options.segment_bytes = Some(SEGMENT_BYTES);
-        adjust_log(&mut log_options);
-        let log = LogNodes::start(log_options).await.unwrap();
-        let mut options = DataNodesOptions::new(binary, folder.path());
-        options.count = data_nodes;
-        options.clusters = vec![cluster];
+        options.cluster.spec.mode = Some(ClusterMode::Cluster);
         adjust(&mut options);
-        let data = DataNodes::start(options, &log).await.unwrap();
-        Self { log, data, folder }
+        let log = LogNodes::prepare(options.log).await.unwrap();
+        let data = DataNodes::prepare(options.data, &log).await.unwrap();
+        let mut this = Self {
+            shards: options.cluster.install(&data, log.authority()),
+            log_links: Links::default(),
+            data_links: Links::default(),
+            log,
+            data,
+            folder,
+        };
+        if options.log_links {
+            this.log_links = Links::between(&this.log).await.unwrap();
+        }
+        if options.data_links {
+            this.data_links = Links::to_log(&this.data, &this.log).await.unwrap();
+        }
+        this.log.launch_all().unwrap();
+        this.log.wait_all_ready().await.unwrap();
+        this.data.launch_all().unwrap();
+        this.data.wait_all_ready().await.unwrap();
+        this
     }
 
     /// Returns a client that discovers the shards by itself.
@@ -105,11 +123,8 @@ impl Shards {
     }
 
     async fn client_with(&self, set: impl Fn(ClusterClientBuilder) -> ClusterClientBuilder) -> ClusterConnection {
-        let cluster = self.data.cluster("demo").unwrap();
-        let addresses = cluster.shards.iter().flat_map(|shard| &shard.replicas);
-        let urls: Vec<_> = addresses
-            .map(|replica| self.url(&replica.address.to_string()))
-            .collect();
+        let addresses = self.shards.iter().flat_map(|shard| &shard.replicas);
+        let urls: Vec<_> = addresses.map(|(_, address)| self.url(&address.to_string())).collect();
         let builder = ClusterClientBuilder::new(urls)
             .certs(self.certificates())
             .response_timeout(CLIENT_TIMEOUT)
@@ -125,9 +140,7 @@ impl Shards {
 
     /// Does the same as [`connection_to`](Self::connection_to), but may fail.
     pub(crate) async fn try_connection_to(&self, replica: usize) -> redis::RedisResult<MultiplexedConnection> {
-        let cluster = self.data.cluster("demo").unwrap();
-        self.connection_at(cluster.shards[0].replicas[replica].address.socket().unwrap())
-            .await
+        self.connection_at(self.shards[0].replicas[replica].1).await
     }
 
     /// Connects to one address.
@@ -146,12 +159,7 @@ impl Shards {
 
     /// Returns the nodes of the first shard, with their addresses for clients.
     pub(crate) fn addresses(&self) -> Vec<(NodeId, SocketAddr)> {
-        let shard = &self.data.cluster("demo").unwrap().shards[0];
-        shard
-            .replicas
-            .iter()
-            .map(|replica| (replica.node, replica.address.socket().unwrap()))
-            .collect()
+        self.shards[0].replicas.clone()
     }
 
     /// Reads a key from a node, which may be a replica. Returns `None` also if the node does not respond.
@@ -180,7 +188,7 @@ impl Shards {
 
     /// Returns the stream of the first shard.
     pub(crate) fn stream(&self) -> StreamId {
-        self.data.cluster("demo").unwrap().shards[0].stream
+        self.shards[0].stream
     }
 
     /// Returns the last incarnation of the first shard's image that a data node has logged.
@@ -241,7 +249,7 @@ impl Shards {
     /// Waits until a write is acknowledged. Tries every node of the first shard in turn, without the pauses of normal clients.
     pub(crate) async fn until_a_write_is_acknowledged(&self) {
         let acknowledged = async {
-            for replica in (0..self.data.cluster("demo").unwrap().shards[0].replicas.len()).cycle() {
+            for replica in (0..self.shards[0].replicas.len()).cycle() {
                 let write = async {
                     let mut connection = self.try_connection_to(replica).await?;
                     let set = redis::cmd("SET").arg("probe").arg("v").to_owned();

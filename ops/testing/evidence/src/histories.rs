@@ -192,16 +192,15 @@ impl Fault {
 
     async fn begin(self, platform: &Platform, primary: NodeId, leader: NodeId) -> Result<()> {
         let (data, log) = (&platform.data, &platform.log);
-        let mut others = log.nodes().into_iter().filter(|other| *other != leader);
         match self {
             Self::PrimaryKilled => _ = data.kill(primary).await?,
             Self::PrimaryStoppedShortly | Self::PrimaryStoppedLong => data.pause(primary)?,
-            Self::PrimaryRequestsHeld => data.log_routes()?.hold_calls(primary)?,
-            Self::PrimaryResponsesHeld => data.log_routes()?.hold_answers(primary)?,
+            Self::PrimaryRequestsHeld => platform.data_links.hold_sent(primary)?,
+            Self::PrimaryResponsesHeld => platform.data_links.hold_received(primary)?,
             Self::LeaderKilled => _ = log.kill(leader).await?,
             Self::LeaderStopped => log.pause(leader)?,
-            Self::LeaderSendsHeld => others.try_for_each(|other| log.links().hold_one_way(leader, other))?,
-            Self::LeaderReceivesHeld => others.try_for_each(|other| log.links().hold_one_way(other, leader))?,
+            Self::LeaderSendsHeld => platform.log_links.hold_sent(leader)?,
+            Self::LeaderReceivesHeld => platform.log_links.hold_received(leader)?,
         }
         Ok(())
     }
@@ -210,13 +209,10 @@ impl Fault {
         match self {
             Self::PrimaryKilled => platform.data.restart(primary).await,
             Self::PrimaryStoppedShortly | Self::PrimaryStoppedLong => platform.data.resume(primary),
-            Self::PrimaryRequestsHeld | Self::PrimaryResponsesHeld => platform.data.log_routes()?.heal(primary),
+            Self::PrimaryRequestsHeld | Self::PrimaryResponsesHeld => platform.data_links.heal(primary),
             Self::LeaderKilled => platform.restart_log(leader).await,
             Self::LeaderStopped => platform.log.resume(leader),
-            Self::LeaderSendsHeld | Self::LeaderReceivesHeld => {
-                platform.log.links().heal();
-                Ok(())
-            }
+            Self::LeaderSendsHeld | Self::LeaderReceivesHeld => platform.log_links.heal(leader),
         }
     }
 }

@@ -4,9 +4,15 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, mpsc};
+use std::os::fd::OwnedFd;
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use tenure_devcluster::LogNodes;
+
+use crate::config::redirect_peer;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum number of chunks on their way, in each direction of a connection.
@@ -15,15 +21,16 @@ const CHUNKS_MAX: usize = 1024;
 /// Relay for one address. Stops listening when it is dropped.
 #[derive(Debug)]
 pub struct Delay {
-    listener: Arc<TcpListener>,
+    /// The listening socket. Only this type of `std` can shut it down.
+    listener: TcpStream,
     address: SocketAddr,
 }
 
 impl Delay {
     /// Starts a relay that adds this time to each round trip to `target`.
     pub fn start(target: SocketAddr, round_trip: Duration) -> io::Result<Self> {
-        let listener = Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?);
-        let (address, accepting) = (listener.local_addr()?, Arc::clone(&listener));
+        let accepting = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let (address, listener) = (accepting.local_addr()?, OwnedFd::from(accepting.try_clone()?).into());
         thread::spawn(move || {
             for client in accepting.incoming().map_while(Result::ok) {
                 // After an error, the client sees its connection closed.
@@ -36,6 +43,18 @@ impl Delay {
         Ok(Self { listener, address })
     }
 
+    /// Puts a relay in front of each log node, which the others use from their next start on. Returns them in the order of the nodes.
+    pub fn between(log: &LogNodes, round_trip: Duration) -> Result<Vec<Self>> {
+        let start = |(called, address)| {
+            let delay = Self::start(address, round_trip)?;
+            for caller in log.nodes().into_iter().filter(|caller| *caller != called) {
+                redirect_peer(log, caller, address, delay.address)?;
+            }
+            Ok(delay)
+        };
+        log.addresses().into_iter().map(start).collect()
+    }
+
     /// Address to use instead of the target.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -45,7 +64,7 @@ impl Delay {
 impl Drop for Delay {
     fn drop(&mut self) {
         // Ends the thread that waits in `accept`.
-        let _ = rustix::net::shutdown(&self.listener, rustix::net::Shutdown::Both);
+        let _ = self.listener.shutdown(Shutdown::Both);
     }
 }
 

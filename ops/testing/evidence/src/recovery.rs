@@ -82,7 +82,6 @@ impl Bench {
             .prefix("recovery-")
             .tempdir_in(settings.results.folder())?;
         let mut options = LogNodesOptions::new(&settings.binary, folder.path());
-        options.links = false;
         options.profile = settings.profile.into();
         options.cap_bytes = CAP_BYTES;
         let log = LogNodes::start(options).await?;

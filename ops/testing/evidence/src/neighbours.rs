@@ -113,7 +113,6 @@ impl Bench {
             .prefix("neighbours-")
             .tempdir_in(settings.results.folder())?;
         let mut options = LogNodesOptions::new(&settings.binary, folder.path());
-        options.links = false;
         options.metrics = Some(Ports::Claimed);
         options.profile = settings.profile.into();
         options.cap_bytes = CAP_BYTES;

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tenure_devcluster::{ControlNode, Fleet, Platform, PlatformOptions, Profile};
+use tenure_proxies::Delay;
 
 use crate::channel::{Channel, Endpoint};
 use crate::server::{Kind, Member, Server};
@@ -53,10 +54,11 @@ pub(crate) async fn start(
     let mut options = PlatformOptions::new(binary, files.path());
     (options.log.profile, options.data.profile) = (Profile::Conservative, Profile::Conservative);
     options.log.cap_bytes = LOG_CAP_BYTES;
-    options.log.round_trip = (kind == Kind::Distant).then_some(ROUND_TRIP);
     options.data.own_addresses = true;
     let hosts = options.data.clone();
     let mut platform = Platform::prepare(options).await?;
+    let delays = (kind == Kind::Distant).then(|| Delay::between(&platform.log, ROUND_TRIP));
+    let delays = delays.transpose()?;
     platform.start_control().await?;
     platform.data.launch_all()?;
     platform.snapshot.launch_all()?;
@@ -89,7 +91,7 @@ pub(crate) async fn start(
     }
     processes.sort_by_key(|member| member.name != platform.data.name(primary));
     let authority = (channel == Channel::Tls).then(|| platform.control.authority().to_owned());
-    let running = Rc::new((platform, files));
+    let running = Rc::new((platform, delays, files));
     let server = |kind, node| {
         anyhow::Ok(Server {
             kind,

@@ -8,7 +8,7 @@
 )]
 
 // The file needs nothing else of its package, whose client of S3 would double the time of the instrumented build.
-#[path = "../../../dataplane/snapshots/src/compression.rs"]
+#[path = "../../../../dataplane/snapshots/src/compression.rs"]
 #[allow(unreachable_pub, reason = "it is public in its own package")]
 mod compression;
 mod shard;

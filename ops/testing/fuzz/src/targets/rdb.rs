@@ -77,7 +77,7 @@ pub(crate) fn saved_by_servers() -> Vec<Vec<u8>> {
 }
 
 fn files(folder: &str, extensions: &[&str]) -> Vec<Vec<u8>> {
-    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder));
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(folder));
     let mut paths: Vec<_> = entries.unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| {
         extensions

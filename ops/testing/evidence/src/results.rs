@@ -23,7 +23,7 @@ use crate::origin::Origin;
 use crate::scenario::{Profile, Scenario, View};
 
 /// Folder of the published reports.
-const REPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design/evidence");
+const REPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/design/evidence");
 
 /// Folder with the results of one binary.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use tenure_log::{Log, Ownership};
 use tenure_log_node::transport::{Dial, TcpDial, Timeouts, Transport};
 use tenure_log_node::{ClientOptions, NodeAddress, QuorumLog};
 use tenure_probe::Moment;
+use tenure_proxies::Links;
 use tenure_types::{NodeId, StreamId};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
@@ -52,6 +53,9 @@ pub(crate) struct Platform {
     pub(crate) data: DataNodes,
     pub(crate) control: ControlNode,
     pub(crate) log: LogNodes,
+    /// Proxies between the log nodes, and from the data nodes to them. None with [`Network::Direct`].
+    pub(crate) log_links: Links,
+    pub(crate) data_links: Links,
     pub(crate) access: ClusterAccess,
     shell: Shell,
     stream: StreamId,
@@ -65,14 +69,18 @@ impl Platform {
         let folder = tempfile::Builder::new()
             .prefix("platform-")
             .tempdir_in(settings.results.folder())?;
-        let breakable = network == Network::Breakable;
         let mut options = PlatformOptions::new(&settings.binary, folder.path());
-        options.log.links = breakable;
         options.log.profile = settings.profile.into();
         options.data.profile = options.log.profile;
-        options.data.log_routes = breakable;
         options.data.ports_per_node = 1;
         let mut platform = tenure_devcluster::Platform::prepare(options).await?;
+        let (log_links, data_links) = match network {
+            Network::Direct => Default::default(),
+            Network::Breakable => (
+                Links::between(&platform.log).await?,
+                Links::to_log(&platform.data, &platform.log).await?,
+            ),
+        };
         platform.start_control().await?;
         platform.data.launch_all()?;
         platform.data.wait_all_ready().await?;
@@ -104,6 +112,8 @@ impl Platform {
             data,
             control,
             log,
+            log_links,
+            data_links,
             access,
             shell,
             stream,
