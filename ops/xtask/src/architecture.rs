@@ -69,6 +69,8 @@ struct Edge {
 #[derive(Debug, Default)]
 pub(crate) struct Purity {
     packages: Vec<Pattern>,
+    /// Folders among `packages` that are not pure.
+    exceptions: Vec<Pattern>,
     /// Crates that must not be among the direct or transitive dependencies of a pure package.
     pub(crate) never_see: Vec<String>,
     /// Paths of `std` and macros (`env!`) that the source must not contain.
@@ -143,7 +145,8 @@ impl Edge {
 
 impl Purity {
     pub(crate) fn covers(&self, folder: &Folder) -> bool {
-        self.packages.iter().any(|pattern| pattern.covers(folder))
+        let covers = |pattern: &Pattern| pattern.covers(folder);
+        self.packages.iter().any(covers) && !self.exceptions.iter().any(covers)
     }
 }
 
@@ -207,18 +210,19 @@ fn edges(rows: &[Row], map: &BTreeMap<Folder, State>) -> Result<Edges> {
     Ok(edges)
 }
 
-/// Parses the restrictions of pure packages. Rows have the form `packages: …`, `may use: …`, `never see: …` or `never
-/// name: …`. Rows with the same key are combined.
+/// Parses the restrictions of pure packages. Rows have the form `packages: …`, `except: …`, `may use: …`,
+/// `never see: …` or `never name: …`. Rows with the same key are combined.
 fn purity(rows: &[Row], map: &BTreeMap<Folder, State>) -> Result<Purity> {
     let mut purity = Purity::default();
     for row in rows {
         match row.text.split_once(':') {
             Some(("packages", list)) => purity.packages.extend(patterns(list, row, map)?),
+            Some(("except", list)) => purity.exceptions.extend(patterns(list, row, map)?),
             Some(("may use", list)) => purity.may_use.extend(words(list)),
             Some(("never see", list)) => purity.never_see.extend(words(list)),
             Some(("never name", list)) => purity.never_name.extend(words(list)),
             _ => bail!(
-                "{FILE}:{}: `{}` does not start with one of `packages:`, `may use:`, `never see:`, `never name:`",
+                "{FILE}:{}: `{}` does not start with one of `packages:`, `except:`, `may use:`, `never see:`, `never name:`",
                 row.line,
                 row.text
             ),

@@ -33,6 +33,8 @@ fn the_real_page_parses() {
             .allow(&folder("ops/dev"), &folder("ops/testing/proxies"))
     );
     assert!(architecture.purity.covers(&folder("log-quorum/protocol")));
+    assert!(architecture.purity.covers(&folder("api/a-new-package")));
+    assert!(!architecture.purity.covers(&folder("api/lobby")));
     assert!(architecture.purity.never_see.iter().any(|library| library == "tokio"));
     assert!(architecture.purity.may_use.iter().any(|library| library == "bytes"));
     assert!(architecture.doors.iter().any(|door| door.library == "openraft"));
