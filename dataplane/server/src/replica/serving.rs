@@ -17,7 +17,7 @@ use crate::access::UserChanges;
 use crate::budget::{Budget, Pools};
 use crate::clocks::Clocks;
 use crate::engines::Engines;
-use crate::layout::ClusterLayout;
+use crate::layout::{ClusterLayout, ShardLayout};
 use crate::plugin::Plugins;
 use crate::snapshots::Reading;
 use crate::topology::Topology;
@@ -60,6 +60,14 @@ impl ReplicaParts {
             news: Rc::default(),
             predecessor: None,
         }
+    }
+}
+
+impl ReplicaConfig {
+    /// Makes this the configuration of another shard of the cluster.
+    pub(super) fn set_shard(&mut self, shard: &ShardLayout) {
+        (self.stream, self.shard_name) = (shard.stream, shard.name.clone());
+        self.begins_with_snapshot = shard.begins_with_snapshot;
     }
 }
 

@@ -1,9 +1,10 @@
 //! Random test of one shard on three nodes with many faults at once, in an order drawn from a seed: late, lost and delayed calls and
 //! answers; slow, killed, stopped and suspended nodes; fences of live owners; clocks with different rates; leader changes of the log;
-//! trims; and an unavailable snapshot store. The replies of clients must be possible with a single copy of the data, and no two nodes
-//! may hold the lease at the same time. The log is in memory but uses the real state machine; the replicas are real. Two of the nodes
-//! write each turn in slices of a few bytes. Not covered: several shards, several keys in one turn, writes that depend on existing
-//! data, expiry.
+//! trims; and an unavailable snapshot store. In half of the runs the cluster sleeps whenever its clients pause, and in half of them a
+//! resharding seals the shard and replaces it by a child. The replies of clients must be possible with a single copy of the data, and no two
+//! replicas may hold a lease at the same time. The log is in memory but uses the real state machine; the replicas are real. Two of the nodes
+//! write each turn in slices of a few bytes. Not covered: several parents or children, the succession of addresses, several keys in one
+//! turn, writes that depend on existing data, expiry.
 //!
 //! `TENURE_SEED=7 cargo nextest run -p tenure-server chaos` repeats the choices of that seed, but not the order in which `select!`
 //! polls. `TENURE_SEEDS=100` sets the number of runs with this seed, or the number of seeds without `TENURE_SEED`.
@@ -19,7 +20,7 @@ use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{DatabaseNumber, OwnedArgs, Random};
 use tenure_log::{Fence, Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::{Standing, Ticket};
-use tenure_types::{Clock, NodeId};
+use tenure_types::{Clock, Epoch, GroupId, NodeId, StreamId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -27,6 +28,7 @@ use self::history::{History, NONE, Step};
 use self::network::{Fate, Network};
 use super::store::Store;
 use super::world::{LEASE_LENGTH, STREAM, Text, cluster, poll_log, run};
+use crate::layout::{ClusterLayout, Resharding, ShardLayout};
 use crate::replica::renew::renew_now;
 use crate::replica::{Replica, ReplicaParts, run_replica};
 use crate::session::{Found, Registered, Table};
@@ -34,6 +36,10 @@ use crate::session::{Found, Registered, Table};
 const SEEDS: u64 = 150;
 const STEPS: usize = 1000;
 const REGISTERS: usize = 6;
+const NODES: usize = 3;
+const CHILD: StreamId = StreamId::new(GroupId::new(0), 2);
+/// Number of steps for which the clients pause. Enough for the cluster to fall asleep, unless a fault prevents that.
+const PAUSE_STEPS: usize = 60;
 /// Slice size of the nodes with odd ids.
 const SMALL_SLICE_BYTES: usize = 4;
 /// Maximum deviation of clocks from true time.
@@ -74,6 +80,9 @@ struct Totals {
     epochs: u64,
     trims: usize,
     snapshots_loaded: usize,
+    /// Writes that were acknowledged by a process that had slept.
+    writes_after_sleep: usize,
+    writes_after_seal: usize,
 }
 
 impl Totals {
@@ -86,6 +95,8 @@ impl Totals {
         self.epochs += other.epochs;
         self.trims += other.trims;
         self.snapshots_loaded += other.snapshots_loaded;
+        self.writes_after_sleep += other.writes_after_sleep;
+        self.writes_after_seal += other.writes_after_seal;
     }
 
     /// A run without replies proves nothing. Normal runs have many times these numbers.
@@ -98,6 +109,8 @@ impl Totals {
             self.refused,
             self.trims,
             self.snapshots_loaded,
+            self.writes_after_sleep,
+            self.writes_after_seal,
         ];
         assert!(
             operations.iter().all(|tried| *tried as u64 >= runs) && self.epochs >= 2 * runs,
@@ -112,7 +125,12 @@ struct Chaos {
     log: MemoryLog,
     log_clock: Arc<ManualClock>,
     store: Store,
+    /// Newest layout. Running nodes may have missed it.
+    layout: ClusterLayout,
+    /// The replicas of the first shard, followed by those of its child.
     nodes: Vec<Node>,
+    /// Number of steps until the clients go on.
+    pause_left: usize,
     table: Table,
     step: Step,
     newest_value: u64,
@@ -120,7 +138,7 @@ struct Chaos {
     totals: Totals,
 }
 
-/// Node with its current process.
+/// Replica of a shard with its current process.
 struct Node {
     id: NodeId,
     clock: Arc<ManualClock>,
@@ -136,6 +154,9 @@ struct Node {
     held: Vec<Held>,
     /// Newest values that clients have read from this process as a replica.
     shown: [u64; REGISTERS],
+    has_served: bool,
+    /// Whether the replica has fallen asleep after it had served.
+    has_slept: bool,
 }
 
 struct Held {
@@ -148,23 +169,23 @@ struct Held {
 
 impl Chaos {
     fn new(seed: u64) -> Self {
-        let mut random = Random::new(seed);
         let log_clock = Arc::new(ManualClock::new());
         let options = MemoryOptions {
             lease_max: LEASE_LENGTH,
             ..MemoryOptions::default()
         };
         let log = MemoryLog::new(Arc::clone(&log_clock) as Arc<dyn Clock>, options);
-        let store = Store::default();
-        let nodes = (1..=3).map(|id| Node::start(NodeId::new(id), Arc::default(), &log, &store, &mut random));
-        let nodes = nodes.collect();
+        let mut layout = cluster();
+        layout.spec.sleep_after_seconds = (seed % 2).try_into().unwrap();
         Self {
             seed,
-            random,
+            random: Random::new(seed),
             log,
             log_clock,
-            store,
-            nodes,
+            store: Store::default(),
+            layout,
+            nodes: Vec::new(),
+            pause_left: 0,
             table: crate::commands::table(),
             step: 0,
             newest_value: NONE,
@@ -174,7 +195,16 @@ impl Chaos {
     }
 
     async fn run(mut self) -> Totals {
-        for _ in 0..STEPS {
+        self.start_shard(STREAM);
+        let plan_at = (self.seed % 4 >= 2).then(|| self.random.below(STEPS / 2));
+        let seal_at = plan_at.map(|at| at + 1 + self.random.below(STEPS / 4));
+        for step in 0..STEPS {
+            if Some(step) == plan_at {
+                self.plan_resharding();
+            } else if Some(step) == seal_at {
+                self.layout.resharding.as_mut().unwrap().is_sealing = true;
+                self.send_layout();
+            }
             self.disturb().await;
             self.settle();
             self.assert_one_holds_the_lease();
@@ -186,7 +216,7 @@ impl Chaos {
                 panic!("seed {}, register {register}: {illegal}\n{history:?}", self.seed);
             }
         }
-        self.totals.epochs = self.epoch().await;
+        self.totals.epochs = self.epoch(STREAM).await + self.epoch(CHILD).await;
         self.totals.snapshots_loaded = self.store.given();
         self.nodes.iter().for_each(|node| node.life.abort());
         self.totals
@@ -195,11 +225,25 @@ impl Chaos {
     /// Applies a random event or operation, and lets some of its consequences happen.
     async fn disturb(&mut self) {
         let at = self.random.below(self.nodes.len());
+        let on_machine = self.nodes.iter().skip(at % NODES).step_by(NODES);
+        self.pause_left = self.pause_left.saturating_sub(1);
         match self.random.below(1000) {
-            0..450 => self.operate(at),
+            0..500 if self.pause_left > 0 => {
+                self.nodes.iter().for_each(Node::poll);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            0..4 if self.layout.sleeps_after(STREAM).is_some() => {
+                // An order to hand over keeps a shard awake.
+                self.layout.shards[0].give_up = None;
+                self.send_layout();
+                self.pause_left = PAUSE_STEPS;
+            }
+            // The messages between the replicas are lost, but for these.
+            0..20 => self.nodes[at].replica.hear_use(self.nodes[at].replica.standing()),
+            20..450 => self.operate(at),
             450..500 => self.read_replica(at),
-            500..650 => self.nodes[at].renew(),
-            650..800 => self.nodes[at].poll(),
+            500..650 => on_machine.for_each(Node::renew),
+            650..800 => on_machine.for_each(Node::poll),
             800..810 => self.order_handover(at).await,
             810..820 => self.snapshot(),
             820..825 => {
@@ -233,6 +277,45 @@ impl Chaos {
         // May be too short for all consequences.
         let millis = [0, 0, 1, 1, 5, 50][self.random.below(6)];
         tokio::time::sleep(Duration::from_millis(millis)).await;
+    }
+
+    fn start_shard(&mut self, stream: StreamId) {
+        for id in (1..).take(NODES) {
+            let node = self.start(NodeId::new(id), stream, Arc::default());
+            self.nodes.push(node);
+        }
+    }
+
+    /// Starts a child with all slots. Every node gets the plan, because the control plane waits for that.
+    fn plan_resharding(&mut self) {
+        let child = ShardLayout {
+            name: "0002".to_owned(),
+            stream: CHILD,
+            begins_with_snapshot: true,
+            ..cluster().shards.remove(0)
+        };
+        self.layout.resharding = Some(Resharding {
+            children: vec![child],
+            spec: self.layout.spec,
+            is_sealing: false,
+        });
+        self.send_layout_to_all();
+        self.start_shard(CHILD);
+    }
+
+    /// Sends the layout to the nodes. Some of them miss it.
+    fn send_layout(&mut self) {
+        for node in &self.nodes {
+            if self.random.below(3) > 0 {
+                node.replica.topology().set_layout(Arc::new(self.layout.clone()));
+            }
+        }
+    }
+
+    fn send_layout_to_all(&self) {
+        for node in &self.nodes {
+            node.replica.topology().set_layout(Arc::new(self.layout.clone()));
+        }
     }
 
     /// Takes a snapshot, and trims the log to the one before it.
@@ -327,6 +410,9 @@ impl Chaos {
                 self.seed,
                 report.trouble
             );
+            let node = &mut self.nodes[at];
+            node.has_served |= matches!(report.standing, Standing::Primary | Standing::Replica);
+            node.has_slept |= node.has_served && report.standing == Standing::Asleep;
             let newest = self.nodes[at].replica.released();
             let before = self.nodes[at].replica.released_before();
             let held = std::mem::take(&mut self.nodes[at].held);
@@ -362,6 +448,8 @@ impl Chaos {
         let history = &mut self.histories[held.register];
         if held.is_write {
             self.totals.writes += 1;
+            self.totals.writes_after_sleep += usize::from(self.nodes[at].has_slept);
+            self.totals.writes_after_seal += usize::from(at >= NODES);
             history.write(held.value, held.begun, Some(ended));
         } else {
             self.totals.reads += 1;
@@ -406,34 +494,28 @@ impl Chaos {
 
     /// Fences on behalf of a node, whether necessary or not.
     async fn elect(&mut self, at: usize) {
-        let fence = Fence::by_control_plane(
-            STREAM,
-            tenure_types::Epoch::new(self.epoch().await),
-            self.nodes[at].replica.owner(),
-            LEASE_LENGTH,
-        );
+        let replica = &self.nodes[at].replica;
+        let epoch = Epoch::new(self.epoch(replica.stream()).await);
+        let fence = Fence::by_control_plane(replica.stream(), epoch, replica.owner(), LEASE_LENGTH);
         // The stream may not exist yet.
         let _ = self.log.fence(fence).await;
     }
 
     /// Orders a handover to this node, even if it lags, or cancels the order.
     async fn order_handover(&mut self, at: usize) {
-        let epoch = self.epoch().await;
-        let mut layout = cluster();
-        layout.shards[0].primary = self.nodes[at].id;
-        layout.shards[0].give_up = Some(epoch).filter(|epoch| *epoch > 0).map(tenure_types::Epoch::new);
-        let layout = Arc::new(layout);
-        for node in &self.nodes {
-            // Some nodes miss the order.
-            if self.random.below(3) > 0 {
-                node.replica.topology().set_layout(Arc::clone(&layout));
-            }
-        }
+        let epoch = self.epoch(self.nodes[at].replica.stream()).await;
+        let shard = match &mut self.layout.resharding {
+            Some(resharding) if at >= NODES => &mut resharding.children[0],
+            Some(_) | None => &mut self.layout.shards[0],
+        };
+        shard.primary = self.nodes[at].id;
+        shard.give_up = Some(epoch).filter(|epoch| *epoch > 0).map(Epoch::new);
+        self.send_layout();
     }
 
-    async fn epoch(&self) -> u64 {
+    async fn epoch(&self, stream: StreamId) -> u64 {
         use futures::StreamExt;
-        let answer = self.log.describe(vec![STREAM]).next().await.unwrap();
+        let answer = self.log.describe(vec![stream]).next().await.unwrap();
         let ownership = answer.outcome.unwrap().and_then(|status| status.description.ownership);
         ownership.map_or(0, |current| current.epoch.get())
     }
@@ -444,8 +526,7 @@ impl Chaos {
         held.iter().for_each(|held| self.is_unknown(held));
         let node = &self.nodes[at];
         node.life.abort();
-        let (id, clock) = (node.id, Arc::clone(&node.clock));
-        self.nodes[at] = Node::start(id, clock, &self.log, &self.store, &mut self.random);
+        self.nodes[at] = self.start(node.id, node.replica.stream(), Arc::clone(&node.clock));
     }
 
     /// Stops all faults. The shard must serve again, with all acknowledged writes.
@@ -457,13 +538,16 @@ impl Chaos {
             }
             self.nodes[at].network.read(true);
         }
+        self.send_layout_to_all();
+        let last = self.layout.resharding.as_ref().map_or(STREAM, |_| CHILD);
         for _ in 0..ROUNDS_TO_RECOVER {
             for node in &self.nodes {
+                node.replica.note_use(node.replica.standing());
                 node.renew();
                 node.poll();
             }
             self.let_logs_answer().await;
-            let serves = |node: &Node| node.replica.standing() == Standing::Primary;
+            let serves = |node: &Node| (node.replica.stream(), node.replica.standing()) == (last, Standing::Primary);
             if let Some(at) = self.nodes.iter().position(serves) {
                 return self.read_all(at).await;
             }
@@ -503,14 +587,13 @@ impl Chaos {
         }
         panic!("seed {}: register {register} is never committed", self.seed);
     }
-}
 
-impl Node {
-    fn start(id: NodeId, clock: Arc<ManualClock>, log: &MemoryLog, store: &Store, random: &mut Random) -> Self {
-        let cluster = cluster();
-        let network = Network::new(log.clone());
-        let mut parts = ReplicaParts::for_tests(id, cluster, Arc::clone(&clock) as _, Arc::new(network.clone()));
-        parts.services.snapshots = Some(Arc::new(store.clone()));
+    fn start(&mut self, id: NodeId, stream: StreamId, clock: Arc<ManualClock>) -> Node {
+        let (network, random) = (Network::new(self.log.clone()), &mut self.random);
+        let (layout, log) = (self.layout.clone(), Arc::new(network.clone()));
+        let mut parts = ReplicaParts::for_tests(id, layout, Arc::clone(&clock) as _, log);
+        parts.config.set_shard(self.layout.shard(stream).unwrap());
+        parts.services.snapshots = Some(Arc::new(self.store.clone()));
         parts.config.slice_bytes_max = if id.get() % 2 == 1 {
             SMALL_SLICE_BYTES
         } else {
@@ -522,7 +605,7 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let life = tokio::task::spawn_local(run_replica(Rc::clone(&replica), stopped));
         let rate = 1000 - DRIFT_PERMILLE + DRIFT_PERMILLE * random.below(3) as u64;
-        Self {
+        Node {
             id,
             clock,
             rate,
@@ -533,9 +616,13 @@ impl Node {
             stop,
             held: Vec::new(),
             shown: [NONE; REGISTERS],
+            has_served: false,
+            has_slept: false,
         }
     }
+}
 
+impl Node {
     /// Starts one renewal without waiting for the previous one, like the worker.
     fn renew(&self) {
         let replica = Rc::clone(&self.replica);
@@ -550,6 +637,7 @@ impl Node {
     /// Runs a command if the node is in this state. Returns the reply and the ticket that it waits for.
     fn command(&self, table: &Table, standing: Standing, line: &str) -> Option<(String, Option<Ticket>)> {
         let mut turn = self.replica.begin_turn();
+        self.replica.note_use(turn.standing());
         if turn.standing() != standing {
             return None;
         }

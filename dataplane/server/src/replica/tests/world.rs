@@ -273,8 +273,7 @@ impl World {
         parts.config.slice_bytes_max = setup.slice_bytes_max;
         parts.services.engines = setup.engines.clone();
         parts.config.lease = LEASE_LENGTH;
-        (parts.config.stream, parts.config.shard_name) = (stream, shard.name);
-        parts.config.begins_with_snapshot = shard.begins_with_snapshot;
+        parts.config.set_shard(&shard);
         parts.seed = seed;
         let replica = Replica::new(parts);
         let (stop, stopped) = watch::channel(false);
