@@ -29,7 +29,7 @@ pub struct Candidate {
     pub is_given_up: bool,
     /// Whether another replica has an older engine version, and could no longer follow once this one has written.
     pub outdates_others: bool,
-    /// Time since the replica was created, or since it has inherited its data.
+    /// Time since the replica was created, or since it follows with inherited data.
     pub uptime: Duration,
     /// Whether it has inherited its data from sealed shards, so that clients are waiting for the first owner.
     pub is_heir: bool,

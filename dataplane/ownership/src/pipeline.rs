@@ -24,7 +24,7 @@ use tenure_types::{BootTime, Lsn, WallTime};
 
 use super::group_commit::GroupCommit;
 use super::hazards::Hazards;
-use super::{Lease, LogPosition, OwnedEpoch, Standing, Ticket, Tokens};
+use super::{Lease, LogPosition, OwnedEpoch, Standing, Ticket, Tokens, Validity};
 
 /// Engine version of the records that this program writes, and the newest that it reads.
 pub const ENGINE_VERSION: EngineVersion = EngineVersion::new(PAYLOAD_VERSION);
@@ -326,12 +326,19 @@ impl Pipeline {
 
     /// Returns the state of the owner.
     pub fn standing(&self, now: BootTime) -> Standing {
+        self.validity(now).standing()
+    }
+
+    /// Returns the state of the lease.
+    pub fn validity(&self, now: BootTime) -> Validity {
         if self.phase != Phase::Serving || !self.lease.is_visible(now) {
-            Standing::Loading
+            Validity::Pending
         } else if self.lease.is_live(now) {
-            Standing::Primary
+            Validity::Valid
+        } else if self.lease.is_to_begin() {
+            Validity::Unconfirmed
         } else {
-            Standing::Lapsed
+            Validity::Expired
         }
     }
 
@@ -393,6 +400,12 @@ impl Pipeline {
     /// wait for credit themselves.
     pub fn may_write(&self, open_bytes: usize) -> bool {
         self.credit_left(open_bytes) > CREDIT_RESERVE_BYTES
+    }
+
+    /// Returns the reason why a write is refused now, or `None` if [it may run](Self::may_write).
+    pub fn refuses_writes(&self, open_bytes: usize) -> Option<Blocked> {
+        let reason = self.blocked.map_or(Blocked::NoCredit, |(reason, _)| reason);
+        (!self.may_write(open_bytes)).then_some(reason)
     }
 
     /// Returns the reason why writes are refused, and the time since when. `None` also if no renewal has shown that yet.

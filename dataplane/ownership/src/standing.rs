@@ -1,5 +1,10 @@
 //! State of a replica as clients and operators see it.
 
+use std::time::Duration;
+
+/// Staleness from which a replica answers nothing about data. Long enough for several elections in the log.
+pub const STALENESS_MAX: Duration = Duration::from_secs(10);
+
 /// State of a replica, which determines the commands that it executes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
@@ -13,11 +18,35 @@ pub enum Standing {
     Lapsed,
     /// A newer engine version has written to the stream. All commands on data are refused until the node is upgraded.
     Outdated,
-    /// The stream doesn't match the data, or the snapshot that the replica needs is missing. All commands on data are refused until
-    /// an operator has solved the problem.
+    /// The replica has stopped, or the snapshot that it needs is missing. All commands on data are refused with the reason.
     Broken,
     /// The slots of the shard have passed to new shards. The replica has no data, and redirects its clients.
     Sealed,
     /// The cluster is idle. The replica has no data, and commands on data wait until it has loaded that again.
     Asleep,
+}
+
+/// State of an owner's lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Validity {
+    /// The owner is loading, in its wait-out, or about to release the epoch.
+    Pending,
+    /// The log has confirmed nothing since the fence or the last jump of the clock.
+    Unconfirmed,
+    /// The owner may answer.
+    Valid,
+    /// The log has confirmed nothing for the length of the lease.
+    Expired,
+}
+
+impl Validity {
+    /// Returns the state of the owner.
+    #[inline]
+    pub fn standing(self) -> Standing {
+        match self {
+            Self::Pending => Standing::Loading,
+            Self::Valid => Standing::Primary,
+            Self::Unconfirmed | Self::Expired => Standing::Lapsed,
+        }
+    }
 }

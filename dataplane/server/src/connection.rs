@@ -18,13 +18,13 @@ mod tests;
 use std::cell::Cell;
 use std::future::Future;
 use std::io::ErrorKind;
-use std::mem::discriminant;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
+use tenure_engine::key_slot;
 use tenure_lobby::Seat;
 use tenure_ownership::Ticket;
 use tenure_resp::RequestParser;
@@ -39,11 +39,12 @@ pub(crate) use login::TOO_MANY_CLIENTS;
 use run::{Run, Stop};
 
 use crate::access::LeaseState;
-use crate::client::{Client, Departure, End, Tracker};
+use crate::client::{Client, Departure, End, Push, Tracker};
 use crate::layout::limit;
 use crate::output::Output;
+use crate::pubsub::Topic;
 use crate::replica::Replica;
-use crate::session::{Routes, Session, SyncState, Table};
+use crate::session::{Routes, Session, SyncState, Table, Wait};
 
 /// Maximum number of bytes that a poll reads.
 const READ_BYTES_PER_POLL: usize = 64 << 10;
@@ -102,6 +103,8 @@ pub(crate) struct Connection<S> {
     stop: Stop,
     /// Time since which the first request in the input waits for that reason. `None` if none waits.
     waits_since: Option<BootTime>,
+    /// Size of that request in bytes, if it is complete.
+    waiting_bytes: usize,
 }
 
 /// State of a connection.
@@ -170,12 +173,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             wake_up_for_backlog: Ticket::default(),
             stop: Stop::Drained,
             waits_since: None,
+            waiting_bytes: 0,
         }
     }
 
     /// Does a limited part of the pending work. Returns whether there is more.
     fn step(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         self.follow_succession();
+        self.end_moved_subscriptions();
         self.handle_end()?;
         // Otherwise the input would grow during the wait.
         if self.awaits_users && self.poll_users(cx)?.is_pending() {
@@ -201,7 +206,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Ok(false);
         }
         let mut stop = self.execute();
-        if matches!(stop, Stop::Blocked | Stop::AwaitsUnpause { .. }) && self.phase == Phase::HalfClosed {
+        if (stop == Stop::Blocked || stop.is_paused()) && self.phase == Phase::HalfClosed {
             self.close();
             stop = Stop::Closing;
         }
@@ -256,6 +261,38 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.routes = Routes::of(&next);
             self.replica = next;
         }
+    }
+
+    /// Ends the subscriptions of shard channels whose slots have left the address, as Redis does after the migration of a slot.
+    fn end_moved_subscriptions(&mut self) {
+        let (frontend, session) = (&self.replica.frontend, &mut self.session);
+        let Some(subscriber) = session
+            .subscriber
+            .as_mut()
+            .filter(|own| own.seals != frontend.seals.get())
+        else {
+            return;
+        };
+        if self.replica.successor().is_some() {
+            // A script or an export has to end first.
+            return;
+        }
+        subscriber.seals = frontend.seals.get();
+        self.routes.refresh(&self.replica);
+        let names = subscriber.names(Topic::ShardChannel);
+        // The seal may have come before the layout with the new shards.
+        let stays = |name: &[u8]| !self.replica.is_sealed() && self.routes.has(key_slot(name));
+        for name in names.iter().filter(|name| !stays(name)) {
+            if self.client.info.borrow().overlooks_sunsubscribe() {
+                return self.client.end(End::SentAway);
+            }
+            subscriber.remove(Topic::ShardChannel, name);
+            let left = i64::try_from(subscriber.len(Topic::ShardChannel)).unwrap_or(i64::MAX);
+            let push = Push::confirmation("sunsubscribe", Some(name), left, session.protocol);
+            frontend.push([&self.client].into_iter(), &push);
+        }
+        session.subscriber.take_if(|subscriber| subscriber.is_empty());
+        session.update_info(&mut self.client.info.borrow_mut());
     }
 
     /// Handles each reason to end the connection once.
@@ -356,18 +393,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn may_read(&self) -> bool {
-        let waits = self.is_parked() || matches!(self.stop, Stop::Scripting | Stop::AwaitsWakeUp);
+        let waits = self.is_parked() || matches!(self.stop, Stop::Scripting | Stop::Waits(Wait::WakeUp));
         // Requests that the latest turn left over run first. The input would grow without limit otherwise.
-        let has_leftovers = matches!(
-            self.stop,
-            Stop::Backlogged { .. } | Stop::AwaitsRoom | Stop::LimitReached | Stop::OutputFull | Stop::Exporting
-        );
+        let has_leftovers =
+            self.stop.is_backlogged() || matches!(self.stop, Stop::LimitReached | Stop::OutputFull | Stop::Exporting);
         // A blocked connection reads on, for as long as it may be blocked, so that the end of the client is noticed.
-        let parked_bytes = if let Stop::AwaitsUnpause { request_bytes } = self.stop {
-            request_bytes
-        } else {
-            0
-        };
+        let parked_bytes = if self.stop.is_paused() { self.waiting_bytes } else { 0 };
         let has_read_enough = waits && self.input.len() >= parked_bytes + PARKED_BYTES_AHEAD;
         let has_space = if self.output.is_full(self.input.len()) {
             self.stall.as_ref().is_some_and(|stall| stall.is_elapsed()) && self.stop != Stop::Exporting
@@ -381,7 +412,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn is_parked(&self) -> bool {
         matches!(
             self.stop,
-            Stop::AwaitsShard | Stop::AwaitsUnpause { .. } | Stop::AwaitsMemory { .. }
+            Stop::Waits(Wait::Owner | Wait::Unpause | Wait::Memory { .. })
         )
     }
 
@@ -402,7 +433,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let request_bytes_max = limit(self.routes.cluster().spec.request_bytes_max);
         self.parser.set_request_bytes_max(request_bytes_max);
         let may_await_memory = match (self.stop, waits_since) {
-            (Stop::AwaitsMemory { bytes }, Some(since)) => {
+            (Stop::Waits(Wait::Memory { bytes }), Some(since)) => {
                 let may_wait = self.replica.clock().boot().elapsed_since(since) < MEMORY_TIMEOUT;
                 if may_wait && self.output_bytes_max() < bytes {
                     self.replica.frontend.clients.wake_when_memory_is_freed(&self.client);
@@ -425,15 +456,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         .turn(&mut self.parser, &self.input);
         self.drop_input(done.input_bytes);
+        self.waiting_bytes = done.waiting_bytes;
         if done.missing_bytes > READ_BYTES_PER_POLL {
             // Reserves everything at once, with space for the next requests. Otherwise the buffer would be copied
             // repeatedly and become twice as large.
             self.input.reserve(done.missing_bytes + READ_BYTES_PER_POLL);
         }
         match done.stop {
-            Stop::Backlogged { behind } => self.request_backlog_wake_up(behind),
-            Stop::AwaitsShard => self.replica.owner_change.wake_when_ready(&self.client),
-            Stop::AwaitsMemory { .. } | Stop::AwaitsRoom => {
+            Stop::Waits(Wait::Log { behind }) => self.request_backlog_wake_up(behind),
+            Stop::Waits(Wait::Owner) => self.replica.owner_change.wake_when_ready(&self.client),
+            Stop::Waits(Wait::Memory { .. } | Wait::Room) => {
                 self.replica.frontend.clients.wake_when_memory_is_freed(&self.client)
             }
             Stop::Closing => self.close(),
@@ -443,18 +475,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             | Stop::Blocked
             | Stop::Scripting
             | Stop::Exporting
-            | Stop::AwaitsUnpause { .. }
-            | Stop::AwaitsWakeUp => {}
+            | Stop::Waits(Wait::Unpause | Wait::WakeUp) => {}
         }
         // Time spent blocked, in CLIENT PAUSE or above a quota is not counted as latency.
         if !self.session.is_throttled()
             && !matches!(
                 done.stop,
-                Stop::Drained | Stop::Blocked | Stop::AwaitsUnpause { .. } | Stop::Scripting | Stop::Closing
+                Stop::Drained | Stop::Blocked | Stop::Waits(Wait::Unpause) | Stop::Scripting | Stop::Closing
             )
         {
             // The wait restarts with another request or another reason.
-            let goes_on = done.input_bytes == 0 && discriminant(&done.stop) == discriminant(&self.stop);
+            let goes_on = done.input_bytes == 0 && done.stop.is_like(self.stop);
             let since = waits_since.filter(|_| goes_on);
             self.waits_since = since.or_else(|| Some(self.replica.clock().boot()));
         }
@@ -513,8 +544,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.output.release(upto, |timed| tallies.replied(timed, now));
             }
         }
-        let is_backlogged = matches!(self.stop, Stop::Backlogged { .. } | Stop::AwaitsRoom);
-        let backlogged_since = self.waits_since.filter(|_| is_backlogged);
+        let backlogged_since = self.waits_since.filter(|_| self.stop.is_backlogged());
         let since = [self.output.held_since(), backlogged_since].into_iter().flatten().min();
         if self.client.held_since.get() != since {
             self.client.held_since.set(since);
@@ -574,7 +604,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn delays_replies(&self) -> bool {
         let has_requests = || {
             let is_unfinished = self.has_input() || self.output.first_ticket().is_some();
-            matches!(self.stop, Stop::LimitReached | Stop::Backlogged { .. })
+            matches!(self.stop, Stop::LimitReached | Stop::Waits(Wait::Log { .. }))
                 || self.stop == Stop::Drained && is_unfinished
                 || self.session.blocked().is_some_and(|request| !request.has_keys())
         };
@@ -704,13 +734,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Stop::LimitReached | Stop::OutputFull => !self.output.is_full(self.input.len()) || may_read(),
             Stop::Exporting => !self.output.is_full(0),
             Stop::Scripting => true,
-            Stop::Drained
-            | Stop::Blocked
-            | Stop::AwaitsShard
-            | Stop::AwaitsUnpause { .. }
-            | Stop::AwaitsWakeUp
-            | Stop::AwaitsMemory { .. } => may_read(),
-            Stop::Backlogged { .. } | Stop::AwaitsRoom | Stop::Closing => false,
+            Stop::Waits(Wait::Log { .. } | Wait::Room) | Stop::Closing => false,
+            Stop::Drained | Stop::Blocked | Stop::Waits(_) => may_read(),
         }
     }
 }

@@ -13,7 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tenure_engine::{Lookups, Message, Slot, key_slot};
+use tenure_engine::{Lookups, Message, key_slot};
 use tokio::sync::Notify;
 
 pub(crate) use self::acks::{Ack, Acks, Offset};
@@ -26,10 +26,10 @@ pub(crate) use self::watch::Watch;
 use self::watch::Watches;
 use crate::background::drop_in_background;
 use crate::budget::Budget;
-use crate::client::{Client, Clients, End, Endpoint, Push, TrackingMode};
+use crate::client::{Client, Clients, Endpoint, Push, TrackingMode};
 use crate::clocks::Clocks;
 use crate::layout::{ClusterLayout, limit};
-use crate::pubsub::{Channels, Deadline, Links, Origin, Topic};
+use crate::pubsub::{Channels, Deadline, Links, Origin};
 use crate::session::moved;
 use crate::topology::Topology;
 use crate::tracking::Tracking;
@@ -175,19 +175,13 @@ impl Frontend {
         self.acks.reset();
     }
 
-    /// Notes that the slots have passed to the shards of `cluster`. Redirects blocked requests there, and closes subscribers that would miss
-    /// messages: those of shard channels unless their slot `stays` at this address, and all if there are keyspace events. The others get
-    /// their messages through links.
-    pub(crate) fn note_seal(&self, cluster: &ClusterLayout, has_events: bool, stays: impl Fn(Slot) -> bool) {
+    /// Notes that the slots have passed to the shards of `cluster`, and redirects blocked requests there. Subscribers stay: they get their
+    /// messages through links, and their connections end the subscriptions of shard channels that have left.
+    pub(crate) fn note_seal(&self, cluster: &ClusterLayout) {
         self.seals.update(|count| count % (u8::MAX - 1) + 1);
         self.blocked.fail_all(|key| match key.map(key_slot) {
             Some(slot) => moved(slot, cluster.shard_of(slot.get())).to_string().into(),
             None => UNBLOCKED.into(),
-        });
-        self.channels.visit(|topic, name, client| {
-            if topic == Topic::ShardChannel && !stays(key_slot(name)) || has_events && topic != Topic::Relay {
-                client.end(End::SentAway);
-            }
         });
     }
 

@@ -405,17 +405,11 @@ impl Listener {
     fn admit(&self, header: &Header, arrival: &mut Arrival, heartbeats: &Heartbeats) -> Option<()> {
         let forwarded = header.forwarded?;
         let replica = self.replica.get();
-        let partner = || {
-            replica
-                .topology()
-                .layout()
-                .partner_of(replica.stream(), replica.config.node)
-        };
         arrival.endpoint = match forwarded.purpose {
-            _ if header.stream != replica.stream() && Some(header.stream) != partner() => return None,
+            _ if !replica.answers_for(header.stream) => return None,
             Purpose::Reader => Ok(replica.accept_reader().then_some(Endpoint::Reader)?),
             Purpose::Primary => Ok(replica.accept_forwarded().then_some(Endpoint::Primary)?),
-            Purpose::Refusal => Err(replica.not_served().to_string()),
+            Purpose::Refusal => Err(replica.status().not_served().to_string()),
             Purpose::OverLimit => Err(format!(
                 "{TOO_MANY_CLIENTS}: the tenant has used its share of this node"
             )),

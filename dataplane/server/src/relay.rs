@@ -314,7 +314,12 @@ impl Peer {
                 warn!(?replica, %address, error, "subscribers miss the messages of another replica, retrying");
             }
             broken = is_missed.then(|| broken.take().unwrap_or_else(|| Broken::count(&frontend.links)));
-            backoff.pause(opened_at).await;
+            // The layout may order the switch of a resharding, after which clients publish at the new addresses.
+            let mut layouts = replica.topology().layout_changes();
+            tokio::select! {
+                () = backoff.pause(opened_at) => {}
+                Ok(()) = layouts.changed() => {}
+            }
         }
     }
 

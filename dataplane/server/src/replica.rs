@@ -1,6 +1,6 @@
-//! Replica: one shard on this node, with its data (the image), its role, the pipeline of its records, and its clients (the frontend).
+//! Replica: one shard on this node, with its data (the image), its phase, the pipeline of its records, and its clients (the frontend).
 //! Guarantees that a command is executed only while the lease allows it, and that each reply names the ticket after which it may
-//! leave. Methods refuse whatever the current role must not do.
+//! leave. [`tenure_ownership::life`] decides on its phase, and on what may run in that. These modules report events to it:
 //!
 //! ```text
 //!   follow ──▶ take over (fence) ──▶ own (load, wait-out, serve) ──▶ Fenced ──▶ follow …    one task per replica: `life`
@@ -16,6 +16,7 @@ mod export;
 mod follow;
 mod freshness;
 mod growth;
+mod halted;
 mod health;
 mod idle;
 mod inherit;
@@ -33,7 +34,6 @@ mod readers;
 mod renew;
 mod replicas;
 mod report;
-mod role;
 mod sample;
 mod seal;
 #[cfg(test)]
@@ -56,7 +56,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::{CommandError, Image};
-use tenure_ownership::{Pipeline, Standing, Ticket};
+use tenure_ownership::life::{Event, Life, Unavailable};
+use tenure_ownership::{Pipeline, Ticket};
 use tenure_scripts::{Compiler, UNPAUSED_MAX};
 use tenure_types::{BootTime, EvictionPolicy, Incarnation, Owner, StreamId};
 
@@ -64,12 +65,10 @@ use self::export::Exports;
 use self::growth::Growth;
 use self::health::Health;
 use self::idle::Use;
-use self::invalidate::send_invalidations;
 use self::loading::Progress;
 use self::measured::{Counters, Tallies};
 use self::owner_change::OwnerChange;
 use self::report::Reporting;
-use self::role::Role;
 use self::signals::Signals;
 use self::sleep::Sleep;
 use self::state::{State, empty_image};
@@ -92,7 +91,6 @@ pub(crate) use self::batches::Batches;
 pub(crate) use self::config::{ReplicaConfig, Services};
 #[cfg(test)]
 pub(crate) use self::export::EXPORT_TIMEOUT;
-pub(crate) use self::freshness::STALENESS_MAX;
 pub(crate) use self::life::run_replica;
 pub use self::loading::Loading;
 pub(crate) use self::measured::Measured;
@@ -108,41 +106,11 @@ pub(crate) use self::turn::{MemoryNeed, ScriptEnd, ScriptInfo, Turn};
 /// Reason for refusing a command on data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("LOADING Tenure is loading the dataset from the log")]
-    Loading,
-    #[error("LOADING The shard cannot load its data, because its log doesn't answer")]
-    AwaitsLog,
-    #[error("LOADING The shard cannot load its data, because the object store doesn't return its snapshot")]
-    AwaitsSnapshot,
-    #[error(
-        "CLUSTERDOWN The shard cannot load its data, because the object store lacks its snapshot. Nothing was executed: try again later"
-    )]
-    Stranded,
-    #[error("CLUSTERDOWN The shard has no primary that can be reached. Nothing was executed: try again later")]
-    NoPrimary,
-    #[error("CLUSTERDOWN The shard cannot reach its log, nothing was executed")]
-    Lapsed,
-    #[error("CLUSTERDOWN A newer version of Tenure writes the shard's data; upgrade this node")]
-    Outdated,
-    #[error("CLUSTERDOWN The shard stopped because its data doesn't match its log; an operator has to intervene")]
-    Broken,
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
     /// Redirection of a command without keys, by a replica without data.
     #[error("{0}")]
     Sealed(Box<str>),
-    #[error(
-        "CLUSTERDOWN The cluster is asleep, and its node has no free memory to wake it. Nothing was executed: try again later"
-    )]
-    NoRoom,
-    #[error("READONLY You can't write against a read only replica.")]
-    ReadOnly,
-    #[error("MASTERDOWN This replica can't reach its log, or is more than {} s behind it. Read from the primary", STALENESS_MAX.as_secs())]
-    Stale,
-    #[error("TRYAGAIN The log grants this shard no credit to write, nothing was executed")]
-    NoCredit,
-    #[error("TRYAGAIN The disks of the log are full, nothing was executed. An operator has to free some space")]
-    DisksFull,
-    #[error("TRYAGAIN The log has not committed the last writes of this shard yet, nothing was executed")]
-    NoVerdict,
     #[error("ERR The transaction or script writes more than {max} bytes")]
     TurnFull { max: usize },
     #[error(
@@ -194,10 +162,8 @@ pub(crate) struct Replica {
     /// Plugins that are attached to the cluster.
     plugins: Rc<Plugins>,
     state: RefCell<State>,
-    /// Whether the role is [`Role::Sealed`]. Read during turns, which borrow the state.
-    is_sealed: Cell<bool>,
-    /// Whether the replica is a child in a resharding that is close behind its parents.
-    follows_parents: Cell<bool>,
+    /// Beside the state, because it is read during turns, which borrow that. Changed by [`Replica::advance`].
+    life: Cell<Life>,
     used: Use,
     health: Health,
     growth: Growth,
@@ -225,7 +191,9 @@ impl Replica {
     pub(crate) fn new(parts: ReplicaParts) -> Rc<Self> {
         let Services { clock, budget, .. } = &parts.services;
         let stream = parts.config.stream;
-        let state = State::new(stream, &parts.topology.layout_for(stream, false), budget, parts.seed);
+        let layout = parts.topology.layout_for(stream, false);
+        let state = State::new(stream, &layout, budget, parts.seed);
+        let can_sleep = layout.sleeps_after(stream).is_some();
         let (frontend, scripts) = match &parts.predecessor {
             Some(before) => (Rc::clone(&before.frontend), Rc::clone(&before.scripts)),
             None => (
@@ -236,8 +204,7 @@ impl Replica {
         let replica = Rc::new(Self {
             started_at: clock.boot(),
             state: RefCell::new(state),
-            is_sealed: Cell::new(false),
-            follows_parents: Cell::new(false),
+            life: Cell::new(Life::new(can_sleep, parts.config.lease, clock.boot())),
             used: Use::default(),
             health: Health::default(),
             growth: Growth::default(),
@@ -325,7 +292,7 @@ impl Replica {
 
     /// Returns the current layout of the cluster, as the clients of this replica see it.
     pub(crate) fn cluster(&self) -> Arc<ClusterLayout> {
-        let has_seal = self.is_sealed.get() && !self.is_retired();
+        let has_seal = self.is_sealed() && !self.is_retired();
         self.topology.layout_for(self.config.stream, has_seal)
     }
 
@@ -337,27 +304,6 @@ impl Replica {
     /// Returns the plugins that are attached to the cluster.
     pub(crate) fn plugins(&self) -> &Rc<Plugins> {
         &self.plugins
-    }
-
-    /// Returns the current state.
-    pub(crate) fn standing(&self) -> Standing {
-        self.state.borrow().standing(self.clock().boot())
-    }
-
-    /// Returns a state as it is reported. A child that is close behind its parents executes nothing yet, but requests may wait for it.
-    fn reported(&self, standing: Standing) -> Standing {
-        let is_ready = standing == Standing::Loading && self.follows_parents.get();
-        if is_ready { Standing::Replica } else { standing }
-    }
-
-    /// Returns a state as it is shown to clients that ask whether the replica is ready. They send no command to one that is loading.
-    pub(crate) fn shown(&self, standing: Standing) -> Standing {
-        let wakes = matches!(standing, Standing::Loading | Standing::Lapsed) && self.is_resting();
-        if wakes {
-            Standing::Asleep
-        } else {
-            self.reported(standing)
-        }
     }
 
     /// Starts a turn: reads the clocks, and determines which commands may be executed. Must be called after the requests of the turn
@@ -378,19 +324,19 @@ impl Replica {
 
     /// Returns the time at which the log last accepted a slice of a turn that isn't complete yet.
     pub(crate) fn progressed_at(&self) -> Option<BootTime> {
-        self.state.borrow().role.pipeline()?.progressed_at()
+        self.state.borrow().pipeline.as_deref()?.progressed_at()
     }
 
     /// Whether the log holds a part of a turn and has no space for the rest.
     pub(crate) fn is_starved(&self) -> bool {
         let state = self.state.borrow();
-        state.role.pipeline().is_some_and(Pipeline::is_starved)
+        state.pipeline.as_deref().is_some_and(Pipeline::is_starved)
     }
 
     /// Whether the owner refuses writes.
     pub(crate) fn is_blocked(&self) -> bool {
         let state = self.state.borrow();
-        self.is_starved() || state.role.pipeline().and_then(Pipeline::blocked).is_some()
+        self.is_starved() || state.pipeline.as_deref().and_then(Pipeline::blocked).is_some()
     }
 
     /// Whether writes have to wait, because the tenant's shards on this node together have too many effects without a verdict.
@@ -427,7 +373,7 @@ impl Replica {
     /// Returns the report of the replica.
     pub(crate) fn report(&self) -> ReplicaReport {
         let state = self.state.borrow();
-        let memory_bytes = if self.is_asleep() {
+        let memory_bytes = if self.phase().is_asleep() {
             0
         } else {
             state.image.memory_bytes()
@@ -440,15 +386,11 @@ impl Replica {
             reason,
         });
         let clients = self.holds_address().then(|| self.frontend.clients.len());
-        let standing = match self.is_sealed.get() && self.has_left_shard() {
-            // The control plane would take `Sealed` for a seal of the stream, if it gave this node a replica again.
-            true => Standing::Loading,
-            false => self.reported(state.standing(self.clock().boot())),
-        };
+        let status = self.status();
         ReplicaReport {
             stream: self.config.stream,
-            standing,
-            is_waking: trouble.is_none() && self.is_waking(),
+            standing: status.reported(),
+            is_waking: status.is_waking(),
             incarnation: state.incarnation,
             epoch: self.topology.epoch_of(self.config.stream),
             lsn: state.committed_position(),
@@ -477,7 +419,7 @@ impl Replica {
         Measured {
             blocked_clients: self.frontend.blocked_clients(),
             clients_sent_away: self.frontend.clients_sent_away(),
-            staleness: state.staleness(now),
+            staleness: self.staleness(),
             pause_left: self.frontend.pause_left(),
             subscribers: self.frontend.channels.subscribers(),
             channels: self.frontend.channels.len(Topic::Channel),
@@ -486,7 +428,10 @@ impl Replica {
             tracking: self.frontend.tracking.measure(),
             volatile_keys: state.image.keyspace().volatile(),
             stats: state.image.stats(),
-            owner: state.role.pipeline().map(|pipeline| pipeline.measure(open_bytes, now)),
+            owner: state
+                .pipeline
+                .as_deref()
+                .map(|pipeline| pipeline.measure(open_bytes, now)),
             started_at_millis: self.clock().wall().as_unix_millis().saturating_sub(up_millis),
             shard: self.config.shard_name.clone(),
             lease: self.config.lease.as_duration(),
@@ -505,9 +450,7 @@ impl Replica {
         let spec = self.cluster().spec;
         let quotas = &self.services.budget.quotas;
         quotas.set(self.cluster().tenant_spec, self.clock().boot());
-        let State {
-            image, evictor, role, ..
-        } = &mut *self.state.borrow_mut();
+        let State { image, evictor, .. } = &mut *self.state.borrow_mut();
         // If keys can be evicted, `maintain` approaches a lower limit. Otherwise writes would fail until enough were evicted.
         let evicts = spec.eviction_policy != EvictionPolicy::NoEviction;
         let current = image.options().memory_bytes_max.filter(|_| evicts).unwrap_or(0);
@@ -516,7 +459,7 @@ impl Replica {
         self.frontend.apply_limits();
         self.growth.apply_limits(&spec);
         self.frontend.clients.wake_awaiting_memory();
-        let policy = self.plugins.eviction_policy().filter(|_| !matches!(role, Role::Asleep));
+        let policy = self.plugins.eviction_policy().filter(|_| !self.phase().is_asleep());
         let is_same = match (&*evictor, &policy) {
             (Some(evictor), Some(policy)) => evictor.asks(policy),
             (None, None) => true,
@@ -557,7 +500,10 @@ impl Replica {
     pub(crate) fn wait_out_left(&self) -> Option<Duration> {
         let state = self.state.borrow();
         let now = self.clock().boot();
-        let until = state.role.pipeline().map(|pipeline| pipeline.lease().visible_from());
+        let until = state
+            .pipeline
+            .as_deref()
+            .map(|pipeline| pipeline.lease().visible_from());
         until.filter(|until| *until > now).map(|until| until.elapsed_since(now))
     }
 
@@ -574,54 +520,6 @@ impl Replica {
         self.config.stream
     }
 
-    /// Changes the role. Clients stay connected, as in Redis, unless they came by a stable address that now leads to another node. Other
-    /// connections end only if they have replies that can never leave. Data that was visible stays visible unless the log has permanently
-    /// lost it: a new image is shown only once it has caught up with the old one. Transactions that watch a key are aborted, and caches
-    /// of clients are invalidated.
-    fn change_role(&self, role: Role) {
-        self.state.borrow_mut().abandon_script();
-        let owns = role.pipeline().is_some();
-        let owned = {
-            let mut state = self.state.borrow_mut();
-            // An image that was changed half-way can't be repaired, not even by a new epoch.
-            if matches!(state.role, Role::Broken) && !matches!(role, Role::Sealed) {
-                return;
-            }
-            let owned = state.role.pipeline().is_some();
-            if owned {
-                state.released_before = state.released();
-            }
-            state.role_start = state.role_start.next_role();
-            if !matches!(role, Role::Loading) {
-                state.loading = None;
-            }
-            self.is_sealed.set(matches!(role, Role::Sealed));
-            self.follows_parents.set(false);
-            self.sleep
-                .loaded_at
-                .set(matches!(role, Role::Replica).then(|| self.clock().boot()));
-            self.sleep.was_asleep.update(|was| {
-                matches!(role, Role::Loading) && was || matches!(role, Role::Asleep) && self.is_resting()
-            });
-            state.role = role;
-            state.waiting.clear();
-            owned
-        };
-        if owned && !owns && !self.is_resting() {
-            self.frontend.note_demotion();
-        }
-        self.signals.epoch_end.set(None);
-        if self.holds_address() {
-            send_invalidations(&self.frontend, &self.state.borrow());
-            self.frontend.note_role_change();
-        }
-        // Evaluate the last status again: the replica may already be the owner, or may be able to take over the shard now.
-        self.signals.observed.send_modify(|_| {});
-        self.frontend.clients.wake_all();
-        self.reporting.news.report_now();
-        self.signals.notify_change();
-    }
-
     /// Replaces the image by an empty one with a new incarnation.
     fn discard_image(&self) {
         if self.holds_address() {
@@ -635,6 +533,7 @@ impl Replica {
     fn discard_data(&self) {
         drop_in_background(self.take_image());
         self.state.borrow_mut().rewind(self.stream());
+        self.advance(Event::Discarded);
         self.apply_limits();
     }
 

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use tenure_engine::rdb::Content;
 use tenure_engine::{DatabaseNumber, Protocol};
 
-pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun};
+pub(crate) use command::{Next, SessionCall, SessionCommand, SessionRun, Wait};
 pub(crate) use deferred::Deferred;
 pub(crate) use dispatch::Dispatch;
 use dispatch::Throttle;

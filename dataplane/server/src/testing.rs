@@ -163,8 +163,14 @@ fn follow(served: &Served) {
     tokio::task::spawn_local(observing);
 }
 
-/// Serves a shard that never finishes loading.
-pub(crate) async fn serve_loading(cluster: ClusterLayout, tls: Option<Arc<ServerConfig>>) -> Served {
+/// Serves a shard that never finishes loading, and whose requests have given up waiting for that.
+pub(crate) async fn serve_stuck(cluster: ClusterLayout) -> Served {
+    let served = serve_loading(cluster, None).await;
+    served.clock.advance(LEASE * 2);
+    served
+}
+
+async fn serve_loading(cluster: ClusterLayout, tls: Option<Arc<ServerConfig>>) -> Served {
     loading_from(MemoryOptions::default(), cluster, tls).await
 }
 

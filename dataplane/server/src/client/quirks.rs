@@ -62,6 +62,13 @@ impl ClientInfo {
         self.is_library("redis-py")
     }
 
+    /// Whether the library would wait for ever after the server has ended its subscription of a shard channel. **redis-py 8** and **go-redis 9**
+    /// subscribe again only after a closed connection. **ioredis 6.2** and **node-redis 6.4** follow `sunsubscribe`.
+    /// Test: `a_child_takes_over_the_connections_of_its_address_with_all_their_state`.
+    pub(crate) fn overlooks_sunsubscribe(&self) -> bool {
+        self.is_library("redis-py") || self.is_library("go-redis")
+    }
+
     /// Whether the library has this name. Frameworks append their own, as in `redis-py(django-redis_v6.0.0)`.
     fn is_library(&self, name: &str) -> bool {
         matches!(self.library_name.strip_prefix(name.as_bytes()), Some([] | [b'(', ..]))

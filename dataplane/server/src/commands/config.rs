@@ -15,7 +15,7 @@ use tenure_ownership::Standing;
 
 use super::argument::{integer, is, names, to_text};
 use super::container::help;
-use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError};
+use crate::session::{Next, Reason, SessionCall, SessionCommand, SessionError, Wait};
 use settings::{OWN_SETTINGS, is_same_value, settings};
 
 pub(super) const CONFIG: SessionCommand = SessionCommand::container(
@@ -47,8 +47,8 @@ fn get(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         // Libraries add their events to the value that they read. An old one would remove those of others.
         // Exporters ask for all settings, which must not wake a cluster.
         let is_named = || found.len() == 1 || call.args.iter().any(|arg| is(arg, EventClasses::NAME));
-        if awaits_owner(call) && (!call.replica.is_resting() || is_named()) {
-            return Ok(Next::AwaitShard);
+        if awaits_owner(call) && (!call.replica.phase().is_resting() || is_named()) {
+            return Ok(Next::Wait(Wait::Owner));
         }
         match call.turn.can_answer(Flags::NONE) {
             Ok(()) => call.turn.look_at_metadata(),
@@ -120,7 +120,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
         changes.push((own, value));
     }
     match event_classes {
-        Some(_) if awaits_owner(call) => return Ok(Next::AwaitShard),
+        Some(_) if awaits_owner(call) => return Ok(Next::Wait(Wait::Owner)),
         // Cluster clients send the command to all nodes, and fail unless all succeed. A replica gets the setting from its primary.
         Some(_) if call.turn.standing() == Standing::Replica && !call.client.is_forwarded() => {}
         // Subscribers send it at their start.
@@ -140,7 +140,7 @@ fn set(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 
 /// Whether the request has to wait for the next owner of the shard. A transaction can't.
 fn awaits_owner(call: &SessionCall<'_, '_>) -> bool {
-    call.turn.awaits_owner() && !call.session.runs_queue()
+    call.turn.status().awaits_owner() && !call.session.runs_queue()
 }
 
 #[cfg(test)]

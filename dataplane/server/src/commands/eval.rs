@@ -14,7 +14,7 @@ use super::argument::integer;
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::scripts::Kind;
-use crate::session::{Next, RunningScript, SessionCall, SessionCommand, SessionError};
+use crate::session::{Next, RunningScript, SessionCall, SessionCommand, SessionError, Wait};
 
 pub(super) const EVAL: SessionCommand = SessionCommand::new(
     specs::EVAL
@@ -118,7 +118,7 @@ pub(super) fn begin(
     let writes = may_write && !flags.no_writes;
     // Only now it is known whether the script writes. EXEC has waited before its first command.
     if writes && call.replica.frontend.paused().is_some() && !call.session.runs_queue() {
-        return Ok(Next::AwaitUnpause);
+        return Ok(Next::Wait(Wait::Unpause));
     }
     if flags.is_strict {
         if !may_write && !flags.no_writes {

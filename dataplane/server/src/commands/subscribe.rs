@@ -9,7 +9,7 @@ use tenure_engine::glob::Pattern;
 use crate::client::Push;
 use crate::layout::limit;
 use crate::pubsub::{SUBSCRIPTION_BYTES, Subscriber, Topic};
-use crate::session::{Next, SessionCall, SessionCommand, SessionError, SessionRun};
+use crate::session::{Next, SessionCall, SessionCommand, SessionError, SessionRun, Wait};
 
 pub(super) const SUBSCRIBE: SessionCommand = command(specs::SUBSCRIBE, "Subscribes to channels.", |call| {
     subscribe(call, "subscribe", Topic::Channel)
@@ -66,10 +66,10 @@ fn subscribe(call: &mut SessionCall<'_, '_>, word: &str, topic: Topic) -> Result
         return Err(SessionError::TooManySubscriptions);
     }
     // Keys expire only while the cluster is awake, and the subscriber may be waiting for that.
-    call.replica.note_use(call.turn.standing());
+    call.replica.note_use();
     // A transaction can't wait.
     if !call.replica.frontend.links.request(call.client) && !call.session.runs_queue() {
-        return Ok(Next::AwaitWakeUp);
+        return Ok(Next::Wait(Wait::WakeUp));
     }
     for (index, name) in call.args.from(1).iter().enumerate() {
         let new = || Box::new(Subscriber::new(&call.replica.frontend.channels, call.client));

@@ -35,7 +35,7 @@ fn wait(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     check_primary(call, "WAIT")?;
     let needed = integer(&call.args[1])?;
     let timeout = timeout(&call.args[2])?;
-    if call.turn.is_spare() {
+    if call.turn.status().is_spare() {
         call.reply.integer(0);
         return Ok(Next::Continue);
     }
@@ -69,7 +69,7 @@ fn waitaof(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
 }
 
 fn check_primary(call: &SessionCall<'_, '_>, command: &'static str) -> Result<(), SessionError> {
-    match call.turn.acts_as_replica() && !call.turn.is_spare() {
+    match call.turn.acts_as_replica() && !call.turn.status().is_spare() {
         true => Err(SessionError::WaitOnReplica { command }),
         false => Ok(()),
     }

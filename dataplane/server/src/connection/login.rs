@@ -30,9 +30,7 @@ pub(super) fn has_room(replica: &Replica, output: &mut Output) -> bool {
 pub(super) fn admit(replica: &Replica, client: &Client, output: &mut Output, reply: usize) -> bool {
     let quotas = &replica.services.budget.quotas;
     // Links of other replicas have no user.
-    let counted = client
-        .has_user()
-        .then(|| quotas.connect(replica.owner_change.is_recent()));
+    let counted = client.has_user().then(|| quotas.connect(replica.has_recent_change()));
     match counted.transpose() {
         Ok(counted) => replica.frontend.clients.admit(client, counted),
         Err(reached) => {

@@ -2,12 +2,11 @@
 //! They run in one turn, which begins after everything was read. Their number and time are limited, so that the
 //! tenant's other connections aren't delayed.
 
+use std::mem::discriminant;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_engine::Args;
-use tenure_engine::command::Flags;
-use tenure_ownership::Ticket;
 use tenure_resp::{Parsed, RequestError, RequestParser, peek_key};
 use tenure_types::BootTime;
 use tracing::debug;
@@ -15,9 +14,8 @@ use tracing::debug;
 use super::login;
 use crate::client::{Client, Endpoint};
 use crate::output::{Output, Timed};
-use crate::plugin::FoundPlugin;
 use crate::replica::{Replica, Turn};
-use crate::session::{Dispatch, Found, Next, Routes, Session, Table};
+use crate::session::{Dispatch, Next, Routes, Session, Table, Wait};
 
 /// Maximum number of requests that a poll runs.
 pub(super) const REQUESTS_PER_POLL: usize = 512;
@@ -52,18 +50,8 @@ pub(super) enum Stop {
     LimitReached,
     /// Replies must be sent first.
     OutputFull,
-    /// The next request waits until this ticket is released, because the log is behind.
-    Backlogged { behind: Ticket },
-    /// The next request may write, and waits until the log has caught up with the tenant's shards on this node, or the memory limit has grown.
-    AwaitsRoom,
-    /// The next request waits for an owner of the shard.
-    AwaitsShard,
-    /// The next request waits for something that will wake the client: the end of another client's script, links to other replicas, or a quota.
-    AwaitsWakeUp,
-    /// The next request, which has this size, waits for the end of CLIENT PAUSE.
-    AwaitsUnpause { request_bytes: usize },
-    /// The next request waits for memory for its reply, which has at least this many bytes.
-    AwaitsMemory { bytes: usize },
+    /// The next request waits.
+    Waits(Wait),
     /// A request waits for keys or for replication.
     Blocked,
     /// A script is paused, so that other connections can be served.
@@ -76,7 +64,20 @@ pub(super) enum Stop {
 
 impl Stop {
     pub(super) fn is_paused(self) -> bool {
-        matches!(self, Self::AwaitsUnpause { .. })
+        self == Self::Waits(Wait::Unpause)
+    }
+
+    /// Whether the next request waits for the log, or for room to write.
+    pub(super) fn is_backlogged(self) -> bool {
+        matches!(self, Self::Waits(Wait::Log { .. } | Wait::Room))
+    }
+
+    /// Whether both have the same reason, whatever its details.
+    pub(super) fn is_like(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Waits(one), Self::Waits(other)) => discriminant(&one) == discriminant(&other),
+            _ => self == other,
+        }
     }
 }
 
@@ -88,6 +89,8 @@ pub(super) struct Done {
     pub(super) input_bytes: usize,
     /// Number of bytes that the next request still lacks, as far as known.
     pub(super) missing_bytes: usize,
+    /// Size of the next request, if it is complete and waits.
+    pub(super) waiting_bytes: usize,
 }
 
 impl<'c> Run<'c> {
@@ -97,7 +100,7 @@ impl<'c> Run<'c> {
         turn.run_for(self.client);
         let now = turn.now();
         self.client.last_active.set(now);
-        let (mut input_bytes, mut missing_bytes) = (0, 0);
+        let (mut input_bytes, mut missing_bytes, mut waiting_bytes) = (0, 0, 0);
         let mut stop = None;
         if self.session.blocked().is_some() {
             let mut dispatch = self.dispatch(&mut turn);
@@ -140,7 +143,7 @@ impl<'c> Run<'c> {
                 Ok(Parsed::Incomplete { missing }) => {
                     missing_bytes = missing;
                     let behind = turn.backlog(true).filter(|_| rest.len() > WAITING_REQUEST_BYTES);
-                    break behind.map_or(Stop::Drained, |behind| Stop::Backlogged { behind });
+                    break behind.map_or(Stop::Drained, |behind| Stop::Waits(Wait::Log { behind }));
                 }
                 Ok(Parsed::Empty { consumed }) => input_bytes += consumed,
                 Ok(Parsed::TooLarge { consumed, excess }) => {
@@ -156,12 +159,6 @@ impl<'c> Run<'c> {
                         break Stop::Closing;
                     }
                     let args = Args::new(parser.source(rest), parser.parts());
-                    if let Some(behind) = self.waits_for_log(args, &turn) {
-                        break Stop::Backlogged { behind };
-                    }
-                    if self.waits_for_room(args, consumed, &mut turn) {
-                        break Stop::AwaitsRoom;
-                    }
                     let reply = self.output.bytes().len();
                     let mut dispatch = self.dispatch(&mut turn);
                     let (next, writes) = (dispatch.request(args), dispatch.has_run_write);
@@ -171,18 +168,9 @@ impl<'c> Run<'c> {
                     {
                         break Stop::Closing;
                     }
-                    match next {
-                        Next::AwaitShard if turn.wake_after_script(self.client) => break Stop::AwaitsWakeUp,
-                        Next::AwaitWakeUp => break Stop::AwaitsWakeUp,
-                        Next::AwaitUnpause => {
-                            break Stop::AwaitsUnpause {
-                                request_bytes: consumed,
-                            };
-                        }
-                        Next::AwaitShard => break Stop::AwaitsShard,
-                        Next::AwaitMemory { bytes } => break Stop::AwaitsMemory { bytes },
-                        Next::Continue | Next::Close | Next::Block | Next::Pause | Next::RunQueue | Next::RunScript => {
-                        }
+                    if let Next::Wait(wait) = next {
+                        waiting_bytes = consumed;
+                        break Stop::Waits(wait);
                     }
                     input_bytes += consumed;
                     self.session.end_request(consumed < rest.len());
@@ -204,44 +192,7 @@ impl<'c> Run<'c> {
             stop,
             input_bytes,
             missing_bytes,
-        }
-    }
-
-    /// Returns the ticket for which a request has to wait because the log is behind. Reads wait for less than writes.
-    fn waits_for_log(&self, args: Args<'_>, turn: &Turn<'_>) -> Option<Ticket> {
-        let behind = turn.backlog(true)?;
-        if self.may_write(args) {
-            Some(behind)
-        } else {
-            turn.backlog(false)
-        }
-    }
-
-    /// Whether a request is a write that has to wait for the tenant's other shards, or for a higher memory limit.
-    #[inline]
-    fn waits_for_room(&self, args: Args<'_>, request_bytes: usize, turn: &mut Turn<'_>) -> bool {
-        let is_backlogged = self.replica.is_tenant_backlogged();
-        let queued = self.session.transaction.as_ref();
-        let write_bytes = || request_bytes + queued.map_or(0, |transaction| transaction.memory_bytes());
-        (is_backlogged || self.replica.can_grow())
-            && self.may_write(args)
-            && (self.replica.awaits_growth(turn, write_bytes()) || is_backlogged)
-    }
-
-    /// Whether a request may write, itself or through the queued commands that it runs.
-    fn may_write(&self, args: Args<'_>) -> bool {
-        let name = args.get(0).unwrap_or_default();
-        match self.table.find(name, args.get(1)) {
-            Found::Command(command) if command.spec().flags.has(Flags::RUNS_QUEUE) => {
-                let transaction = self.session.transaction.as_ref();
-                transaction.is_some_and(|transaction| transaction.may_write())
-            }
-            Found::Command(command) => command.spec().flags.may_write(),
-            Found::UnknownSubcommand(_) => false,
-            Found::Unknown => match self.replica.plugins().find(name) {
-                Some(FoundPlugin::Command(command)) => command.spec().flags.may_write(),
-                Some(FoundPlugin::NotReady { .. }) | None => false,
-            },
+            waiting_bytes,
         }
     }
 
@@ -274,13 +225,7 @@ impl<'c> Run<'c> {
             Next::Block => Some(Stop::Blocked),
             Next::Pause => Some(Stop::Scripting),
             Next::Close => Some(Stop::Closing),
-            Next::Continue
-            | Next::RunQueue
-            | Next::RunScript
-            | Next::AwaitShard
-            | Next::AwaitUnpause
-            | Next::AwaitWakeUp
-            | Next::AwaitMemory { .. } => None,
+            Next::Continue | Next::RunQueue | Next::RunScript | Next::Wait(_) => None,
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct Subscriber {
     /// Names by topic.
     names: [BTreeSet<Rc<[u8]>>; Topic::COUNT],
     memory_bytes: usize,
+    /// Value of [`crate::frontend::Frontend::seals`] for which its shard channels were last checked.
+    pub(crate) seals: u8,
 }
 
 impl Subscriber {
@@ -29,6 +31,7 @@ impl Subscriber {
             client: Rc::clone(client),
             names: Default::default(),
             memory_bytes: 0,
+            seals: 0,
         }
     }
 

@@ -15,7 +15,7 @@ use tenure_ownership::{Attempt, Pipeline, Step, TURN_BYTES_MAX};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::role::{Broken, Halted};
+use super::halted::{Broken, Halted};
 use super::state::wake_longest_waiting_first;
 use super::{Replica, State};
 use crate::clocks::Clocks;
@@ -127,8 +127,8 @@ fn send(replica: &Replica, answers: &mut Answers, awaits_more: bool) -> Result<(
         let next = replica
             .state
             .borrow_mut()
-            .role
-            .pipeline_mut()
+            .pipeline
+            .as_deref_mut()
             .and_then(|pipeline| pipeline.next_append(now));
         let Some(sending) = next else {
             return Ok(());
@@ -147,7 +147,7 @@ fn on_answer(replica: &Replica, attempt: Attempt, answer: Result<Appended, CallE
     let step = {
         let mut state = replica.state.borrow_mut();
         let state = &mut *state;
-        let Some(pipeline) = state.role.pipeline_mut() else {
+        let Some(pipeline) = state.pipeline.as_deref_mut() else {
             return Step::Continue;
         };
         let step = pipeline.on_answer(attempt, answer);
@@ -190,13 +190,13 @@ impl State {
     /// Size of the effects without a verdict that count for the tenant, in bytes. Those of a paused script count as memory of its connection.
     pub(super) fn charged_bytes(&self) -> usize {
         let bytes = |pipeline: &Pipeline| pipeline.unacknowledged_bytes() + self.image.settled_bytes();
-        let bytes = self.role.pipeline().map_or(0, bytes);
+        let bytes = self.pipeline.as_deref().map_or(0, bytes);
         bytes - bytes % CHARGED_BYTES
     }
 
     /// Marks all records without a verdict as unsent.
     fn begin_attempt(&mut self) {
-        if let Some(pipeline) = self.role.pipeline_mut() {
+        if let Some(pipeline) = self.pipeline.as_deref_mut() {
             pipeline.begin_attempt();
         }
     }
@@ -204,13 +204,13 @@ impl State {
     /// Whether the open turn should wait for more turns.
     fn awaits_more_turns(&mut self, clock: &Clocks) -> bool {
         let open_bytes = self.image.settled_bytes();
-        let pipeline = self.role.pipeline_mut().filter(|_| open_bytes > 0);
+        let pipeline = self.pipeline.as_deref_mut().filter(|_| open_bytes > 0);
         pipeline.is_some_and(|pipeline| pipeline.awaits_more_turns(open_bytes, clock.boot()))
     }
 
     /// Seals the next record if there is capacity: a slice of the closed turn, or the effects of the open turn unless it `awaits_more`.
     fn seal(&mut self, awaits_more: bool, engine_version: EngineVersion, clock: &Clocks) -> Result<(), Broken> {
-        let Some(pipeline) = self.role.pipeline_mut() else {
+        let Some(pipeline) = self.pipeline.as_deref_mut() else {
             return Ok(());
         };
         if !awaits_more && self.image.settled_bytes() > 0 && pipeline.may_close() {

@@ -11,16 +11,17 @@ use std::time::Duration;
 use tenure_engine::EffectError;
 use tenure_log::{Description, Record, TailBatch, TailError};
 use tenure_ownership::LogPosition;
+use tenure_ownership::life::{Event, Phase, Why};
 use tenure_types::Lsn;
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
 use super::Replica;
 use super::batches::Batches;
+use super::halted::{Broken, Halted};
 use super::initial_data::{DESCRIBE_RETRY_AFTER, describe, load_initial_data};
 use super::invalidate::send_invalidations;
 use super::loss::{discard_lost, note_losses};
-use super::role::{Broken, Halted, Role};
 use super::succession::claim_address;
 
 /// Pause before reading resumes after an interruption.
@@ -33,7 +34,7 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
     loop {
         let losses = replica.signals.reported_losses();
         if losses > replica.losses() {
-            replica.change_role(Role::Loading);
+            replica.advance(Event::Doubted);
         }
         let halted = tokio::select! {
             followed = follow_on(replica) => match followed { Err(halted) => halted },
@@ -43,7 +44,6 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
             Halted::Trimmed { .. } => {
                 warn!(?replica, %halted, "the log has trimmed records that the shard needs, reloading its data");
                 replica.discard_image();
-                replica.change_role(Role::Loading);
                 // The log node that answers `describe` may lag behind the one that reported the trim.
                 tokio::time::sleep(DESCRIBE_RETRY_AFTER).await;
             }
@@ -51,11 +51,11 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
             Halted::Newer { .. } => {
                 error!(?replica, %halted, "the shard stops before a record of a newer engine version");
                 replica.reporting.note_trouble(Some(halted.to_string()));
-                replica.change_role(Role::Outdated);
+                replica.advance(Event::Stopped(Why::Outdated));
                 return std::future::pending().await;
             }
             Halted::Broken(mismatch @ (Broken::Mismatch { .. } | Broken::OtherHistory { .. })) => {
-                replica.change_role(Role::Loading);
+                replica.advance(Event::Doubted);
                 let log = describe(replica, replica.stream()).await;
                 if log.losses() == 0 {
                     return Err(mismatch);
@@ -70,18 +70,18 @@ pub(super) async fn follow(replica: &Replica) -> Result<Infallible, Broken> {
 }
 
 async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
-    if replica.is_sealed.get() {
+    if let Phase::Sealed | Phase::Stopped(_) = replica.phase() {
         return std::future::pending().await;
     }
-    if !replica.has_initial_data() {
+    if !replica.phase().has_data() {
         load_initial_data(replica).await?;
     }
     claim_address(replica).await;
-    if !replica.is_resting() {
+    if !replica.phase().is_resting() {
         replica.scripts.resume(replica.state.borrow().image.scripts());
     }
     replica.check_unsealed()?;
-    if replica.is_loading() {
+    if replica.phase().is_catching_up() {
         let asked_at = replica.clock().boot();
         let now = describe_up_to_date(replica).await;
         catch_up(
@@ -94,9 +94,7 @@ async fn follow_on(replica: &Replica) -> Result<Infallible, Halted> {
         .await?;
         note_losses(replica, &now);
         replica.note_tail(asked_at, now.tail);
-        // If the shard has no owner now, a replica takes it over soon.
-        replica.expect_owner_change();
-        replica.change_role(Role::Replica);
+        replica.advance(Event::CaughtUp);
     }
     read_while(replica, |_| true).await?;
     // Reading ends only with an error.
@@ -200,10 +198,6 @@ impl Replica {
                 }
             }
         }
-    }
-
-    fn is_loading(&self) -> bool {
-        matches!(self.state.borrow().role, Role::Loading)
     }
 
     async fn apply(&self, batch: &TailBatch, more: &impl Fn(LogPosition) -> bool) -> Result<(), Halted> {

@@ -7,14 +7,13 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use tenure_ownership::STALENESS_MAX;
+use tenure_ownership::life::Unavailable;
 use tenure_types::{BootTime, Lsn};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{Refusal, Replica};
-
-/// Staleness from which a replica answers nothing about data. Long enough for several elections in the log.
-pub(crate) const STALENESS_MAX: Duration = Duration::from_secs(10);
+use super::Replica;
 
 /// Minimum time between two tails that are remembered.
 const SPACING: Duration = Duration::from_millis(250);
@@ -76,7 +75,7 @@ pub(super) async fn watch_freshness(replica: &Replica) -> Infallible {
             (false, false) | (true, true) => {}
         }
         if is_stale {
-            replica.frontend.note_stale(&Refusal::Stale.to_string());
+            replica.frontend.note_stale(&Unavailable::Stale.to_string());
         }
         tokio::select! {
             _ = observed.changed() => {}
@@ -88,13 +87,14 @@ pub(super) async fn watch_freshness(replica: &Replica) -> Infallible {
 impl Replica {
     /// Returns the staleness of a replica that follows. `None` in other roles.
     pub(super) fn staleness(&self) -> Option<Duration> {
-        self.state.borrow().staleness(self.clock().boot())
+        let follower = self.phase().follower();
+        follower.map(|_| self.state.borrow().freshness.staleness(self.clock().boot()))
     }
 
     /// Notes the tail that the leader of the log has reported for a question at this time.
     pub(super) fn note_tail(&self, asked_at: BootTime, tail: Option<Lsn>) {
         let state = &mut *self.state.borrow_mut();
-        if state.role.pipeline().is_none() {
+        if state.pipeline.as_deref().is_none() {
             state.freshness.note_tail(asked_at, tail, state.position.tail);
         }
     }

@@ -1,14 +1,12 @@
-//! Reasons why a replica doesn't serve: as an error for its clients, and as a failed check for the control plane.
-//! Guarantees that both name the part that is at fault, and that clients learn nothing of its files or addresses.
+//! Failed checks of a replica: problems that its standing doesn't show, for the control plane.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use tenure_ownership::{Blocked, Pipeline, Standing};
+use tenure_ownership::{Blocked, STALENESS_MAX};
 use tenure_types::{Check, FailedCheck};
 
-use super::role::Role;
-use super::{Refusal, Replica, STALENESS_MAX};
+use super::Replica;
 
 /// Time without credit that is reported. A fast writer lacks it for a moment before each trim.
 const NO_CREDIT_MAX: Duration = Duration::from_secs(5);
@@ -17,57 +15,11 @@ const NO_CREDIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Health {
     pub(super) awaits_log: Cell<bool>,
-    pub(super) awaits_snapshot: Cell<bool>,
     /// Reason why an idle shard stays awake.
     pub(super) cannot_wake: RefCell<Option<String>>,
 }
 
-impl Role {
-    /// Returns the error of an owner that may not write.
-    pub(super) fn not_writable(&self) -> Refusal {
-        match self.pipeline().and_then(Pipeline::blocked) {
-            Some((Blocked::NoCredit, _)) | None => Refusal::NoCredit,
-            Some((Blocked::DisksFull, _)) => Refusal::DisksFull,
-            Some((Blocked::NoVerdict, _)) => Refusal::NoVerdict,
-        }
-    }
-
-    /// Returns the error of a replica that is [`Standing::Broken`].
-    pub(super) fn broken(&self) -> Refusal {
-        if matches!(self, Self::Stranded) {
-            Refusal::Stranded
-        } else {
-            Refusal::Broken
-        }
-    }
-}
-
 impl Replica {
-    /// Returns the error for a command on data that isn't loaded.
-    pub(super) fn not_loaded(&self) -> Refusal {
-        if self.lacks_room() {
-            Refusal::NoRoom
-        } else if self.health.awaits_log.get() {
-            Refusal::AwaitsLog
-        } else if self.health.awaits_snapshot.get() {
-            Refusal::AwaitsSnapshot
-        } else {
-            Refusal::Loading
-        }
-    }
-
-    /// Returns the error for a client of a URL that no replica has taken.
-    pub(crate) fn not_served(&self) -> Refusal {
-        match self.standing() {
-            Standing::Loading | Standing::Asleep => self.not_loaded(),
-            Standing::Lapsed => Refusal::Lapsed,
-            Standing::Replica if self.is_stale() => Refusal::Lapsed,
-            Standing::Outdated => Refusal::Outdated,
-            Standing::Broken => self.state.borrow().role.broken(),
-            Standing::Primary | Standing::Replica | Standing::Sealed => Refusal::NoPrimary,
-        }
-    }
-
     /// Returns what is wrong with a replica whose standing doesn't show that.
     pub(super) fn failed_check(&self) -> Option<FailedCheck> {
         let stream = self.stream();
@@ -78,7 +30,7 @@ impl Replica {
             );
             return Some(Check::Reads(stream).failed(reason));
         }
-        let reason = match self.state.borrow().role.pipeline()?.blocked() {
+        let reason = match self.state.borrow().pipeline.as_deref()?.blocked() {
             Some((Blocked::NoCredit, since)) if self.clock().boot().elapsed_since(since) < NO_CREDIT_MAX => {
                 return None;
             }

@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tenure_ownership::Standing;
+use tenure_ownership::life::Event;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -73,15 +74,16 @@ pub(super) async fn track_use(replica: &Replica) -> Infallible {
     let (mut told_at, mut is_untold) = (None, false);
     loop {
         let (spec, began) = (replica.cluster().spec, Instant::now());
-        let after = spec.sleep_after().filter(|_| !replica.is_asleep());
-        let is_billed = replica.has_slots() && !replica.cannot_load();
-        let pause = after.filter(|_| !replica.is_resting()).map_or(TICK_MIN, tick);
+        let phase = replica.phase();
+        let after = spec.sleep_after().filter(|_| !phase.is_asleep());
+        let is_billed = replica.has_slots() && phase.obstacle().is_none();
+        let pause = after.filter(|_| !phase.is_resting()).map_or(TICK_MIN, tick);
         let telling = async {
             // The others would compete for the shard, and for the processor.
             let is_due = is_untold && !replica.loads_first();
             let Some(after) = after.filter(|_| is_due) else { return };
             is_untold = false;
-            let interval = if replica.is_resting() {
+            let interval = if phase.is_resting() {
                 TICK_MIN * 5
             } else {
                 tell_interval(after)
@@ -179,17 +181,17 @@ fn is_within(at: Option<Instant>, time: Duration) -> bool {
 impl Replica {
     /// Notes a request that needs the data. Wakes a replica that is asleep.
     #[inline]
-    pub(crate) fn note_use(&self, standing: Standing) {
-        if !self.used.is_new.replace(true) && standing == Standing::Asleep {
-            self.expect_owner_change();
+    pub(crate) fn note_use(&self) {
+        if !self.used.is_new.replace(true) && self.phase().is_asleep() {
+            self.advance(Event::ChangeExpected);
             self.sleep.notify();
         }
     }
 
     /// Notes that another replica of the cluster is in use.
-    pub(crate) fn hear_use(&self, standing: Standing) {
+    pub(crate) fn hear_use(&self) {
         self.used.mark(&self.used.heard_at, self.sleeps_after());
-        if standing == Standing::Asleep {
+        if self.phase().is_asleep() {
             self.sleep.notify();
         }
     }
@@ -197,7 +199,7 @@ impl Replica {
     /// Returns the time after which the replica sleeps if the cluster is idle. `None` if it stays awake.
     pub(super) fn sleeps_after(&self) -> Option<Duration> {
         let layout = self.topology.layout();
-        layout.sleeps_after(self.stream()).filter(|_| !self.is_sealed.get())
+        layout.sleeps_after(self.stream()).filter(|_| !self.is_sealed())
     }
 
     /// Whether the replica needs its data even if the shard has no owner. Ends well before an owner finds the cluster idle, so that no

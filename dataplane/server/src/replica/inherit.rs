@@ -10,6 +10,7 @@ use futures::future::try_join_all;
 use tenure_engine::{InheritError, Parent};
 use tenure_log::{EngineVersion, Record, TailError};
 use tenure_ownership::LogPosition;
+use tenure_ownership::life::Event;
 use tenure_types::Lsn;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -102,12 +103,12 @@ impl Heritage {
 pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(), Interrupted> {
     // An earlier attempt may have been cancelled half-way.
     replica.discard_image();
+    replica.advance(Event::FarFromParents);
     let inherited = tokio::select! {
         inherited = read_to_seals(replica, &heritage) => inherited,
         () = deleted(replica, &heritage) => Err(Interrupted::Deleted),
     };
     if let Err(reason) = &inherited {
-        replica.note_following(false);
         replica.discard_image();
         if let Interrupted::TooLarge(_) = reason {
             // The control plane ends the resharding when it sees this.
@@ -117,7 +118,6 @@ pub(super) async fn inherit(replica: &Replica, heritage: Heritage) -> Result<(),
         return inherited;
     }
     info!(?replica, "inherited the data of the old shards");
-    replica.state.borrow_mut().inherited_at = Some(replica.clock().boot());
     replica.start_with(None);
     Ok(())
 }
@@ -226,7 +226,7 @@ impl<'h> Followed<'h> {
             }
         }
         // The parent sends its clients here from now on.
-        replica.expect_owner_change();
+        replica.advance(Event::ChangeExpected);
         replica.note_switch();
         self.set_close(true, replica, behind);
         Ok(())
@@ -305,14 +305,15 @@ impl<'h> Followed<'h> {
 impl Replica {
     /// Notes whether the child is close behind all of its parents. If so, they may send their clients here at any moment.
     fn note_following(&self, is_close: bool) {
-        if is_close {
-            self.keep_expecting_owner();
-            self.reporting.note_trouble(None);
-            self.state.borrow_mut().loading = None;
+        if !is_close {
+            return self.advance(Event::FarFromParents);
         }
-        if self.follows_parents.replace(is_close) != is_close {
-            self.reporting.news.report_now();
-            self.signals.notify_change();
+        self.reporting.note_trouble(None);
+        self.state.borrow_mut().loading = None;
+        self.advance(Event::CloseToParents);
+        // The wait of earlier requests must end if the seal doesn't come.
+        if !self.owner_change.has_waiting() {
+            self.advance(Event::ChangeExpected);
         }
     }
 }

@@ -12,6 +12,7 @@ use tenure_engine::Slots;
 use tenure_engine::rdb::Subset;
 use tenure_log::{Description, EngineVersion, TailError};
 use tenure_ownership::LogPosition;
+use tenure_ownership::life::{Event, Obstacle};
 use tenure_types::{Lsn, StreamId, TenantId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -19,10 +20,10 @@ use tracing::{info, warn};
 
 use super::Replica;
 use super::batches::Batches;
+use super::halted::Broken;
 use super::inherit::{Heritage, inherit, room_bytes};
 use super::loss::note_losses;
 use super::report::error_chain;
-use super::role::{Broken, Role};
 use super::state::image_options;
 use crate::background::drop_in_background;
 use crate::snapshots::{Reading, Snapshot, SnapshotsError};
@@ -142,33 +143,24 @@ pub(super) async fn load_initial_data(replica: &Replica) -> Result<(), Broken> {
             // Boxed, so that the task of every other replica stays small.
             match Box::pin(inherit(replica, heritage)).await {
                 Ok(()) => return Ok(()),
-                Err(reason) => replica.note_waiting(Role::Loading, &reason),
+                Err(reason) => replica.note_waiting(None, &reason),
             }
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
             continue;
         }
-        let role = match reason {
+        let obstacle = match reason {
             NoSnapshot::NoStore => return Err(Broken::NoSnapshots),
+            NoSnapshot::Overtaken => None,
             // The content of the store is unknown.
-            NoSnapshot::NoAnswer(_) | NoSnapshot::Overtaken => Role::Loading,
-            NoSnapshot::NewerEngine { .. } => Role::Outdated,
+            NoSnapshot::NoAnswer(_) => Some(Obstacle::NoSnapshot),
+            NoSnapshot::NewerEngine { .. } => Some(Obstacle::NewerSnapshot),
             NoSnapshot::Missing
             | NoSnapshot::TooOld { .. }
             | NoSnapshot::OtherHistory { .. }
-            | NoSnapshot::Foreign { .. } => {
-                if log.trim.is_some() {
-                    Role::Stranded
-                } else {
-                    Role::Loading
-                }
-            }
+            | NoSnapshot::Foreign { .. } => Some(log.trim.map_or(Obstacle::NoSnapshot, |_| Obstacle::Stranded)),
         };
-        replica
-            .health
-            .awaits_snapshot
-            .set(!matches!(reason, NoSnapshot::Overtaken));
-        replica.note_waiting(role, &reason);
+        replica.note_waiting(obstacle, &reason);
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
@@ -347,11 +339,6 @@ async fn is_followed(replica: &Replica, stream: StreamId, position: LogPosition)
 }
 
 impl Replica {
-    /// Whether the image holds the stream up to its position.
-    pub(super) fn has_initial_data(&self) -> bool {
-        self.state.borrow().has_initial_data
-    }
-
     /// Starts with a snapshot, or else with the image as it is.
     pub(super) fn start_with(&self, snapshot: Option<Snapshot>) {
         if let Some(mut snapshot) = snapshot {
@@ -365,29 +352,21 @@ impl Replica {
             state.written_by = state.written_by.max(snapshot.engine_version);
             state.image = snapshot.image;
         }
-        self.state.borrow_mut().has_initial_data = true;
-        self.health.awaits_snapshot.set(false);
         self.reporting.needed_bytes.set(0);
         // The limits may have changed since the snapshot was requested.
         self.apply_limits();
         self.reporting.note_trouble(None);
-        self.set_waiting_role(Role::Loading);
+        self.advance(Event::Loaded);
     }
 
     /// Notes that the replica has no data to show because no snapshot can be used.
-    fn note_waiting(&self, role: Role, reason: &dyn std::error::Error) {
+    fn note_waiting(&self, obstacle: Option<Obstacle>, reason: &dyn std::error::Error) {
         let why = error_chain(reason);
         if self.reporting.note_trouble(Some(why.clone())) {
             warn!(replica = ?self, why, "the shard has no initial data, retrying");
         }
         // The progress was that of an unusable snapshot.
         self.state.borrow_mut().loading = None;
-        self.set_waiting_role(role);
-    }
-
-    fn set_waiting_role(&self, role: Role) {
-        if self.standing() != role.standing(self.clock().boot()) {
-            self.change_role(role);
-        }
+        self.advance(Event::Obstructed(obstacle));
     }
 }

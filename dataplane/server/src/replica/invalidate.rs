@@ -11,7 +11,7 @@ use crate::frontend::Frontend;
 #[inline]
 pub(super) fn send_invalidations(frontend: &Frontend, state: &State) {
     if frontend.tracking.has_pending() && state.script.is_none() {
-        let (pipeline, open_bytes) = (state.role.pipeline(), state.image.effects_bytes());
+        let (pipeline, open_bytes) = (state.pipeline.as_deref(), state.image.effects_bytes());
         let newest = pipeline.and_then(|pipeline| pipeline.newest_ticket(open_bytes));
         frontend.tracking.send_pending(&frontend.clients, newest);
     }

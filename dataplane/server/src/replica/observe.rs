@@ -51,7 +51,7 @@ impl StreamObservers {
             replicas: BTreeMap::new(),
             topologies: BTreeMap::new(),
         };
-        for replica in replicas.iter().filter(|replica| replica.is_watched()) {
+        for replica in replicas.iter().filter(|replica| replica.phase().polls()) {
             // This includes the shard of the replica, unless that is retired.
             for shard in replica.topology.layout().live_shards() {
                 observers.topologies.insert(shard.stream, Rc::clone(&replica.topology));
@@ -86,11 +86,11 @@ impl StreamObservers {
                 replica
                     .tallies
                     .epochs
-                    .update(|count| count + u64::from(!replica.is_resting()));
+                    .update(|count| count + u64::from(!replica.phase().is_resting()));
                 replica.reporting.news.report_now();
             }
         }
-        let replica = self.replicas.get(stream).filter(|replica| replica.is_watched())?;
+        let replica = self.replicas.get(stream).filter(|replica| replica.phase().polls())?;
         replica.health.awaits_log.set(false);
         replica.note_tail(*asked_at, status.description.tail);
         replica.signals.observed.send_replace(Some(*status));

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_log::{Fenced, Granted, Release, Renew};
+use tenure_ownership::life::Event;
 use tenure_ownership::{LogPosition, Pipeline, Standing};
 use tenure_types::{BootTime, Epoch};
 use tokio::sync::watch;
@@ -22,10 +23,10 @@ use tracing::{debug, info, warn};
 use super::Replica;
 use super::commit::{EpochEnd, commit, epoch_ended};
 use super::follow::catch_up;
+use super::halted::{Broken, Halted};
 use super::idle::idle;
 use super::maintain::maintain;
 use super::renew::renew_now;
-use super::role::{Broken, Halted, Role};
 use super::seal::seal_due;
 use super::take_over::TakenEpoch;
 use crate::frontend::{Change, Vacated};
@@ -95,7 +96,7 @@ pub(super) async fn own(
             (change, vacated) = planned => Next::Change(change, vacated),
             plan = seal_due(replica, seal_from) => Next::Seal(plan),
             () = idle(replica, handover_from) => {
-                replica.begin_rest();
+                replica.advance(Event::Idle(replica.connected()));
                 Next::Sleep
             }
         };
@@ -135,7 +136,7 @@ pub(super) async fn own(
                 warn!(?replica, epoch = %granted.epoch, %halted, "can't load the shard, leaving it to another replica");
                 // The log still names the earlier incarnation as the owner.
                 replica.state.borrow_mut().change_incarnation();
-                replica.change_role(Role::Loading);
+                replica.advance(Event::Doubted);
                 Ok(Ended::Abandoned)
             }
             EpochEnd::Starved => {
@@ -231,11 +232,10 @@ async fn hand_over(
     within: Duration,
     stop: &mut watch::Receiver<bool>,
 ) -> HandoverResult {
-    info!(?replica, %epoch, is_idle = replica.is_resting(), "handing the shard over");
+    info!(?replica, %epoch, is_idle = replica.phase().is_resting(), "handing the shard over");
     // 1. Stop executing: requests wait for the next owner. 2. Wait for all verdicts. 3. Release the epoch. 4. Follow with a new
     // incarnation. After a crash before 3 the next owner waits for the lease to expire.
-    replica.expect_owner_change();
-    replica.end_epoch();
+    replica.pause_epoch();
     let drained = tokio::select! {
         drained = drain(replica, within) => drained,
         // Abort the handover. The caller then handles the stop.
@@ -254,10 +254,6 @@ async fn hand_over(
     // The release may not have reached the log, which would then grant this epoch again to the same incarnation.
     replica.state.borrow_mut().change_incarnation();
     replica.follow_from_here();
-    if replica.is_resting() {
-        // A request may be waiting already.
-        replica.set_watched(true);
-    }
     HandoverResult::Done
 }
 
@@ -266,8 +262,7 @@ async fn seal(replica: &Replica, plan: u64, within: Duration, stop: &mut watch::
     info!(?replica, plan, "sealing the shard");
     // 1. Stop executing: requests wait. 2. Wait for all verdicts. 3. Append the seal, and never serve again whatever the log answers.
     // After a crash the next owner either reads the seal, or seals itself.
-    replica.expect_owner_change();
-    replica.end_epoch();
+    replica.pause_epoch();
     match drain(replica, within).await {
         Drained::EpochEnded(end) => return Some(end),
         Drained::Complete if replica.may_release() => {}
@@ -291,13 +286,11 @@ async fn seal(replica: &Replica, plan: u64, within: Duration, stop: &mut watch::
 async fn give_up_starved(replica: &Replica, epoch: Epoch) {
     // 1. Stop executing. 2. Release the epoch: nothing is in flight, and no part of the write was visible. 3. Reload the data. After a
     // crash before 2, or if this owner is still in its wait-out, the next owner waits for the lease to expire.
-    replica.expect_owner_change();
-    replica.end_epoch();
+    replica.pause_epoch();
     if replica.wait_out_left().is_none() {
         release(replica, epoch).await;
     }
     replica.discard_image();
-    replica.change_role(Role::Loading);
 }
 
 /// Result of waiting for verdicts.
@@ -336,10 +329,17 @@ async fn release(replica: &Replica, epoch: Epoch) {
 
 impl Replica {
     pub(super) fn begin_epoch(&self, granted: &Granted, granted_at: BootTime) {
-        if self.topology.learn(self.stream(), granted.epoch, self.config.node) && !self.is_resting() {
+        if self.topology.learn(self.stream(), granted.epoch, self.config.node) && !self.phase().is_resting() {
             self.tallies.epochs.update(|count| count + 1);
         }
-        let begun = self.state.borrow().role_start.next_role();
+        // So that the other replicas wake, and the idle time starts.
+        self.note_use();
+        self.advance(Event::Granted);
+        if !self.phase().owns() {
+            // A panic has stopped the replica while its fence was in flight.
+            return;
+        }
+        let begun = self.state.borrow().role_start;
         let renewal = Renew {
             stream: self.stream(),
             epoch: granted.epoch,
@@ -359,10 +359,7 @@ impl Replica {
             granted_at,
             begun,
         );
-        // So that the other replicas wake, and the idle time starts.
-        self.note_use(Standing::Loading);
-        self.expect_owner_change();
-        self.change_role(Role::Owner(Box::new(pipeline)));
+        self.state.borrow_mut().pipeline = Some(Box::new(pipeline));
     }
 
     /// Notes that the image holds everything up to the fence.
@@ -373,7 +370,7 @@ impl Replica {
                 // Replicas buffer the incomplete turn until another one starts, and no snapshot can cover it before that.
                 state.image.tick();
             }
-            if let Some(pipeline) = state.role.pipeline_mut() {
+            if let Some(pipeline) = state.pipeline.as_deref_mut() {
                 pipeline.loaded();
             }
         }
@@ -390,8 +387,8 @@ impl Replica {
             let mut state = self.state.borrow_mut();
             let open_bytes = state.image.effects_bytes();
             let retained = state
-                .role
-                .pipeline_mut()
+                .pipeline
+                .as_deref_mut()
                 .and_then(|pipeline| pipeline.on_fenced(fenced, open_bytes, now));
             state.wake_released();
             retained
@@ -400,11 +397,10 @@ impl Replica {
         match retained {
             Some(position) => {
                 self.state.borrow_mut().position = position;
+                self.advance(Event::Doubted);
             }
             None => self.discard_image(),
         }
-        self.expect_owner_change();
-        self.change_role(Role::Loading);
     }
 
     /// Resolves when the layout orders a handover of this epoch and the owner serves, which implies that all earlier leases have expired.
@@ -436,25 +432,31 @@ impl Replica {
         let now = self.clock().boot();
         let state = self.state.borrow();
         let open_bytes = state.image.effects_bytes();
-        let pipeline = state.role.pipeline();
+        let pipeline = state.pipeline.as_deref();
         pipeline.is_some_and(|pipeline| pipeline.may_release(open_bytes, now))
     }
 
     /// Stops executing commands in this epoch. Released replies can still leave.
     fn end_epoch(&self) {
         self.state.borrow_mut().abandon_script();
-        if let Some(pipeline) = self.state.borrow_mut().role.pipeline_mut() {
+        if let Some(pipeline) = self.state.borrow_mut().pipeline.as_deref_mut() {
             pipeline.end();
         }
         self.reporting.news.report_now();
         self.signals.notify_change();
     }
 
+    /// Like [`Self::end_epoch`], but requests wait for the next owner.
+    fn pause_epoch(&self) {
+        self.advance(Event::ChangeExpected);
+        self.end_epoch();
+    }
+
     /// Resumes an epoch that was ended but not released.
     fn resume_epoch(&self) {
         {
             let mut state = self.state.borrow_mut();
-            if let Some(pipeline) = state.role.pipeline_mut() {
+            if let Some(pipeline) = state.pipeline.as_deref_mut() {
                 pipeline.resume();
                 // Releases the hazards of an abandoned script.
                 state.image.tick();
@@ -468,18 +470,18 @@ impl Replica {
     fn follow_from_here(&self) {
         {
             let mut state = self.state.borrow_mut();
-            if let Some(position) = state.role.pipeline().map(Pipeline::position) {
+            if let Some(position) = state.pipeline.as_deref().map(Pipeline::position) {
                 state.position = position;
             }
         }
-        self.change_role(Role::Loading);
+        self.advance(Event::Doubted);
     }
 
     async fn drained(&self) {
         let mut changes = self.signals.changes();
         let is_drained = || {
             let state = self.state.borrow();
-            state.image.effects_bytes() == 0 && state.role.pipeline().is_none_or(Pipeline::is_drained)
+            state.image.effects_bytes() == 0 && state.pipeline.as_deref().is_none_or(Pipeline::is_drained)
         };
         while !is_drained() {
             if changes.changed().await.is_err() {

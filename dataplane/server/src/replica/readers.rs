@@ -5,10 +5,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tenure_ownership::Standing;
+use tenure_ownership::{STALENESS_MAX, Standing};
 use tokio::time::sleep;
 
-use super::{Replica, STALENESS_MAX};
+use super::Replica;
 use crate::client::Endpoint;
 use crate::relay::has_follower;
 
@@ -45,7 +45,7 @@ pub(super) async fn shed_readers(replica: &Replica) -> Infallible {
 impl Replica {
     /// Returns what a new client at the replica's own address has connected to. In doubt that is the primary.
     pub(crate) fn endpoint(&self) -> Endpoint {
-        let owns = self.state.borrow().role.pipeline().is_some() || self.owner_change.is_taking_over();
+        let owns = self.phase().owns() || self.phase().is_taking_over();
         if owns || self.goes_first() || self.is_named_primary() {
             Endpoint::Primary
         } else {
@@ -58,14 +58,7 @@ impl Replica {
         let is_fresh = self.staleness().is_some_and(|time| time < STALENESS_MAX);
         // The primary may not know the new copy of a move before the move ends, so WAIT would not ask it.
         let is_covered = self.topology().was_settled() && self.offset() >= self.frontend.acks.promised.get();
-        (is_fresh && is_covered || self.is_resting() || self.serves_soon()) && self.frontend.accept_forwarded()
-    }
-
-    /// Whether the shard has more replicas than the tenant has asked for.
-    pub(crate) fn is_moving(&self) -> bool {
-        let cluster = self.cluster();
-        cluster
-            .shard(self.stream())
-            .is_some_and(|shard| cluster.is_moving(shard))
+        let serves_soon = || self.phase().is_resting() || self.status().serves_soon();
+        (is_fresh && is_covered || serves_soon()) && self.frontend.accept_forwarded()
     }
 }

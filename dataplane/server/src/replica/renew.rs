@@ -10,15 +10,20 @@ use tenure_ownership::Step;
 use tenure_types::BootTime;
 
 use super::commit::EpochEnd;
+use super::halted::Broken;
 use super::invalidate::invalidate_caches_if_lapsed;
-use super::role::Broken;
 use super::{Replica, State};
 
 /// Renews the lease of this replica now, if it owns an epoch.
 pub(crate) async fn renew_now(replica: &Replica) {
     // Read the clocks before the call is sent: the lease counts from here.
     let sent = replica.read_clocks().boot;
-    let renewal = replica.state.borrow().role.pipeline().map(|owner| owner.renewal(sent));
+    let renewal = replica
+        .state
+        .borrow()
+        .pipeline
+        .as_deref()
+        .map(|owner| owner.renewal(sent));
     let Some(renewal) = renewal else {
         return;
     };
@@ -43,7 +48,7 @@ impl Replica {
     /// Processes the answer to a renewal. `sent`: the time at which it was sent.
     pub(super) fn on_renew_answer(&self, sent: BootTime, answer: RenewAnswer) {
         let mut state = self.state.borrow_mut();
-        let owner = state.role.pipeline();
+        let owner = state.pipeline.as_deref();
         if owner.is_some_and(|owner| owner.is_of(&answer.renew)) {
             self.on_renewed(&mut state, sent, answer.outcome);
         }
@@ -51,7 +56,7 @@ impl Replica {
 
     /// Processes the newest answer to a renewal, if there is one.
     pub(super) fn take_renewal(&self, state: &mut State) {
-        let owner = state.role.pipeline();
+        let owner = state.pipeline.as_deref();
         if let Some((sent, outcome)) = owner.and_then(|owner| owner.lease().owned().take_answer()) {
             self.on_renewed(state, sent, outcome);
         }
@@ -59,7 +64,7 @@ impl Replica {
 
     fn on_renewed(&self, state: &mut State, sent: BootTime, outcome: Result<Renewed, CallError<NotHeld>>) {
         let now = state.read_clocks(self.clock()).boot;
-        let Some(pipeline) = state.role.pipeline_mut() else {
+        let Some(pipeline) = state.pipeline.as_deref_mut() else {
             return;
         };
         let (before, was_starved) = (pipeline.standing(now), pipeline.is_starved());

@@ -3,6 +3,7 @@
 
 use tenure_engine::{CommandError, Image, SampleBatch, SampleRate};
 use tenure_ownership::Standing;
+use tenure_ownership::life::Unavailable;
 
 use super::{Refusal, Replica, Turn};
 use crate::client::Client;
@@ -18,7 +19,7 @@ impl Replica {
     ) -> Result<SampleBatch, Refusal> {
         // Only the primary evicts, and it doesn't see the reads of replicas.
         if turn.standing() != Standing::Primary {
-            return Err(Refusal::ReadOnly);
+            return Err(Unavailable::ReadOnly.into());
         }
         if let Some(other) = self.sampling_client.get().filter(|id| *id != client.id) {
             return Err(CommandError::invalid(format!("client {other} is sampling this shard already")).into());

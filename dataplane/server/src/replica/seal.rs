@@ -4,16 +4,16 @@
 
 use std::time::Duration;
 
+use tenure_engine::Slot;
 use tenure_engine::slices::seal_in;
-use tenure_engine::{EventClasses, Slot};
 use tenure_ownership::Standing;
+use tenure_ownership::life::{Event, Phase};
 use tenure_types::StreamId;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
 use super::batches::Batches;
 use super::initial_data::describe;
-use super::role::Role;
 use super::{Refusal, Replica};
 use crate::session::{Rejection, moved};
 
@@ -68,7 +68,12 @@ impl Replica {
     fn can_seal(&self, waited: Duration) -> bool {
         let state = self.state.borrow();
         let is_quiet = state.script.is_none() || waited > SCRIPT_TIMEOUT;
-        state.standing(self.clock().boot()) == Standing::Primary && state.may_write() && is_quiet
+        self.standing() == Standing::Primary && state.refuses_writes().is_none() && is_quiet
+    }
+
+    #[inline]
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.phase() == Phase::Sealed
     }
 
     /// Whether a resharding in progress replaces the shard.
@@ -89,8 +94,7 @@ impl Replica {
         self.is_retired() && layout.live_shards().any(|shard| shard.stream == self.stream())
     }
 
-    /// Whether the address of this sealed replica stands for no shard. It then answers as a node without keys, so that a client which asks
-    /// all primaries of an old map counts no key twice.
+    /// Whether the address of this sealed replica stands for no shard.
     pub(super) fn is_spare(&self) -> bool {
         let cluster = self.cluster();
         let own = cluster.retired_on(self.stream(), self.config.node);
@@ -99,7 +103,7 @@ impl Replica {
 
     /// Returns the redirection of a command without keys that this sealed replica can't answer: to the shard that it stands for, or else to
     /// the first one.
-    pub(super) fn redirection(&self) -> Refusal {
+    pub(crate) fn redirection(&self) -> Refusal {
         let cluster = self.cluster();
         let own = cluster.retired_on(self.stream(), self.config.node);
         let slot = own.and_then(|own| Slot::new(own.slots.first().map_or(0, |range| range.first)));
@@ -117,7 +121,7 @@ impl Replica {
         let is_pending = pending
             .flat_map(|resharding| &resharding.children)
             .any(|child| child.stream == self.stream());
-        self.holds_address() && !self.is_sealed.get() && (!is_pending || self.has_initial_data())
+        self.holds_address() && !self.is_sealed() && (!is_pending || self.phase().has_data())
     }
 
     /// Resolves when the replica is retired.
@@ -132,24 +136,17 @@ impl Replica {
 
     /// Drops the data, and from now on leaves all clients to the successor or to other nodes.
     pub(super) fn redirect_clients(&self) {
-        if self.is_sealed.get() {
+        if self.is_sealed() {
             return;
         }
         info!(replica = ?self, "other replicas have taken over the slots");
-        let has_events = self.state.borrow().image.event_classes() != EventClasses::default();
-        let (after, next) = (
-            self.topology.layout_for(self.stream(), !self.is_retired()),
-            self.expected_successor(),
-        );
-        let stays = |slot| !self.is_retired() && next.as_ref().is_some_and(|next| next.has_slot(slot));
-        self.frontend.note_seal(&after, has_events, stays);
-        self.change_role(Role::Sealed);
-        if next.is_none() {
+        let after = self.topology.layout_for(self.stream(), !self.is_retired());
+        self.frontend.note_seal(&after);
+        self.advance(Event::Sealed);
+        if self.expected_successor().is_none() {
             self.scripts.unload();
         }
         self.discard_data();
-        // A replica that was asleep needs the primaries again, for its redirections.
-        self.set_watched(true);
         self.reporting.note_trouble(None);
         self.pass_on_if_due();
         if self.holds_address() && !self.is_spare() {

@@ -8,10 +8,10 @@ use futures::FutureExt;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_log::{Create, Fence, Log, MemoryLog, MemoryOptions};
 use tenure_ownership::ENGINE_VERSION;
+use tenure_ownership::life::Event;
 use tenure_types::{Clock, Epoch, LeaseLength, NodeId};
 
 use super::renew::renew_now;
-use super::role::Role;
 use super::{Replica, ReplicaConfig, ReplicaParts, Services};
 use crate::access::UserChanges;
 use crate::budget::{Budget, Pools};
@@ -87,6 +87,8 @@ impl Replica {
         ));
         let fence = Fence::by_control_plane(stream, Epoch::NONE, replica.owner(), replica.config.lease);
         let granted = log.fence(fence).now_or_never().unwrap().unwrap();
+        replica.follow_for_tests();
+        replica.advance(Event::Fencing);
         replica.begin_epoch(&granted, clock.boot());
         replica.loaded();
         replica.renew_for_tests();
@@ -98,15 +100,23 @@ impl Replica {
         let log = MemoryLog::new(Arc::clone(&clock), MemoryOptions::default());
         let node = cluster.shards[0].replicas[1].node;
         let replica = Self::new(ReplicaParts::for_tests(node, cluster, clock, Arc::new(log)));
-        replica.state.borrow_mut().role = Role::Replica;
+        let primary = replica.cluster().shards[0].primary;
+        replica.topology.learn(replica.stream(), Epoch::new(1), primary);
+        replica.follow_for_tests();
         replica.note_tail(replica.clock().boot(), None);
         replica
     }
 
+    fn follow_for_tests(&self) {
+        for event in [Event::Wanted, Event::Loaded, Event::CaughtUp] {
+            self.advance(event);
+        }
+    }
+
     /// Makes the replica load, with this progress of a snapshot.
     pub(crate) fn load_for_tests(&self, snapshot: Reading) {
+        self.advance(Event::Doubted);
         self.state.borrow_mut().start_loading(0).send_replace(Some(snapshot));
-        self.state.borrow_mut().role = Role::Loading;
     }
 
     /// Renews the lease, like the worker.

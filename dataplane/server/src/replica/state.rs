@@ -1,18 +1,16 @@
-//! State of a replica: its image, the position of that in the stream, its role, and the clients that wait for tickets.
+//! State of a replica: its image, the position of that in the stream, the pipeline of an owner, and the clients that wait for tickets.
 //! Guarantees that clients are woken in the order in which they began to wait for the log. Never calls the log.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use tenure_engine::{Image, ImageOptions, Mode, Random};
 use tenure_log::EngineVersion;
-use tenure_ownership::{LogPosition, Standing, Ticket};
+use tenure_ownership::{Blocked, LogPosition, Pipeline, Ticket, Validity};
 use tenure_types::{BootTime, Incarnation, Lsn, StreamId, WallTime};
 
 use super::freshness::Freshness;
 use super::loading::Progress;
-use super::role::Role;
 use super::turn::PausedScript;
 use crate::background::drop_in_background;
 use crate::budget::{Budget, Share};
@@ -28,7 +26,7 @@ const BEFORE_ALL_RECORDS: WallTime = WallTime::from_unix_millis(0);
 /// First engine version.
 const FIRST_ENGINE: EngineVersion = EngineVersion::new(1);
 
-/// Image and role of a replica. A turn borrows it from its start to its end.
+/// Image and pipeline of a replica. A turn borrows it from its start to its end.
 pub(super) struct State {
     pub(super) image: Image,
     /// Script that continues in a later turn.
@@ -37,8 +35,6 @@ pub(super) struct State {
     pub(super) undoable_bytes: Share,
     /// Attached eviction policy.
     pub(super) evictor: Option<Evictor>,
-    /// Whether the image holds the stream up to `position`. Otherwise it is empty, and `initial_data` loads it.
-    pub(super) has_initial_data: bool,
     /// Position up to which the image holds the stream, even if that is within a sliced turn. For an owner: the position at the start
     /// of its epoch.
     pub(super) position: LogPosition,
@@ -54,12 +50,11 @@ pub(super) struct State {
     /// Newest engine version that may have written to the stream, up to the highest position that an image here ever held. Older
     /// engines can't follow.
     pub(super) written_by: EngineVersion,
-    /// Time at which the image had the seals of all parents. `None` unless its data was inherited.
-    pub(super) inherited_at: Option<BootTime>,
     /// Incarnation of the image.
     pub(super) incarnation: Incarnation,
     pub(super) random: Random,
-    pub(super) role: Role,
+    /// Pipeline of the epoch that the replica owns.
+    pub(super) pipeline: Option<Box<Pipeline>>,
     /// Ticket before the first one of the current role.
     pub(super) role_start: Ticket,
     /// Newest released ticket of the last epoch that this replica owned and that has ended.
@@ -76,7 +71,6 @@ impl State {
             script: None,
             undoable_bytes: budget.memory_bytes.take_anyway(0),
             evictor: None,
-            has_initial_data: false,
             position: LogPosition::start_of(stream),
             freshness: Freshness::default(),
             loading: None,
@@ -84,11 +78,9 @@ impl State {
             losses: 0,
             written_at: BEFORE_ALL_RECORDS,
             written_by: FIRST_ENGINE,
-            inherited_at: None,
             incarnation: random_incarnation(&mut random),
             random,
-            // The log shows whether it has to wake.
-            role: cluster.sleeps_after(stream).map_or(Role::Loading, |_| Role::Asleep),
+            pipeline: None,
             role_start: Ticket::default(),
             released_before: Ticket::default(),
             waiting: BTreeMap::new(),
@@ -98,7 +90,6 @@ impl State {
     /// Returns to the start of the stream with a new incarnation. The caller has replaced the image by an empty one.
     pub(super) fn rewind(&mut self, stream: StreamId) {
         self.highest_position = self.highest_position.max(self.committed_position());
-        self.has_initial_data = false;
         self.loading = None;
         self.position = LogPosition::start_of(stream);
         self.written_at = BEFORE_ALL_RECORDS;
@@ -110,13 +101,9 @@ impl State {
         self.incarnation = random_incarnation(&mut self.random);
     }
 
-    pub(super) fn standing(&self, now: BootTime) -> Standing {
-        self.role.standing(now)
-    }
-
-    /// Returns the staleness of a replica that follows. `None` in other roles.
-    pub(super) fn staleness(&self, now: BootTime) -> Option<Duration> {
-        matches!(self.role, Role::Replica).then(|| self.freshness.staleness(now))
+    /// Returns the state of an owner's lease.
+    pub(super) fn lease(&self, now: BootTime) -> Option<Validity> {
+        Some(self.pipeline.as_deref()?.validity(now))
     }
 
     /// Returns the highest position that any image here ever held.
@@ -126,7 +113,7 @@ impl State {
 
     /// Returns the last position that is known to be committed and that the image holds.
     pub(super) fn committed_position(&self) -> Option<Lsn> {
-        match self.role.pipeline() {
+        match self.pipeline.as_deref() {
             Some(pipeline) if pipeline.has_loaded() => pipeline.committed(),
             Some(_) | None => self.position.tail,
         }
@@ -143,7 +130,7 @@ impl State {
     /// Reads the clocks. Must be called before the lease is checked.
     pub(super) fn read_clocks(&mut self, clocks: &Clocks) -> Reading {
         let reading = clocks.read();
-        if let Some(pipeline) = self.role.pipeline_mut() {
+        if let Some(pipeline) = self.pipeline.as_deref_mut() {
             pipeline.note_clocks(reading.boot, reading.jumped_at);
         }
         reading
@@ -152,20 +139,18 @@ impl State {
     /// Returns how a command handles expired keys. `writes`: whether the command may write.
     pub(super) fn mode(&self, writes: bool) -> Mode {
         let open_bytes = self.image.effects_bytes();
-        let pipeline = self.role.pipeline();
+        let pipeline = self.pipeline.as_deref();
         pipeline.map_or(Mode::Replica, |pipeline| pipeline.mode(open_bytes, writes))
     }
 
-    pub(super) fn may_write(&self) -> bool {
-        let open_bytes = self.image.effects_bytes();
-        self.role
-            .pipeline()
-            .is_some_and(|pipeline| pipeline.may_write(open_bytes))
+    /// Returns the reason why an owner refuses a write now.
+    pub(super) fn refuses_writes(&self) -> Option<Blocked> {
+        self.pipeline.as_deref()?.refuses_writes(self.image.effects_bytes())
     }
 
     pub(super) fn released(&self) -> Ticket {
-        self.role
-            .pipeline()
+        self.pipeline
+            .as_deref()
             .map_or(self.role_start, |pipeline| pipeline.released())
     }
 

@@ -16,17 +16,21 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use tenure_engine::Slot;
+use tenure_ownership::life::{Event, Obstacle, Phase, Why};
+use tenure_types::StreamId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
 use super::Replica;
-use super::role::Role;
 use crate::frontend::Offset;
 use crate::layout::ShardLayout;
 
 /// Time from the start of a switch for which requests for the successor wait at its address.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of earlier shards that an address remembers.
+const FORMER_MAX: usize = 16;
 
 /// Relation of a replica to its address.
 #[derive(Default)]
@@ -35,6 +39,8 @@ pub(super) struct Succession {
     changed: Notify,
     /// Time at which a child has learned that the parents are being sealed.
     switch_began_at: Cell<Option<Instant>>,
+    /// Streams that the address had before, the newest first.
+    former: RefCell<Vec<StreamId>>,
 }
 
 #[derive(Default)]
@@ -107,8 +113,8 @@ pub(super) async fn claim_address(replica: &Replica) {
             .zip(slots(&before))
             .is_some_and(|(new, old)| !new.and(&old).is_empty());
         let mut changes = before.signals.changes();
-        let is_stuck = |role: &Role| matches!(role, Role::Broken) || has_seal && matches!(role, Role::Stranded);
-        if is_stuck(&before.state.borrow().role) {
+        let has_stopped = matches!(before.phase(), Phase::Stopped(why) if why != Why::Outdated);
+        if has_stopped || has_seal && before.phase().obstacle() == Some(Obstacle::Stranded) {
             before.redirect_clients();
         }
         tokio::select! {
@@ -123,6 +129,14 @@ impl Replica {
     /// Whether the replica serves its frontend. No other one may touch that.
     pub(crate) fn holds_address(&self) -> bool {
         matches!(*self.succession.state.borrow(), State::Holds | State::Expects(_))
+    }
+
+    /// Whether the clients that another node forwards to this stream belong here. That node may know of a switch earlier than this one, or
+    /// may have missed whole reshardings.
+    pub(crate) fn answers_for(&self, stream: StreamId) -> bool {
+        stream == self.stream()
+            || self.succession.former.borrow().contains(&stream)
+            || self.topology.layout().partner_of(self.stream(), self.config.node) == Some(stream)
     }
 
     /// Returns the replica that has taken over the address.
@@ -208,7 +222,7 @@ impl Replica {
     }
 
     /// Whether the shard has a slot, now or after the switch.
-    pub(super) fn has_slot(&self, slot: Slot) -> bool {
+    fn has_slot(&self, slot: Slot) -> bool {
         self.topology
             .desired_shard(self.stream(), |shard| shard.has(slot.get()))
             == Some(true)
@@ -218,7 +232,7 @@ impl Replica {
     pub(super) fn pass_on_if_due(&self) {
         let has_switched = |next: &Rc<Self>| !self.is_retired() || next.succession.switch_began_at.get().is_some();
         let next = self.expected_successor();
-        let Some(next) = next.filter(|next| self.is_sealed.get() && has_switched(next)) else {
+        let Some(next) = next.filter(|next| self.is_sealed() && has_switched(next)) else {
             return;
         };
         info!(replica = ?next, "taking over the address of an old shard");
@@ -228,10 +242,12 @@ impl Replica {
             new.role_start = old.role_start.max(new.role_start).next_role();
             new.released_before = old.released_before;
         }
+        let former = [self.stream()].into_iter().chain(self.succession.former.take());
+        next.succession.former.replace(former.take(FORMER_MAX).collect());
         self.frontend.acks.promised.set(Offset::default());
         self.scripts.forget_functions();
         self.scripts.suspend();
-        next.expect_owner_change();
+        next.advance(Event::ChangeExpected);
         next.succession.set(State::Holds);
         self.succession.set(State::PassedOn(next));
         self.topology.notify_change();

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use tenure_log::{CallError, Create, CreateRefused, Fence, FenceRefused, Granted, Nomination, Reply, StreamStatus};
-use tenure_ownership::Standing;
+use tenure_ownership::life::Event;
 use tenure_ownership::nominate::{self, Candidate, Decision, Takeover};
 use tenure_types::BootTime;
 use tracing::{debug, info, warn};
 
 use super::Replica;
-use super::role::{Broken, Role};
+use super::halted::Broken;
 use crate::layout::ShardLayout;
 
 /// Pause before a call is repeated after an unknown outcome. The client of the log already retries until its own deadline, so this is
@@ -82,7 +82,7 @@ pub(super) async fn take_over(replica: &Replica, takeover: Takeover) -> Result<O
                 && replica.losses() > 0
             {
                 // The image holds records that the log has lost, so every fence would be refused. Loading detects that.
-                replica.change_role(Role::Loading);
+                replica.advance(Event::Doubted);
             }
             Ok(None)
         }
@@ -151,10 +151,7 @@ impl Replica {
 
     /// Decides on the status. Returns `None` if the replica isn't following or the layout no longer has the shard.
     fn decide(&self, status: &StreamStatus) -> Option<Decision> {
-        let state = self.state.borrow();
-        let Role::Replica = state.role else {
-            return None;
-        };
+        let (state, follower) = (self.state.borrow(), self.phase().follower()?);
         let current = status.description.ownership;
         let owner = current.map(|current| current.owner.node);
         // An empty stream doesn't tell the engine versions of the others. Assume this one: replicas that can't follow it lose no data.
@@ -179,6 +176,11 @@ impl Replica {
                 )
             })?;
         let (status, rank) = self.after_rest(*status, rank);
+        let since = if follower.is_heir {
+            follower.since
+        } else {
+            self.started_at
+        };
         let candidate = Candidate {
             owner: self.owner(),
             tail: state.position.tail,
@@ -186,23 +188,16 @@ impl Replica {
             is_first_choice,
             is_given_up,
             outdates_others,
-            uptime: (self.clock().boot()).elapsed_since(state.inherited_at.unwrap_or(self.started_at)),
-            is_heir: state.inherited_at.is_some(),
+            uptime: (self.clock().boot()).elapsed_since(since),
+            is_heir: follower.is_heir,
             lease: self.config.lease,
         };
         Some(nominate::decide(&candidate, &status))
     }
 
-    /// Whether there is nothing to wait for: the replica serves, or follows one that serves. One that can't follow is waited for only while
-    /// another one serves, which must not be stopped. So a shard that is broken everywhere does not keep its nodes from other clients.
+    /// Whether a node that starts has nothing to wait for here.
     pub(crate) fn is_settled(&self) -> bool {
-        match self.standing() {
-            Standing::Primary | Standing::Sealed => true,
-            Standing::Replica => self.is_served_elsewhere() == Some(true),
-            Standing::Outdated | Standing::Broken => self.is_served_elsewhere() == Some(false),
-            Standing::Asleep => self.is_resting(),
-            Standing::Loading | Standing::Lapsed => self.follows_parents.get() || self.lacks_room(),
-        }
+        self.status().is_settled(self.is_served_elsewhere())
     }
 
     /// Whether another node owns the shard, and is in contact with the log. `None` without a status.

@@ -28,14 +28,14 @@ use std::time::Duration;
 use tenure_engine::command::Command;
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{Effect, OwnedArgs, commands};
-use tenure_log::{Credit, Renew, RenewAnswer, Renewed};
+use tenure_log::{Credit, Fence, Log, Renew, RenewAnswer, Renewed};
 use tenure_ownership::Standing;
+use tenure_ownership::life::Event;
 use tenure_types::{BootTime, Clock, Epoch, Incarnation};
 use tokio::time::Instant;
 
-use self::world::{LEASE, Text, World};
+use self::world::{LEASE, LEASE_LENGTH, STREAM, Setup, Text, World};
 use super::own::DRAIN_TIMEOUT;
-use super::role::Role;
 use crate::client::Client;
 use crate::frontend::Watch;
 
@@ -406,8 +406,11 @@ async fn a_broken_shard_stays_broken_even_if_it_is_granted_an_epoch() {
     let world = World::serving().await;
     panic_within_the_data(&world);
     // As if a read had panicked while a fence was in flight.
-    world.replica.change_role(Role::Replica);
+    let fence = Fence::by_control_plane(STREAM, world.owner().await.0, world.replica.owner(), LEASE_LENGTH);
+    let granted = world.log.fence(fence).await.unwrap();
+    world.replica.begin_epoch(&granted, world.clock.boot());
     assert_eq!(world.replica.standing(), Standing::Broken);
+    assert!(world.replica.measure().owner.is_none());
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
@@ -615,7 +618,7 @@ async fn a_key_that_is_too_long_for_a_snapshot_is_refused() {
 async fn a_renewal_counts_from_its_request_and_only_for_its_own_epoch_and_incarnation() {
     let world = World::serving().await;
     let sent = world.clock.boot();
-    let own = world.replica.state.borrow().role.pipeline().unwrap().renewal(sent);
+    let own = world.replica.state.borrow().pipeline.as_deref().unwrap().renewal(sent);
     world.clock.advance(LEASE);
     assert_eq!(world.replica.standing(), Standing::Lapsed);
     let answer = |renew| RenewAnswer {
@@ -700,4 +703,21 @@ async fn the_client_that_has_waited_longest_for_the_log_is_woken_first() {
     }
     world.until_released(hold).await;
     assert_eq!(*woken.lock().unwrap(), [2, 3, 1]);
+}
+
+/// The confirmation cancels the probe for which a request for the map of slots may be waiting.
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn clients_are_woken_when_the_log_confirms_that_a_resumed_replica_sleeps() {
+    let (owner, mut setup) = (World::serving().await, Setup::default());
+    owner.stop().await;
+    setup.spec.sleep_after_seconds = Some(60);
+    let world = owner.follower_with(setup);
+    world.replica.advance(Event::Resumed);
+    let (address, woken) = (SocketAddr::from((Ipv4Addr::LOCALHOST, 1)), Arc::default());
+    let client = Client::new(1, address, address, BootTime::from_nanos(0));
+    let recorder = Arc::new(WakeRecorder { client: 1, woken });
+    client.set_waker(&Waker::from(Arc::clone(&recorder)));
+    world.replica.frontend.clients.add(&client);
+    world.poll_and_wait().await;
+    assert!(!world.replica.phase().polls() && !recorder.woken.lock().unwrap().is_empty());
 }

@@ -13,15 +13,15 @@ use std::time::Duration;
 use tenure_engine::command::{BorrowedSpec, Call, Command, Flags, Wait};
 use tenure_engine::slices::SLICE_BYTES_MAX;
 use tenure_engine::{Args, CommandError, Image, Lookups, Message, Mode, Reply, rdb, slices};
-use tenure_ownership::{FULL_TURN_BYTES, Pipeline, Standing, TURN_BYTES_MAX, Ticket};
+use tenure_ownership::life::{Admit, Event, Kind, Life, Request, Status, Why};
+use tenure_ownership::{FULL_TURN_BYTES, Pipeline, STALENESS_MAX, Standing, TURN_BYTES_MAX, Ticket};
 use tenure_types::{BootTime, ClusterSpec, WallTime};
 use tracing::error;
 
 use self::overdue::Spoiled;
 pub(crate) use self::script::{PausedScript, ScriptEnd, ScriptInfo};
 use super::invalidate::send_invalidations;
-use super::role::Role;
-use super::{Loading, Refusal, Replica, STALENESS_MAX, State};
+use super::{Loading, Refusal, Replica, State};
 use crate::client::{Client, End};
 use crate::clocks::Reading;
 use crate::frontend::{Offset, Watch};
@@ -70,14 +70,11 @@ pub(crate) struct Turn<'r> {
     pub(crate) no_touch: bool,
     /// Whether that client came by the reader URL.
     is_reader: bool,
-    standing: Standing,
+    /// Status at the start. One turn may exceed the credit, so that a transaction is executed completely or not at all.
+    status: Status,
     now: BootTime,
     /// Time of day at the start. A script that continues in this turn keeps that of its own start.
     wall: WallTime,
-    /// Whether the shard is changing its owner.
-    awaits_owner: bool,
-    /// Whether there was credit at the start. One turn may exceed the credit, so that a transaction is executed completely or not at all.
-    may_write: bool,
     /// Handling of expired keys by commands that write.
     mode: Mode,
     /// Handling of expired keys by commands that only read.
@@ -129,13 +126,12 @@ impl<'r> Turn<'r> {
         let mut state = replica.state.borrow_mut();
         replica.take_renewal(&mut state);
         let Reading { boot: now, wall, .. } = state.read_clocks(replica.clock());
-        let standing = state.standing(now);
-        let (mode, mode_of_reads, may_write) = (state.mode(true), state.mode(false), state.may_write());
-        let awaits_owner = standing != Standing::Primary && replica.awaits_owner_change(&state.role, standing);
+        let status = replica.status_with(&state, state.lease(now), now);
+        let (mode, mode_of_reads) = (state.mode(true), state.mode(false));
         if state.script.is_none() {
             state.image.begin_turn(wall, mode);
         }
-        if standing == Standing::Primary || state.staleness(now).is_some_and(|time| time < STALENESS_MAX) {
+        if status.shows_data() {
             replica.frontend.tracking.note_served();
         }
         Self {
@@ -145,11 +141,9 @@ impl<'r> Turn<'r> {
             client: None,
             no_touch: false,
             is_reader: false,
-            standing,
+            status,
             now,
             wall,
-            awaits_owner,
-            may_write,
             mode,
             mode_of_reads,
             transaction: None,
@@ -161,9 +155,14 @@ impl<'r> Turn<'r> {
         }
     }
 
-    /// Returns the state of the replica, which stays the same for the whole turn.
+    /// Returns the status of the replica, as checked at the start of the turn.
+    pub(crate) fn status(&self) -> &Status {
+        &self.status
+    }
+
+    #[inline]
     pub(crate) fn standing(&self) -> Standing {
-        self.standing
+        self.status.standing()
     }
 
     /// Sets the client whose commands run.
@@ -175,18 +174,13 @@ impl<'r> Turn<'r> {
 
     /// Whether that client is served as by a replica. A reader is, also at the primary.
     pub(crate) fn acts_as_replica(&self) -> bool {
-        self.is_reader || matches!(self.standing, Standing::Replica | Standing::Sealed)
-    }
-
-    /// Whether the replica answers as a node without slots. Cluster clients send it what they send to all primaries, which has no effect.
-    #[inline]
-    pub(crate) fn is_spare(&self) -> bool {
-        self.standing == Standing::Sealed && self.replica.is_spare()
+        self.is_reader || matches!(self.standing(), Standing::Replica | Standing::Sealed)
     }
 
     /// Returns the staleness of a replica that follows and shows its data. `None` for all others.
     pub(crate) fn following(&self) -> Option<Duration> {
-        self.state.staleness(self.now).filter(|time| *time < STALENESS_MAX)
+        let staleness = self.state.freshness.staleness(self.now);
+        (self.standing() == Standing::Replica && staleness < STALENESS_MAX).then_some(staleness)
     }
 
     /// Charges the effects since the last call to the tenant's quota and usage.
@@ -206,11 +200,6 @@ impl<'r> Turn<'r> {
         self.state.loading.as_ref()?.loading()
     }
 
-    /// Whether requests that need an owner have none now, but soon will.
-    pub(crate) fn awaits_owner(&self) -> bool {
-        self.awaits_owner
-    }
-
     /// Returns the start time.
     pub(crate) fn now(&self) -> BootTime {
         self.now
@@ -226,8 +215,8 @@ impl<'r> Turn<'r> {
     /// Returns the pipeline for writes. `None` if they don't wait for the log: without a valid lease, while the log has no space for the rest
     /// of a turn, and while a script is paused.
     fn writing(&self) -> Option<&Pipeline> {
-        let pipeline = self.state.role.pipeline()?;
-        (self.standing == Standing::Primary && !pipeline.is_starved() && self.state.script.is_none())
+        let pipeline = self.state.pipeline.as_deref()?;
+        (self.standing() == Standing::Primary && !pipeline.is_starved() && self.state.script.is_none())
             .then_some(pipeline)
     }
 
@@ -235,8 +224,8 @@ impl<'r> Turn<'r> {
     #[cfg(test)]
     pub(crate) fn open_ticket(&self) -> Ticket {
         self.state
-            .role
-            .pipeline()
+            .pipeline
+            .as_deref()
             .map_or(self.state.role_start, Pipeline::open_ticket)
     }
 
@@ -255,60 +244,33 @@ impl<'r> Turn<'r> {
         self.transaction.is_some()
     }
 
-    /// Whether this copy of a moving replica has loaded its data, but still lacks writes for which WAIT has counted only the other copy.
-    fn is_arriving(&self) -> bool {
-        self.offset() < self.replica.frontend.acks.promised.get()
-            && self.replica.is_moving()
-            && self.following().is_some()
-    }
-
     /// Whether a data command with these flags may run in this turn.
     pub(crate) fn can_run(&self, flags: Flags) -> Result<(), Refusal> {
-        let writes = flags.has(Flags::WRITE);
-        match self.standing {
-            Standing::Sealed if !writes && self.is_spare() => Ok(()),
-            Standing::Sealed => Err(self.replica.redirection()),
-            _ if writes && self.acts_as_replica() => Err(Refusal::ReadOnly),
-            Standing::Primary if writes && !self.may_write => Err(self.state.role.not_writable()),
-            Standing::Primary => Ok(()),
-            Standing::Replica if self.is_arriving() => Err(self.replica.not_loaded()),
-            Standing::Replica => self.following().map(drop).ok_or(Refusal::Stale),
-            Standing::Loading | Standing::Asleep => Err(self.replica.not_loaded()),
-            Standing::Lapsed => Err(Refusal::Lapsed),
-            Standing::Outdated => Err(Refusal::Outdated),
-            Standing::Broken => Err(self.state.role.broken()),
-        }
+        self.require(self.admit(Kind::Data, flags))
     }
 
     /// Whether a session command with these flags may answer in this turn. Without flags: whether any information about data may be
     /// returned.
     pub(crate) fn can_answer(&self, flags: Flags) -> Result<(), Refusal> {
-        match self.standing {
-            // PING of connection pools. These replicas have no data, but redirect requests or let them wait.
-            Standing::Loading | Standing::Sealed
-                if flags.has(Flags::ALLOW_SUBSCRIBED) && self.replica.reported(self.standing) != Standing::Loading =>
-            {
-                Ok(())
-            }
-            Standing::Loading | Standing::Asleep if !flags.has(Flags::LOADING) => Err(self.replica.not_loaded()),
-            Standing::Replica if !flags.has(Flags::STALE) && self.following().is_none() => Err(Refusal::Stale),
-            Standing::Lapsed if !flags.has(Flags::STALE) => Err(Refusal::Lapsed),
-            Standing::Outdated if !flags.has(Flags::STALE) => Err(Refusal::Outdated),
-            Standing::Broken if !flags.has(Flags::STALE) => Err(self.state.role.broken()),
-            Standing::Sealed if flags.has(Flags::NEEDS_OWNER) && (!flags.has(Flags::WRITE) || self.is_spare()) => {
-                Ok(())
-            }
-            Standing::Sealed if !flags.has(Flags::STALE) && !flags.has(Flags::ALLOW_BUSY) => {
-                Err(self.replica.redirection())
-            }
-            Standing::Loading
-            | Standing::Asleep
-            | Standing::Sealed
-            | Standing::Lapsed
-            | Standing::Outdated
-            | Standing::Broken
-            | Standing::Primary
-            | Standing::Replica => Ok(()),
+        self.require(self.admit(Kind::Session, flags))
+    }
+
+    #[inline]
+    fn admit(&self, kind: Kind, flags: Flags) -> Admit {
+        self.status.admit(&Request {
+            is_reader: self.is_reader,
+            ..Request::routed(kind, flags)
+        })
+    }
+
+    /// Returns the error for a command that has begun, unless it may run.
+    #[inline]
+    fn require(&self, admit: Admit) -> Result<(), Refusal> {
+        match admit {
+            Admit::Run => Ok(()),
+            Admit::Refuse(reason) => Err(reason.into()),
+            Admit::Redirect | Admit::Skip => Err(self.replica.redirection()),
+            Admit::AwaitOwner | Admit::AwaitProbe | Admit::Close => Err(self.status.not_served().into()),
         }
     }
 
@@ -382,7 +344,7 @@ impl<'r> Turn<'r> {
             return false;
         }
         self.state.image.roll_back();
-        if self.state.role.pipeline().is_some() {
+        if self.state.pipeline.as_deref().is_some() {
             // The hazards of its keys are released only with a record.
             self.tick();
         }
@@ -420,11 +382,13 @@ impl<'r> Turn<'r> {
         reply: &mut dyn Reply,
         is_retry: bool,
     ) -> Result<Option<Wait>, Refusal> {
-        if let Err(refusal) = self.can_run(command.spec.flags) {
-            // The writes without keys only remove all keys, and there are none.
-            let is_done = self.is_spare() && command.spec.keys.is_empty();
-            return is_done.then(|| reply.ok()).map(|()| None).ok_or(refusal);
+        let admit = self.admit(Kind::Data, command.spec.flags);
+        // The writes without keys only remove all keys, and there are none.
+        if admit == Admit::Skip && command.spec.keys.is_empty() {
+            reply.ok();
+            return Ok(None);
         }
+        self.require(admit)?;
         check_keys(&command.spec, args)?;
         self.check_space(command.spec.flags, args)?;
         self.begin_change(command.spec.flags);
@@ -492,10 +456,11 @@ impl<'r> Turn<'r> {
         args_bytes: usize,
         change: impl FnOnce(&mut Image) -> Result<(), CommandError>,
     ) -> Result<(), Refusal> {
-        if self.is_spare() {
+        let admit = self.admit(Kind::Data, Flags::WRITE);
+        if admit == Admit::Skip {
             return Ok(());
         }
-        self.can_run(Flags::WRITE)?;
+        self.require(admit)?;
         if self.transaction.is_none() {
             self.check_log_space(args_bytes)?;
         }
@@ -540,7 +505,7 @@ impl<'r> Turn<'r> {
         let Some(messages) = self.state.image.take_messages() else {
             return;
         };
-        let written = self.state.role.pipeline().filter(|_| self.has_written);
+        let written = self.state.pipeline.as_deref().filter(|_| self.has_written);
         let origin = Origin::Here(hold().max(written.map(Pipeline::open_ticket)));
         self.replica.frontend.deliver(messages.iter(), origin);
     }
@@ -576,7 +541,7 @@ impl<'r> Turn<'r> {
 
     /// Size of the largest write for which the log has space. `None`: it has none for the changes so far.
     fn log_space_bytes(&self) -> Option<usize> {
-        let (pipeline, open_bytes) = (self.state.role.pipeline(), self.state.image.effects_bytes());
+        let (pipeline, open_bytes) = (self.state.pipeline.as_deref(), self.state.image.effects_bytes());
         pipeline.map_or(Some(usize::MAX), |pipeline| pipeline.space_bytes(open_bytes))
     }
 
@@ -751,12 +716,12 @@ impl<'r> Turn<'r> {
     /// Notes the keys that were looked up and changed.
     fn note(&mut self) {
         self.is_changing = false;
-        let State { image, role, .. } = &mut *self.state;
+        let State { image, pipeline, .. } = &mut *self.state;
         image.count_uses(true);
         if let Some(changed) = image.take_changed_keys() {
             self.replica.frontend.tracking.note_changes(&changed, self.client);
         }
-        let Some(pipeline) = role.pipeline_mut() else {
+        let Some(pipeline) = pipeline else {
             return;
         };
         if image.log_time() {
@@ -773,7 +738,11 @@ impl<'r> Turn<'r> {
     }
 
     fn hold_for(&mut self, lookups: &Lookups) {
-        let hazard = self.state.role.pipeline().and_then(|pipeline| pipeline.hazard(lookups));
+        let hazard = self
+            .state
+            .pipeline
+            .as_deref()
+            .and_then(|pipeline| pipeline.hazard(lookups));
         self.hold = self.hold.max(hazard);
     }
 }
@@ -797,7 +766,10 @@ impl Drop for Turn<'_> {
         if self.is_changing {
             // Effects may have been encoded but not applied, so the image may differ from the log.
             error!(replica = ?self.replica, "a command panicked while it changed data, the shard can't continue");
-            self.state.role = Role::Broken;
+            // Its clients are closed, so they need none of the actions.
+            let stop = |life: Life| life.next(Event::Stopped(Why::Damaged), self.now).0;
+            self.replica.life.update(stop);
+            self.state.pipeline = None;
             self.state.image.take_effects();
             self.state.image.take_messages();
             self.replica.frontend.clients.end_all(End::ShardBroke);
@@ -811,7 +783,7 @@ impl Drop for Turn<'_> {
         self.deliver_messages(|| None);
         self.send_invalidations();
         if self.has_written
-            && let Some(pipeline) = self.state.role.pipeline_mut()
+            && let Some(pipeline) = self.state.pipeline.as_deref_mut()
         {
             pipeline.note_turn();
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tenure_engine::command::Spec;
 use tenure_engine::{Args, Reply};
+use tenure_ownership::Ticket;
 
 use super::{Found, Registered, Session, SessionError, Table};
 use crate::client::Client;
@@ -74,15 +75,8 @@ pub(crate) enum Next {
     Close,
     /// Run no further request until a wait has ended: the request is [`Session::blocked`]. Its reply so far is dropped.
     Block,
-    /// Keep the request in the input and retry it: the shard can't answer now, but soon will. It changes its owner, or runs a script.
-    AwaitShard,
-    /// Keep the request in the input, and retry it when the client is woken. The command has arranged for that.
-    AwaitWakeUp,
-    /// Keep the request in the input, and retry it at the end of CLIENT PAUSE.
-    AwaitUnpause,
-    /// Retry the request later: unread replies to other clients leave too little memory for its reply, which has at
-    /// least this many bytes.
-    AwaitMemory { bytes: usize },
+    /// Keep the request in the input, as if it hadn't arrived yet, and retry it after a wait.
+    Wait(Wait),
     /// Run the queued commands of the transaction. Their replies follow the header that EXEC wrote.
     RunQueue,
     /// Run the script that the session has begun.
@@ -94,9 +88,23 @@ pub(crate) enum Next {
 impl Next {
     /// Whether the request stays in the input, as if it hadn't arrived yet.
     pub(crate) fn retries(self) -> bool {
-        match self {
-            Self::AwaitShard | Self::AwaitWakeUp | Self::AwaitUnpause | Self::AwaitMemory { .. } => true,
-            Self::Continue | Self::Close | Self::Block | Self::RunQueue | Self::RunScript | Self::Pause => false,
-        }
+        matches!(self, Self::Wait(_))
     }
+}
+
+/// Reason why a request can't run yet. It has changed nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// The log is behind. Ends when this ticket is released.
+    Log { behind: Ticket },
+    /// A write has no room. Ends when the log has caught up with the tenant's shards on this node, or the memory limit has grown.
+    Room,
+    /// The shard changes its owner, or wakes.
+    Owner,
+    /// CLIENT PAUSE holds the request.
+    Unpause,
+    /// Unread replies to other clients leave too little memory for the reply, which has at least this many bytes.
+    Memory { bytes: usize },
+    /// Something else has arranged to wake the client, such as a quota, another client's script, a probe, or the successor at its address.
+    WakeUp,
 }

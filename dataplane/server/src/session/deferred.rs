@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use futures::future::LocalBoxFuture;
 use tenure_engine::Reply;
 
-use super::{Next, Session, SessionCall, SessionError};
+use super::{Next, Session, SessionCall, SessionError, Wait};
 use crate::client::{Client, End};
 
 /// Future of an outcome: a number, `OK` without one, or an error. Dropped if the client disconnects.
@@ -24,7 +24,7 @@ impl SessionCall<'_, '_> {
         self.session.deferred = Some(Deferred(Box::pin(outcome)));
         // For the first poll.
         self.client.wake();
-        Next::AwaitWakeUp
+        Next::Wait(Wait::WakeUp)
     }
 }
 
@@ -38,7 +38,7 @@ impl Deferred {
     ) -> Result<Next, SessionError> {
         let Poll::Ready(outcome) = self.0.as_mut().poll(&mut Context::from_waker(&client.waker())) else {
             session.deferred = Some(self);
-            return Ok(Next::AwaitWakeUp);
+            return Ok(Next::Wait(Wait::WakeUp));
         };
         // The connection may have put its end off for this reply.
         client.wake();

@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use tenure_engine::command::{BorrowedSpec, Flags};
 use tenure_engine::{Args, CommandError, KeyPosition, Protocol, Reply};
+use tenure_ownership::life::Request;
 use tenure_ownership::{Standing, Ticket};
 use tenure_resp::Excess;
 
 pub(super) use self::throttle::Throttle;
-use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction};
+use super::{KeySlots, Next, Registered, Rejection, Replies, Routes, Session, SessionCall, Table, Transaction, Wait};
 use crate::access::Context;
 use crate::client::{Client, End, MonitorLine};
 use crate::frontend::{Awaited, BlockedRequest, Outcome};
@@ -84,9 +85,9 @@ impl Dispatch<'_, '_> {
             self.session.note_error(self.client, args, error);
         }
         let next = self.finish(start, outcome);
-        if next == Next::AwaitShard {
+        if next == Next::Wait(Wait::Owner) {
             // Whatever waits for the shard wakes it.
-            self.replica.note_use(self.turn.standing());
+            self.replica.note_use();
         }
         if !next.retries() {
             self.session.throttle = Throttle::New;
@@ -287,13 +288,16 @@ impl Dispatch<'_, '_> {
         let Some(name) = args.get(0) else {
             return Ok(Next::Continue);
         };
-        // 1. Find the command, and wait for the tenant's quotas and for plugins that start.
+        // 1. Find the command, and wait for the log, for the tenant's quotas and for plugins that start.
         let found = self.find(name, args);
         let known = found.as_ref().ok().and_then(Option::as_ref);
+        if let Some(wait) = self.await_log(known, args) {
+            return Ok(Next::Wait(wait));
+        }
         match self.awaits_quota(known, args) {
-            Ok(false) if self.awaits_plugins(known, args) => return Ok(Next::AwaitWakeUp),
+            Ok(false) if self.awaits_plugins(known, args) => return Ok(Next::Wait(Wait::WakeUp)),
             Ok(false) => {}
-            Ok(true) => return Ok(Next::AwaitWakeUp),
+            Ok(true) => return Ok(Next::Wait(Wait::WakeUp)),
             Err(rejection) => return Err(self.reject(known, rejection)),
         }
         let command = match found {
@@ -316,15 +320,31 @@ impl Dispatch<'_, '_> {
             transaction.update_plugins(self.replica.plugins());
         }
         // 2. Wait for the shard. Before the checks, because they would refuse what it can answer afterwards.
-        match self.await_shard(&command, args) {
+        let has_user = self.client.has_user();
+        let slots = if has_user {
+            KeySlots::of(&command.spec(), args)
+        } else {
+            KeySlots::None
+        };
+        let request = Request {
+            can_wait: has_user,
+            ..self.describe(&command, slots)
+        };
+        if has_user && request.uses_data() {
+            self.replica.note_use();
+        }
+        let admit = self.turn.status().admit(&request);
+        match self.await_shard(&command, admit) {
             Ok(None) => {}
             Ok(Some(next)) => return Ok(next),
             Err(busy) => return Err(self.reject(Some(&command), busy.into())),
         }
         // 3. Check the request.
-        let slots = match self.admit(&command, args, Context::Client) {
+        let slots = match self.check(&command, args, Context::Client, (slots, admit)) {
             Ok(slots) => slots,
-            Err(Rejection::Moved { slot, .. }) if self.replica.awaits_successor(slot) => return Ok(Next::AwaitWakeUp),
+            Err(Rejection::Moved { slot, .. }) if self.replica.awaits_successor(slot) => {
+                return Ok(Next::Wait(Wait::WakeUp));
+            }
             Err(moved @ Rejection::Moved { .. })
                 if self.replica.frontend.seals.get() > 0
                     && self.session.subscriber.is_none()
@@ -339,7 +359,7 @@ impl Dispatch<'_, '_> {
         };
         // 4. Wait for the end of a pause. After the checks, so that errors don't wait, as in Redis.
         if self.awaits_unpause(&command) {
-            return Ok(Next::AwaitUnpause);
+            return Ok(Next::Wait(Wait::Unpause));
         }
         // 5. Queue or run the command.
         if self.session.transaction.is_some() && !command.spec().flags.has(Flags::NOT_QUEUED) {

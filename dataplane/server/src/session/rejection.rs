@@ -68,7 +68,7 @@ pub(crate) enum Rejection {
     /// MOVED as Valkey sends it without cluster mode.
     #[error("REDIRECT {}:{}", address.host, address.port)]
     Redirect { address: Address },
-    #[error("CLUSTERDOWN Hash slot not served")]
+    #[error("{}", tenure_ownership::life::Unavailable::SlotNotServed)]
     SlotNotServed,
     /// Not TRYAGAIN, after which libraries repeat only this command.
     #[error("EXECABORT A planned change has ended WATCH, and this command has not run. Start again with WATCH")]

@@ -1,18 +1,18 @@
 //! Routing of requests to shards, and the differences between the modes of a cluster.
 //!
-//! Guarantees that a command runs only on the shard that has the slot of its keys, and that a replica shows keys only to a client
-//! that has asked for a replica: by READONLY, or in a standalone cluster by its address. In cluster mode, all keys of a request must
-//! be in one slot, however many shards there are. In a standalone cluster any keys may meet, and clients of a URL get no redirection.
-//! Each turn uses the layout as it is when the turn begins.
+//! Guarantees that a command runs only on the shard that has the slot of its keys. In cluster mode, all keys of a request must be in one
+//! slot, however many shards there are. In a standalone cluster any keys may meet, and clients of a URL get no redirection. Each turn uses
+//! the layout as it is when the turn begins. Leaves to [`tenure_ownership::life::Status`] which replica of a shard answers.
 
 use std::sync::Arc;
 
 use tenure_engine::command::{Begin, BorrowedSpec, Find, Flags, Group, KeySpec};
 use tenure_engine::{Args, Slot, key_slot, prefix_slot};
 use tenure_ownership::Standing;
-use tenure_types::{ClusterMode, NodeId};
+use tenure_ownership::life::{Admit, Choice, Keys, Kind, Request, Unavailable};
+use tenure_types::ClusterMode;
 
-use super::{Dispatch, Rejection, SessionError};
+use super::{Dispatch, Registered, Rejection, SessionError};
 use crate::client::Endpoint;
 use crate::layout::{ClusterLayout, ShardLayout};
 use crate::replica::Replica;
@@ -23,7 +23,6 @@ pub(crate) struct Routes {
     cluster: Arc<ClusterLayout>,
     /// Index of the replica's shard in the layout. `None` if the layout no longer has it, or the replica is retired.
     own: Option<usize>,
-    node: NodeId,
 }
 
 impl Routes {
@@ -34,8 +33,7 @@ impl Routes {
             .iter()
             .position(|shard| shard.name == replica.config.shard_name)
             .filter(|_| !replica.is_retired());
-        let node = replica.config.node;
-        Self { cluster, own, node }
+        Self { cluster, own }
     }
 
     /// Replaces the layout if it has changed.
@@ -50,7 +48,7 @@ impl Routes {
     }
 
     /// Whether this shard has the slot.
-    pub(super) fn has(&self, slot: Slot) -> bool {
+    pub(crate) fn has(&self, slot: Slot) -> bool {
         self.own().is_some_and(|own| own.has(slot.get()))
     }
 
@@ -76,57 +74,6 @@ impl Routes {
         }
     }
 
-    /// Checks whether a command with keys in these slots may run here. Returns a redirection if not.
-    fn check(
-        &self,
-        slots: KeySlots,
-        spec: &BorrowedSpec<'_>,
-        standing: Standing,
-        reads_replicas: bool,
-    ) -> Result<(), Rejection> {
-        self.check_together(slots)?;
-        let (KeySlots::One(slot) | KeySlots::Several(slot)) = slots else {
-            return Ok(());
-        };
-        let Some(own) = self.own().filter(|own| own.has(slot.get())) else {
-            return Err(moved(slot, self.cluster.shard_of(slot.get())));
-        };
-        let is_primary_elsewhere = own.primary != self.node;
-        match standing {
-            Standing::Primary => Ok(()),
-            // The layout doesn't have the new shards yet.
-            Standing::Sealed => Err(Rejection::SlotNotServed),
-            // Any replica serves the shard channels of its slots.
-            _ if spec.flags.has(Flags::PUBSUB) => Ok(()),
-            // The slot is right. Whether the shard can answer now is checked later.
-            Standing::Loading | Standing::Asleep | Standing::Lapsed | Standing::Outdated | Standing::Broken
-                if !is_primary_elsewhere =>
-            {
-                Ok(())
-            }
-            Standing::Loading
-            | Standing::Asleep
-            | Standing::Lapsed
-            | Standing::Outdated
-            | Standing::Broken
-            | Standing::Replica
-                if reads_replicas && spec.flags.has(Flags::READONLY) =>
-            {
-                Ok(())
-            }
-            // A script is redirected when it tries to write.
-            Standing::Replica if reads_replicas && is_primary_elsewhere && spec.flags.has(Flags::RUNS_SCRIPT) => Ok(()),
-            // The layout still names this node as the primary. A redirection would lead back here.
-            Standing::Replica if !is_primary_elsewhere => Err(Rejection::SlotNotServed),
-            Standing::Loading
-            | Standing::Asleep
-            | Standing::Lapsed
-            | Standing::Outdated
-            | Standing::Broken
-            | Standing::Replica => Err(moved(slot, Some(own))),
-        }
-    }
-
     fn first_slot(&self) -> Option<Slot> {
         Slot::new(self.own()?.slots.first()?.first)
     }
@@ -137,61 +84,79 @@ impl Routes {
 }
 
 impl Dispatch<'_, '_> {
-    /// Checks whether a command with keys in these slots may run here. If not, returns a redirection in a form that the client knows.
-    /// `reads_replicas`: whether a replica may answer a read.
-    pub(super) fn check_route(
-        &self,
-        slots: KeySlots,
-        spec: &BorrowedSpec<'_>,
-        reads_replicas: bool,
-    ) -> Result<(), Rejection> {
-        let standing = self.turn.standing();
-        let slots = match (standing, slots) {
-            (Standing::Primary | Standing::Sealed, _) => slots,
-            // The turn refuses its writes.
-            _ if self.has_chosen_replica() => return Ok(()),
-            // Commands such as SCAN read keys without naming one. Cluster clients send them to replicas on purpose.
-            (Standing::Replica, KeySlots::None)
-                if spec.flags.has(Flags::READONLY)
-                    && (self.client.endpoint.get() == Endpoint::Primary || self.routes.cluster.is_standalone()) =>
-            {
-                if !reads_replicas
-                    && !self.routes.cluster.is_standalone()
-                    && self.client.info.borrow().needs_key_to_move()
-                {
-                    return Err(Rejection::OldMap);
-                }
-                self.routes.first_slot().map_or(slots, KeySlots::One)
-            }
-            _ => slots,
+    /// Describes a request of this client that has keys in these slots, and can't wait.
+    #[inline]
+    pub(super) fn describe(&self, command: &Registered, slots: KeySlots) -> Request {
+        let is_standalone = || self.routes.cluster.is_standalone();
+        let choice = match self.client.endpoint.get() {
+            Endpoint::Primary => Choice::Primary,
+            Endpoint::Replica | Endpoint::Reader if !is_standalone() => Choice::Any,
+            Endpoint::Replica if self.client.info.borrow().follows_redirects => Choice::Primary,
+            Endpoint::Replica | Endpoint::Reader => Choice::Replica,
         };
-        let checked = self.routes.check(slots, spec, standing, reads_replicas);
-        if checked.is_ok() || !self.routes.cluster.is_standalone() {
-            return checked;
+        let keys = match slots {
+            KeySlots::None => Keys::None,
+            KeySlots::One(slot) | KeySlots::Several(slot) if self.routes.has(slot) => Keys::Here,
+            KeySlots::One(_) | KeySlots::Several(_) => Keys::Elsewhere,
+        };
+        Request {
+            keys,
+            choice,
+            is_forwarded: self.client.is_forwarded(),
+            is_reader: self.client.is_reader(),
+            is_readonly: self.session.readonly,
+            is_subscriber: self.session.subscriber.is_some(),
+            ..command.request()
         }
-        if self.client.is_forwarded() {
+    }
+
+    /// Fails if a request with keys in these slots belongs to another node, with a redirection in a form that the client knows.
+    #[inline]
+    pub(super) fn check_route(&self, slots: KeySlots, admit: Admit) -> Result<(), Rejection> {
+        self.routes.check_together(slots)?;
+        let cluster = &self.routes.cluster;
+        let redirect = |slot: Slot| moved(slot, cluster.shard_of(slot.get()));
+        let rejection = match (admit, slots) {
+            (Admit::Redirect, KeySlots::One(slot) | KeySlots::Several(slot)) => redirect(slot),
+            (Admit::Redirect, KeySlots::None) if self.turn.standing() == Standing::Sealed => {
+                return Err(self.replica.redirection().into());
+            }
+            (Admit::Redirect, KeySlots::None)
+                if !cluster.is_standalone() && self.client.info.borrow().needs_key_to_move() =>
+            {
+                Rejection::OldMap
+            }
+            (Admit::Redirect, KeySlots::None) => self.routes.first_slot().map_or(Rejection::SlotNotServed, redirect),
+            (Admit::Refuse(Unavailable::SlotNotServed), _) => Rejection::SlotNotServed,
+            _ => return Ok(()),
+        };
+        if cluster.is_standalone() && self.client.is_forwarded() {
             // Forwarded clients are disconnected when another node is the primary. So there is none, and the error says why.
             self.turn.can_run(Flags::WRITE)?;
             return Err(Rejection::SlotNotServed);
         }
-        if let Err(Rejection::Moved { address, .. }) = &checked
+        if let Rejection::Moved { address, .. } = &rejection
+            && cluster.is_standalone()
             && self.client.info.borrow().follows_redirects
         {
-            return Err(Rejection::Redirect {
-                address: address.clone(),
-            });
+            let address = address.clone();
+            return Err(Rejection::Redirect { address });
         }
-        checked
+        Err(rejection)
     }
+}
 
-    /// Whether the client has connected to a replica of a standalone cluster, and wants no redirections.
-    pub(super) fn has_chosen_replica(&self) -> bool {
-        let has_chosen = match self.client.endpoint.get() {
-            Endpoint::Primary => false,
-            Endpoint::Replica => !self.client.info.borrow().follows_redirects,
-            Endpoint::Reader => true,
+impl Registered {
+    /// Describes the command alone.
+    #[inline]
+    pub(super) fn request(&self) -> Request {
+        let kind = match self {
+            Self::Engine(_) | Self::Plugin(_) => Kind::Data,
+            Self::Session(command) if !command.spec.keys.is_empty() => Kind::Keyed,
+            Self::Session(command) if command.spec.group == Group::Cluster => Kind::Map,
+            Self::Session(_) => Kind::Session,
         };
-        has_chosen && self.routes.cluster.is_standalone()
+        Request::routed(kind, self.spec().flags)
     }
 }
 
@@ -229,6 +194,7 @@ impl KeySlots {
                     ..
                 },
             ] => one(*at),
+            _ if !spec.arity.allows(args.len()) => Self::None,
             _ => {
                 let positions = spec.key_positions(args).unwrap_or_default();
                 let slots = positions.into_iter().map(one).fold(Self::None, Self::and);
@@ -254,67 +220,37 @@ impl KeySlots {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use tenure_engine::command::Spec;
-
     use super::*;
-    use crate::testing::two_shards;
 
-    fn spec(name: &str) -> &'static Spec {
-        let specs = tenure_engine::commands::all().map(|command| &command.spec);
-        specs.into_iter().find(|spec| spec.name == name).unwrap()
-    }
-
+    /// A new command that reads data with the flags of one that doesn't would be answered from the empty image. Subscriptions, and
+    /// CONFIG for the one setting that is in the image, wake the cluster themselves.
     #[test]
-    fn routing_depends_on_the_layout_the_standing_and_readonly() {
-        use Standing::{Broken, Lapsed, Loading, Primary, Replica};
-        let (get, set) = (spec("get"), spec("set"));
-        // Standing, whether the node is the primary in the layout, command, READONLY, expected result.
-        let cases = [
-            (Primary, true, set, false, "here"),
-            // The standing is newer than the layout.
-            (Primary, false, set, false, "here"),
-            (Loading, true, get, false, "here"),
-            (Lapsed, true, get, false, "here"),
-            (Broken, true, get, false, "here"),
-            (Loading, false, get, false, "MOVED"),
-            (Lapsed, false, get, false, "MOVED"),
-            (Replica, false, get, false, "MOVED"),
-            (Replica, false, get, true, "here"),
-            (Replica, false, set, true, "MOVED"),
-            // A redirection would lead back to this node.
-            (Replica, true, get, false, "CLUSTERDOWN"),
-            (Replica, true, get, true, "here"),
-            (Replica, true, set, true, "CLUSTERDOWN"),
-        ];
-        let cluster = Arc::new(two_shards());
-        let primary = cluster.shards[0].primary;
-        let slot = Slot::new(0).unwrap();
-        for (standing, is_primary, spec, readonly, expected) in cases {
-            let routes = Routes {
-                cluster: Arc::clone(&cluster),
-                own: Some(0),
-                node: if is_primary { primary } else { NodeId::new(9) },
-            };
-            let answer = match routes.check(KeySlots::One(slot), spec, standing, readonly) {
-                Ok(()) => "here".to_owned(),
-                Err(rejection) => rejection.to_string(),
-            };
-            let case = format!("{standing:?} {is_primary} {} {readonly}: {answer}", spec.name);
-            assert!(answer.starts_with(expected), "{case}");
+    fn only_commands_that_need_no_data_leave_a_cluster_asleep() {
+        let uses_data = |command: &Registered| command.request().uses_data();
+        let table = crate::commands::table();
+        let mut names = Vec::new();
+        for command in table
+            .all()
+            .into_iter()
+            .filter(|command| !command.spec().name.starts_with("t."))
+        {
+            let subcommands = command.subcommands();
+            if subcommands.iter().all(|subcommand| !uses_data(subcommand))
+                && !(subcommands.is_empty() && uses_data(&command))
+            {
+                names.push(command.name().to_string());
+            } else {
+                let quiet = subcommands.iter().filter(|subcommand| !uses_data(subcommand));
+                names.extend(quiet.map(|subcommand| subcommand.name().to_string()));
+            }
         }
-    }
-
-    #[test]
-    fn a_shard_that_was_removed_from_the_layout_has_no_slots() {
-        let routes = Routes {
-            cluster: Arc::new(two_shards()),
-            own: None,
-            node: NodeId::new(1),
-        };
-        let slot = Slot::new(0).unwrap();
-        let moved = routes.check(KeySlots::One(slot), spec("get"), Standing::Primary, false);
-        assert!(matches!(moved, Err(Rejection::Moved { .. })), "{moved:?}");
+        names.retain(|name| !name.ends_with("|help"));
+        names.sort();
+        let expected = "acl auth client cluster|count-failure-reports cluster|info cluster|keyslot cluster|links cluster|myid cluster|myshardid \
+                        cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots command commandlog config discard echo \
+                        hello info lastsave latency monitor multi ping psubscribe publish pubsub punsubscribe quit readonly readwrite replconf \
+                        reset role select slowlog spublish ssubscribe subscribe sunsubscribe time unsubscribe unwatch";
+        assert_eq!(names.join(" "), expected);
     }
 }

@@ -10,13 +10,14 @@ use std::time::Duration;
 use tenure_engine::command::Flags;
 use tenure_engine::{Args, CommandError, DatabaseNumber, OwnedArgs, Reply};
 use tenure_ownership::Standing;
+use tenure_ownership::life::Request;
 use tenure_scripts::{Answer, Execution, Host, Interpreter, Progress, Script, ScriptError, Slice};
 use tenure_types::TenantCode;
 use tracing::debug;
 
 use super::dispatch::run_plugin;
 use super::{Dispatch, Found, KeySlots, Next, Registered, Rejection, SessionCall, SessionError};
-use crate::access::{Context, Lack, check};
+use crate::access::{Lack, check};
 use crate::crash::Inside;
 use crate::layout::limit;
 use crate::leases::STUCK_AFTER;
@@ -185,7 +186,7 @@ impl ScriptHost<'_, '_, '_> {
         if !self.writes && (spec.flags.has(Flags::WRITE) || spec.flags.has(Flags::PUBLISHES)) {
             return Err(CallError::ReadOnly);
         }
-        let slots = self.dispatch.admit(&command, args, Context::Script);
+        let slots = self.dispatch.check_call(&command, args);
         let slots = slots.map_err(|rejection| {
             if let Rejection::Denied(denial) = &rejection
                 && !matches!(denial.lack, Lack::AllKeys(_))
@@ -271,7 +272,11 @@ impl Dispatch<'_, '_> {
             script.slots = KeySlots::of(&command.spec(), args);
             if script.writes && script.script.flags.is_strict {
                 // The header of the script declares writes, so a replica redirects it before it runs.
-                self.check_route(script.slots, &command.spec(), false)?;
+                let request = Request {
+                    is_readonly: false,
+                    ..self.describe(command, script.slots)
+                };
+                self.check_route(script.slots, self.turn.status().admit(&request))?;
                 self.turn.can_run(Flags::WRITE).map_err(SessionError::from)?;
             }
             if !in_transaction {

@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use rustls::ServerConfig;
 use tenure_engine::slices::SLICE_BYTES_MAX;
+use tenure_ownership::life::Event;
 use tenure_types::{StreamId, TenantId};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
@@ -273,7 +274,8 @@ impl Hosting {
             predecessor,
         });
         if is_resting {
-            replica.continue_rest();
+            // Clients can log in before the log has answered.
+            replica.advance(Event::Resumed);
         }
         let ((stop, stopped), returned) = (watch::channel(false), Rc::<Cell<_>>::default());
         let on_unused = {

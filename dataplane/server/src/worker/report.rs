@@ -172,7 +172,7 @@ impl Reporter {
 
     fn publish_if(&self, with_numbers: bool) {
         let replicas = self.replicas.list();
-        let awake = replicas.iter().filter(|replica| !replica.is_asleep());
+        let awake = replicas.iter().filter(|replica| !replica.phase().is_asleep());
         let reserved = awake.map(|replica| {
             replica
                 .topology()

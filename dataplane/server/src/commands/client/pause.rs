@@ -44,7 +44,7 @@ fn pause(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let duration = timeout(&call.args[2])?.unwrap_or_default();
     // No task would end the pause of a shard that has stopped.
     if call.turn.standing() == Standing::Broken {
-        return Err(Refusal::Broken.into());
+        return Err(Refusal::from(call.turn.status().not_served()).into());
     }
     call.replica.frontend.pause(paused, duration);
     // Once the client has the reply, all earlier writes are committed.

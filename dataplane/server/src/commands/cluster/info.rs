@@ -18,7 +18,7 @@ pub(super) const INFO: SessionCommand = SessionCommand::new(
 
 fn info(call: &mut SessionCall<'_, '_>) -> Result<Next, SessionError> {
     let view = View::of(call.replica);
-    let state = match call.replica.shown(call.turn.standing()) {
+    let state = match call.turn.status().shown() {
         Standing::Primary | Standing::Replica | Standing::Sealed | Standing::Asleep => "ok",
         Standing::Loading | Standing::Lapsed | Standing::Outdated | Standing::Broken => "fail",
     };

@@ -38,7 +38,7 @@ fn node(call: &mut SessionCall<'_, '_>, view: &View, member: &Member<'_>) {
         Some(_) => "tls-port",
         None => "port",
     };
-    let health = match call.replica.shown(call.turn.standing()) {
+    let health = match call.turn.status().shown() {
         Standing::Loading if member.is_own => "loading",
         Standing::Outdated | Standing::Broken if member.is_own => "fail",
         _ if member.is_silent => "fail",

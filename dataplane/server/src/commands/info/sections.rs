@@ -255,7 +255,7 @@ fn memory(call: &mut SessionCall<'_, '_>, text: &mut String) {
 }
 
 fn persistence(call: &mut SessionCall<'_, '_>, text: &mut String) {
-    let standing = call.replica.shown(call.turn.standing());
+    let standing = call.turn.status().shown();
     line(text, "loading", u8::from(standing == Standing::Loading));
     line(text, "async_loading", 0);
     line(text, "asleep", u8::from(standing == Standing::Asleep));
@@ -377,7 +377,7 @@ fn replication(call: &mut SessionCall<'_, '_>, text: &mut String) {
         line(text, "master_port", primary.port);
         let staleness = call.turn.following().map(|time| time.as_secs().cast_signed());
         // Sleep must raise no alert.
-        let staleness = staleness.or((call.replica.shown(standing) == Standing::Asleep).then_some(0));
+        let staleness = staleness.or((call.turn.status().shown() == Standing::Asleep).then_some(0));
         line(
             text,
             "master_link_status",

@@ -81,12 +81,14 @@ async fn a_request_waits_for_an_owner_no_longer_than_two_leases() {
     until_read(&served, &mut peer, "GET a").await;
     let processed = served.replica.counters.commands_processed.get();
     let waited = served.replica.tallies.reads.borrow().sum();
-    served.clock.advance(LEASE);
+    // Otherwise it would take the shard back.
+    served.log.cut();
+    served.clock.advance(LEASE * 2);
     pass_two_leases().await;
     peer.expect("-CLUSTERDOWN Hash slot not served\r\n").await;
     assert_eq!(served.replica.counters.commands_processed.get(), processed + 1);
     let waited = served.replica.tallies.reads.borrow().sum() - waited;
-    assert!(waited >= LEASE, "the recorded time includes the wait: {waited:?}");
+    assert!(waited >= LEASE * 2, "the recorded time includes the wait: {waited:?}");
 }
 
 #[tokio::test(flavor = "local")]
@@ -128,7 +130,8 @@ async fn only_connections_with_lost_replies_are_closed() {
     let served = serve(on_two_nodes()).await;
     let (mut idle, mut writer) = (served.connect().await, served.connect().await);
     idle.ask("SET x 1", "+OK\r\n").await;
-    pass_two_leases().await;
+    served.clock.advance(LEASE * 2);
+    served.renew().await;
     served.lose_appends();
     until_read(&served, &mut writer, "SET a b").await;
     until(|| served.newest_client().held_since.get().is_some()).await;

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::client::{End, UNREAD_BYTES_MAX};
 use crate::layout::ClusterLayout;
-use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_loading, serve_peer, two_shards, until};
+use crate::testing::{Peer, Served, cluster, eval, request, serve, serve_peer, serve_stuck, two_shards, until};
 
 /// Memory for all connections of [`with_little_memory`], in bytes.
 const LIMIT_BYTES: usize = 4 << 20;
@@ -299,7 +299,7 @@ async fn a_write_over_an_expired_key_publishes_its_expiry() {
 
 #[tokio::test(flavor = "local")]
 async fn a_shard_without_its_data_serves_subscribers_but_does_not_guess_its_setting() {
-    let served = serve_loading(cluster(), None).await;
+    let served = serve_stuck(cluster()).await;
     let (mut subscriber, mut other) = (subscriber(&served, "news").await, served.connect().await);
     subscriber.ask("PING", "*2\r\n$4\r\npong\r\n$0\r\n\r\n").await;
     other.ask("PUBLISH news x", ":1\r\n").await;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tenure_ownership::STALENESS_MAX;
 use tenure_ownership::Standing;
 use tenure_types::{ClusterMode, Epoch, NodeId};
 use tokio::net::TcpStream;
 
 use super::handover::{on_two_nodes, until_read};
 use crate::forwarded::{ACCEPTED, Forwarded};
-use crate::replica::STALENESS_MAX;
 use crate::testing::{LEASE, Peer, Served, eval, header, serve_peer, until};
 
 const READONLY: &str = "-READONLY You can't write against a read only replica.\r\n";

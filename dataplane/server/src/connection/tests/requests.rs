@@ -3,7 +3,7 @@
 use tenure_engine::Random;
 
 use crate::layout::ClusterLayout;
-use crate::testing::{cluster, request, serve, serve_loading, serve_peer, until};
+use crate::testing::{cluster, request, serve, serve_peer, serve_stuck, until};
 
 #[tokio::test(flavor = "local")]
 async fn replies_have_the_order_of_their_requests_however_the_input_is_split() {
@@ -140,7 +140,7 @@ async fn commands_require_authentication() {
 
 #[tokio::test(flavor = "local")]
 async fn a_loading_shard_refuses_commands_on_data() {
-    let served = serve_loading(cluster(), None).await;
+    let served = serve_stuck(cluster()).await;
     let mut peer = served.connect().await;
     let loading = "-LOADING Tenure is loading the dataset from the log\r\n";
     peer.ask("GET a", loading).await;

@@ -2,9 +2,10 @@
 
 use tenure_engine::command::{Flags, Group};
 use tenure_types::{ClusterMode, NodeId};
+use tokio::net::TcpStream;
 
 use crate::layout::ClusterLayout;
-use crate::testing::{ELSEWHERE, cluster, serve_peer, two_shards, until};
+use crate::testing::{ELSEWHERE, LEASE, Peer, Served, cluster, serve_peer, two_shards, until};
 
 const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
 
@@ -106,18 +107,21 @@ async fn a_standalone_cluster_has_no_cluster_commands_except_readonly_and_readwr
 }
 
 /// Returns a cluster in which another node is the primary of the first shard.
-fn as_a_replica(mut cluster: ClusterLayout) -> ClusterLayout {
+async fn serve_replica(mut cluster: ClusterLayout) -> (Served, Peer<TcpStream>) {
     let shard = &mut cluster.shards[0];
     let mut primary = shard.replicas[0].clone();
     primary.node = NodeId::new(9);
     shard.replicas.push(primary);
     shard.primary = NodeId::new(9);
-    cluster
+    let (served, peer) = serve_peer(cluster).await;
+    // Requests wait for an owner at first.
+    served.clock.advance(LEASE * 2);
+    (served, peer)
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_replica_answers_only_connections_in_readonly_mode() {
-    let (_served, mut peer) = serve_peer(as_a_replica(two_shards())).await;
+    let (_served, mut peer) = serve_replica(two_shards()).await;
     let moved = format!("-MOVED 3300 {ELSEWHERE}\r\n");
     peer.ask("GET b", &moved).await;
     peer.ask("SET b 1", &moved).await;
@@ -130,7 +134,7 @@ async fn a_replica_answers_only_connections_in_readonly_mode() {
 #[tokio::test(flavor = "local")]
 async fn in_both_modes_a_replica_runs_a_script_that_reads_and_redirects_one_that_writes() {
     for (cluster, redirection) in [(cluster(), "REDIRECT"), (two_shards(), "MOVED 3300")] {
-        let (_served, mut peer) = serve_peer(as_a_replica(cluster)).await;
+        let (_served, mut peer) = serve_replica(cluster).await;
         peer.ask("CLIENT CAPA redirect", "+OK\r\n").await;
         let (moved, reads) = (
             format!("-{redirection} {ELSEWHERE}\r\n"),
@@ -147,14 +151,14 @@ async fn in_both_modes_a_replica_runs_a_script_that_reads_and_redirects_one_that
 
 #[tokio::test(flavor = "local")]
 async fn a_standalone_replica_sends_redirect_to_clients_that_ask_for_it() {
-    let (_served, mut peer) = serve_peer(as_a_replica(cluster())).await;
+    let (_served, mut peer) = serve_replica(cluster()).await;
     peer.ask("CLIENT CAPA redirect", "+OK\r\n").await;
     peer.ask("MSET b 1 c 1", &format!("-REDIRECT {ELSEWHERE}\r\n")).await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_replica_refuses_writes_without_keys() {
-    let (served, mut peer) = serve_peer(as_a_replica(two_shards())).await;
+    let (served, mut peer) = serve_replica(two_shards()).await;
     let readonly = "-READONLY You can't write against a read only replica.\r\n";
     peer.ask("FLUSHALL", readonly).await;
     peer.ask("MULTI", "+OK\r\n").await;

@@ -39,7 +39,7 @@ async fn an_idle_cluster_keeps_only_its_connections_and_its_first_data_command_w
     }
     peer.ask("PING", "+PONG\r\n").await;
     assert_eq!(after(&served, AFTER / 2).await, Standing::Asleep);
-    assert_eq!((replica.report().keys, replica.is_watched()), (0, false));
+    assert_eq!((replica.report().keys, replica.phase().polls()), (0, false));
 
     let billed = replica.services.meter.memory_byte_hours.get();
     let awake_for = Duration::from_secs(billed * 3600 / replica.cluster().spec.memory_bytes);
@@ -116,12 +116,12 @@ async fn a_client_that_waits_or_is_in_a_transaction_keeps_the_cluster_awake() {
 async fn the_use_of_another_replica_keeps_a_primary_awake_and_wakes_it() {
     let (served, _peer) = sleepy(cluster()).await;
     for _ in 0..4 {
-        served.replica.hear_use(Standing::Primary);
+        served.replica.hear_use();
         assert_eq!(after(&served, AFTER).await, Standing::Primary);
     }
     assert_eq!(served.replica.report().epoch, Epoch::new(1));
     assert_eq!(after(&served, AFTER).await, Standing::Asleep);
-    served.replica.hear_use(Standing::Asleep);
+    served.replica.hear_use();
     until(|| served.replica.standing() == Standing::Primary).await;
 }
 
@@ -143,6 +143,8 @@ async fn without_room_nothing_is_loaded_and_a_request_waits_and_then_gets_a_clea
         room.set(stream, Reservation { bytes, is_held });
     }
     until_read(&served, &mut peer, "GET a").await;
+    until(|| served.replica.phase().lacks_room()).await;
+    served.clock.advance(Duration::from_secs(5));
     after(&served, Duration::from_secs(5)).await;
     peer.skip_until("-CLUSTERDOWN The cluster is asleep, and its node has no free memory")
         .await;
@@ -164,7 +166,7 @@ async fn a_replica_that_hears_of_use_before_it_sees_the_release_leaves_the_shard
     served.fence_for(NodeId::new(9), Epoch::NONE).await;
     served.release_epoch().await;
     served.clock.advance(crate::testing::LEASE);
-    served.replica.hear_use(Standing::Replica);
+    served.replica.hear_use();
     assert_eq!(after(&served, Duration::from_millis(300)).await, Standing::Replica);
     assert_eq!(
         after(&served, Duration::from_secs(1)).await,
@@ -179,7 +181,7 @@ async fn woken_by_reader() -> (Served, Peer<TcpStream>) {
     demote(&served, 1).await;
     assert_eq!(after(&served, AFTER).await, Standing::Replica);
     served.release_epoch().await;
-    until(|| served.replica.is_asleep()).await;
+    until(|| served.replica.phase().is_asleep()).await;
     served.log.refuse_readers(true);
     let mut peer = reader(&served).await;
     peer.request("GET a").await;

@@ -153,9 +153,16 @@ async fn a_child_takes_over_the_connections_of_its_address_with_all_their_state(
     client.ask("INCR b", ":1\r\n").await;
     client.ask("EVAL return(1) 1 b", ":1\r\n").await;
     watcher.ask("WATCH b", "+OK\r\n").await;
+    client.ask("CONFIG SET notify-keyspace-events K$", "+OK\r\n").await;
     subscriber.subscribe("subscribe", "news").await;
+    subscriber.request("SUBSCRIBE __keyspace@3__:b").await;
+    subscriber.skip_until(":2\r\n").await;
     staying.subscribe("ssubscribe", FIRST.0).await;
-    leaving.subscribe("ssubscribe", LAST.0).await;
+    let mut deaf = connect(old.1).await;
+    deaf.ask("CLIENT SETINFO LIB-NAME go-redis(,go1.25)", "+OK\r\n").await;
+    for peer in [&mut leaving, &mut deaf] {
+        peer.subscribe("ssubscribe", LAST.0).await;
+    }
     cache.send("HELLO 3\r\nCLIENT TRACKING ON BCAST PREFIX {b}\r\n").await;
     cache.skip_until("+OK\r\n").await;
 
@@ -166,6 +173,7 @@ async fn a_child_takes_over_the_connections_of_its_address_with_all_their_state(
     nodes.retire().await;
 
     client.ask("INCR b", ":2\r\n").await;
+    subscriber.expect(request("message __keyspace@3__:b incrby")).await;
     client.ask("INCR a", &moved(LAST.1, new)).await;
     client.ask(&format!("EVALSHA {SHA} 1 b"), ":1\r\n").await;
     client.ask("SCAN 5", "-ERR The shards have changed").await;
@@ -178,7 +186,9 @@ async fn a_child_takes_over_the_connections_of_its_address_with_all_their_state(
     cache.skip_until("{b}cached").await;
     client.ask("SPUBLISH b here", ":1\r\n").await;
     staying.skip_until("here").await;
-    leaving.expect_end().await;
+    leaving.expect("*3\r\n$12\r\nsunsubscribe\r\n$1\r\na\r\n:0\r\n").await;
+    leaving.ask("GET a", &moved(LAST.1, new)).await;
+    deaf.expect_end().await;
     connect(old.1).await.ask("PUBLISH news again", ":1\r\n").await;
     subscriber.skip_until("again").await;
 }
@@ -226,9 +236,12 @@ async fn after_a_merge_the_spare_addresses_answer_without_keys_and_redirect_the_
     let (mut client, mut subscriber) = (connect(spare.1).await, connect(kept.1).await);
     client.ask("INCR a", ":1\r\n").await;
     subscriber.subscribe("subscribe", "news").await;
+    client.send("MULTI\r\nDBSIZE\r\nINCR a\r\n").await;
+    client.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n").await;
     nodes.load(shards(60, &[kept])).await;
     nodes.switch().await;
     nodes.retire().await;
+    client.ask("EXEC", &moved(LAST.1, kept)).await;
 
     let library = "#!lua\tname=lib\nredis.register_function('f',function()return(1)end)";
     for (request, reply) in [
@@ -343,6 +356,57 @@ async fn a_connection_to_the_url_goes_on_with_the_first_child() {
     // Longer than the gateway waits for the last replies of a connection that it ends.
     client.ask("BLPOP {b}jobs 1.5", "*-1\r\n").await;
     client.ask("INCR b", ":2\r\n").await;
+}
+
+#[tokio::test]
+async fn a_replica_that_reads_the_seal_before_the_plan_ends_its_shard_channels() {
+    let [primary, late] = places([NODE, OTHER]);
+    let mut both = shards(50, &[primary]);
+    both[0].replicas.push(replica(late));
+    let mut nodes = Nodes::start(both).await;
+    let mut subscriber = connect(late.1).await;
+    subscriber.subscribe("ssubscribe", LAST.0).await;
+    nodes.layout.resharding = Some(Resharding {
+        children: shards(60, &[primary]),
+        spec: nodes.layout.spec,
+        is_sealing: true,
+    });
+    nodes.apply_on(0).await;
+    subscriber.skip_until("sunsubscribe").await;
+}
+
+#[tokio::test]
+async fn a_node_that_has_missed_a_resharding_leads_its_clients_to_the_new_shard() {
+    let [primary, missed] = places([NODE, OTHER]);
+    let mut both = shards(50, &[primary]);
+    both[0].replicas.push(replica(missed));
+    let mut nodes = Nodes::start(both).await;
+    connect(primary.1).await.ask("INCR b", ":1\r\n").await;
+    let (old, stream) = (nodes.layout.clone(), nodes.layout.shards[0].stream);
+    nodes.load(shards(60, &[primary])).await;
+    nodes.switch().await;
+    nodes.layout = nodes.layout.resharded().unwrap();
+    nodes.layout.retired.clear();
+    nodes.apply().await;
+    crate::testing::until(|| nodes.nodes.iter().flat_map(DataNode::report).count() == 1).await;
+    nodes.world.log.delete(tenure_log::Delete { stream }).await.unwrap();
+
+    // The second node starts with what it had stored, and no control plane tells it more.
+    let [_serving, stale] = nodes.nodes;
+    stale.stop().await;
+    let stale = nodes.world.start(OTHER, Vec::new()).await;
+    apply_all(&stale, vec![old], &nodes.url.1).await;
+    reported(&stale, |all| {
+        all.iter()
+            .any(|one| one.standing == Standing::Broken && one.has_settled)
+    })
+    .await;
+    connect(nodes.url.0).await.ask("INCR b", ":2\r\n").await;
+    let mut direct = connect(missed.1).await;
+    direct.send("READONLY\r\nGET b\r\n").await;
+    direct
+        .expect("+OK\r\n-CLUSTERDOWN The shard was replaced or deleted")
+        .await;
 }
 
 #[tokio::test]

@@ -176,7 +176,7 @@ impl Chaos {
         };
         let log = MemoryLog::new(Arc::clone(&log_clock) as Arc<dyn Clock>, options);
         let mut layout = cluster();
-        layout.spec.sleep_after_seconds = (seed % 2).try_into().unwrap();
+        layout.spec.sleep_after_seconds = (seed % 2 == 1).then_some(1);
         Self {
             seed,
             random: Random::new(seed),
@@ -239,7 +239,7 @@ impl Chaos {
                 self.pause_left = PAUSE_STEPS;
             }
             // The messages between the replicas are lost, but for these.
-            0..20 => self.nodes[at].replica.hear_use(self.nodes[at].replica.standing()),
+            0..20 => self.nodes[at].replica.hear_use(),
             20..450 => self.operate(at),
             450..500 => self.read_replica(at),
             500..650 => on_machine.for_each(Node::renew),
@@ -542,7 +542,7 @@ impl Chaos {
         let last = self.layout.resharding.as_ref().map_or(STREAM, |_| CHILD);
         for _ in 0..ROUNDS_TO_RECOVER {
             for node in &self.nodes {
-                node.replica.note_use(node.replica.standing());
+                node.replica.note_use();
                 node.renew();
                 node.poll();
             }
@@ -637,7 +637,7 @@ impl Node {
     /// Runs a command if the node is in this state. Returns the reply and the ticket that it waits for.
     fn command(&self, table: &Table, standing: Standing, line: &str) -> Option<(String, Option<Ticket>)> {
         let mut turn = self.replica.begin_turn();
-        self.replica.note_use(turn.standing());
+        self.replica.note_use();
         if turn.standing() != standing {
             return None;
         }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tenure_log::Fenced;
 use tenure_ownership::Standing;
+use tenure_ownership::life::{Event, Why};
 use tenure_types::{Epoch, Lsn};
 
 use super::super::commit::EpochEnd;
-use super::super::role::Role;
 use super::world::{LEASE, World, run};
 use crate::frontend::Watch;
 use crate::testing::faulty_log::Twist;
@@ -294,7 +294,7 @@ async fn an_owner_that_has_written_after_the_status_was_reported_keeps_the_shard
 async fn a_broken_replica_takes_nothing_over() {
     let old = World::serving().await;
     let new = old.follower().await;
-    new.replica.change_role(Role::Broken);
+    new.replica.advance(Event::Stopped(Why::Damaged));
     old.cut();
     old.clock.advance(LEASE * 2);
     new.poll_and_wait().await;
@@ -324,7 +324,7 @@ async fn a_replica_is_settled_once_it_sees_another_one_serve() {
 async fn a_broken_replica_is_waited_for_only_while_another_one_serves() {
     let owner = World::serving().await;
     let follower = owner.follower().await;
-    follower.replica.change_role(Role::Broken);
+    follower.replica.advance(Event::Stopped(Why::Damaged));
     assert!(!follower.replica.is_settled(), "no status was reported yet");
     follower.poll().await;
     assert!(!follower.replica.is_settled());

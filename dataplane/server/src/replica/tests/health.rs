@@ -4,17 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_engine::command::Flags;
+use tenure_ownership::STALENESS_MAX;
 use tenure_ownership::Standing;
+use tenure_ownership::life::{Admit, Kind, Request, Unavailable};
 use tokio::time::sleep;
 
 use super::initial_data::{trimmed, with};
 use super::store::Store;
 use super::world::{World, cluster, run};
-use crate::replica::{Refusal, STALENESS_MAX};
 
 /// Returns the error that a write gets, and the name of the reported check.
-fn seen(world: &World) -> (Option<Refusal>, Option<&'static str>) {
-    let refusal = world.replica.begin_turn().can_run(Flags::WRITE).err();
+fn seen(world: &World) -> (Option<Unavailable>, Option<&'static str>) {
+    let refusal = match world.replica.status().admit(&Request::routed(Kind::Data, Flags::WRITE)) {
+        Admit::Refuse(reason) => Some(reason),
+        Admit::Run | Admit::Skip | Admit::AwaitOwner | Admit::AwaitProbe | Admit::Redirect | Admit::Close => None,
+    };
     (
         refusal,
         world
@@ -45,7 +49,7 @@ async fn full_disks_end_writes_at_once_whatever_credit_is_left() {
     // This verdict grants credit.
     world.hold_verdicts(false);
     world.until_released(hold).await;
-    assert_eq!(seen(&world), (Some(Refusal::DisksFull), Some("writes")));
+    assert_eq!(seen(&world), (Some(Unavailable::DisksFull), Some("writes")));
     assert_eq!(world.command("EXISTS k expires").0, "(integer) 1");
     world.log.fill_disks(false);
     world.renew().await;
@@ -64,7 +68,7 @@ async fn no_write_is_executed_behind_one_that_hangs_in_a_log_that_answers() {
     renew_for(&world, 8).await;
     assert_eq!(seen(&world), (None, None));
     renew_for(&world, 2).await;
-    assert_eq!(seen(&world), (Some(Refusal::NoVerdict), Some("writes")));
+    assert_eq!(seen(&world), (Some(Unavailable::NoVerdict), Some("writes")));
     world.hold_verdicts(false);
     world.until_released(hold).await;
     assert_eq!(seen(&world), (None, None));
@@ -76,7 +80,7 @@ async fn a_lasting_lack_of_credit_and_a_stale_replica_are_reported() {
     let follower = owner.follower().await;
     assert_eq!(
         (seen(&owner), seen(&follower).1),
-        ((Some(Refusal::NoCredit), None), None)
+        ((Some(Unavailable::NoCredit), None), None)
     );
     renew_for(&owner, 5).await;
     assert_eq!(seen(&owner).1, Some("writes"));
@@ -91,11 +95,11 @@ async fn the_clients_of_a_replica_that_cannot_load_are_told_what_it_waits_for() 
     let follower = owner.follower_with(with(&empty));
     let says = async |refusal| follower.until(|| seen(&follower).0.as_ref() == Some(&refusal)).await;
     follower.cut();
-    says(Refusal::AwaitsLog).await;
+    says(Unavailable::AwaitsLog).await;
     follower.heal();
-    says(Refusal::Stranded).await;
+    says(Unavailable::Stranded).await;
     empty.fail(true);
-    says(Refusal::AwaitsSnapshot).await;
+    says(Unavailable::AwaitsSnapshot).await;
 }
 
 #[test]
@@ -141,7 +145,7 @@ async fn a_replica_that_cannot_load_does_not_hide_that_by_falling_asleep() {
     layout.spec.sleep_after_seconds = Some(1);
     follower.replica.topology().set_layout(Arc::new(layout));
     follower.poll_and_wait().await;
-    assert_eq!(seen(&follower).0, Some(Refusal::Stranded));
+    assert_eq!(seen(&follower).0, Some(Unavailable::Stranded));
     store.copy_to(&empty, 2);
-    follower.until(|| follower.replica.is_asleep()).await;
+    follower.until(|| follower.replica.phase().is_asleep()).await;
 }

@@ -261,7 +261,7 @@ pub(super) async fn pass(primary: &World, millis: u64) {
 pub(super) async fn assert_same_data(primary: &World, other: &World) {
     let has_all = || {
         let (ours, theirs) = (primary.replica.state.borrow(), other.replica.state.borrow());
-        let is_drained = ours.image.effects_bytes() == 0 && ours.role.pipeline().unwrap().is_drained();
+        let is_drained = ours.image.effects_bytes() == 0 && ours.pipeline.as_deref().unwrap().is_drained();
         is_drained && ours.committed_position() == theirs.committed_position()
     };
     other.until(has_all).await;

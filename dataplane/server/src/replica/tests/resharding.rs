@@ -100,7 +100,7 @@ async fn children_serve_only_after_the_seal_and_have_their_own_keys() {
     low.until_close().await;
     low.idle().await;
     assert_eq!(low.status().await.description.ownership, None);
-    assert!(low.replica.begin_turn().awaits_owner());
+    assert!(low.replica.status().awaits_owner());
     parent.write(&format!("SET {HIGH} 2")).await;
 
     parent.order_seal();

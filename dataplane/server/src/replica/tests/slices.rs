@@ -25,7 +25,7 @@ fn open_bytes(world: &World) -> usize {
 /// Whether everything that an owner has written is committed.
 fn is_drained(owner: &World) -> bool {
     let state = owner.replica.state.borrow();
-    state.image.effects_bytes() == 0 && state.role.pipeline().unwrap().is_drained()
+    state.image.effects_bytes() == 0 && state.pipeline.as_deref().unwrap().is_drained()
 }
 
 /// Creates a primary and a replica. The log has a part of a write to `k`, and no space for the rest.

@@ -373,7 +373,7 @@ impl World {
     pub(super) async fn until_owner(&self) {
         let loaded = || {
             let state = self.replica.state.borrow();
-            state.role.pipeline().is_some_and(|pipeline| pipeline.has_loaded())
+            state.pipeline.as_deref().is_some_and(|pipeline| pipeline.has_loaded())
         };
         for _ in 0..ATTEMPTS_MAX {
             self.poll_and_wait().await;

@@ -2,13 +2,12 @@
 //! Guarantees that such a transaction ends between two commands, and that none of its changes is committed or seen. Most transactions have no
 //! undo data, because it would slow them down. Then the owner drops its image and its epoch, and the log sees the same as after a crash.
 
-use tenure_ownership::Standing;
+use tenure_ownership::Validity;
 use tenure_scripts::UNPAUSED_MAX;
 
 use super::Turn;
 use crate::leases::STUCK_AFTER;
 use crate::replica::commit::EpochEnd;
-use crate::replica::role::Role;
 use crate::replica::{Refusal, Replica};
 
 /// Replica whose image holds a part of a transaction. Gives up the shard when it is dropped, before another task can run.
@@ -30,7 +29,8 @@ impl Turn<'_> {
                 return Ok(());
             }
             self.spoiled = Some(Spoiled(self.replica));
-            (self.standing, self.hold) = (Standing::Loading, None);
+            self.status = self.replica.status_with(&self.state, Some(Validity::Pending), self.now);
+            self.hold = None;
         }
         self.state.image.take_messages();
         Err(Refusal::TooSlow)
@@ -40,9 +40,7 @@ impl Turn<'_> {
 impl Drop for Spoiled<'_> {
     fn drop(&mut self) {
         let Self(replica) = self;
-        replica.expect_owner_change();
         replica.discard_image();
-        replica.change_role(Role::Loading);
         replica.signals.epoch_end.set(Some(EpochEnd::Spoiled));
     }
 }

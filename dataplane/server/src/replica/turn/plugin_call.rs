@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tenure_engine::command::Flags;
 use tenure_engine::{Args, Reply};
+use tenure_ownership::life::Unavailable;
 use tenure_types::User;
 
 use super::{Turn, check_keys};
@@ -51,7 +52,7 @@ impl Turn<'_> {
                 outcome
             }
             // The data is lost with the host, so the turn ends as after a panic.
-            Err(HostLost) => Err(Refusal::Broken),
+            Err(HostLost) => Err(Unavailable::Damaged.into()),
         }
     }
 
@@ -118,13 +119,13 @@ impl Turn<'_> {
 
     fn next_token(&mut self) -> Option<u64> {
         let (now, written_at) = (self.state.image.now(), self.state.written_at);
-        Some(self.state.role.pipeline_mut()?.tokens().next(now, written_at))
+        Some(self.state.pipeline.as_deref_mut()?.tokens().next(now, written_at))
     }
 
     /// Lets the reply wait for a record that keeps later owners from giving out the token again, even if the call has written nothing.
     fn take_token(&mut self, token: u64) {
         let state = &mut *self.state;
-        let Some(pipeline) = state.role.pipeline_mut() else {
+        let Some(pipeline) = state.pipeline.as_deref_mut() else {
             return;
         };
         state.written_at = state.written_at.max(pipeline.tokens().take(token));

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tenure_engine::{Lookups, OwnedArgs};
-use tenure_ownership::{Standing, Ticket};
+use tenure_ownership::{Blocked, Standing, Ticket};
 use tenure_types::BootTime;
 
 use super::{MemoryNeed, OpenTransaction, Turn};
@@ -30,7 +30,7 @@ pub(crate) struct PausedScript {
     /// Client that runs it.
     client: Rc<Client>,
     begun_at: BootTime,
-    may_write: bool,
+    blocked: Option<Blocked>,
     hold: Option<Ticket>,
     info: ScriptInfo,
     end: Option<ScriptEnd>,
@@ -91,7 +91,7 @@ impl Turn<'_> {
             transaction,
             client: Rc::clone(client),
             begun_at,
-            may_write: self.may_write,
+            blocked: self.status.blocked,
             hold: self.hold.take(),
             info: info.clone(),
             end: None,
@@ -114,9 +114,9 @@ impl Turn<'_> {
             effects_before: image.settled_bytes(),
             ..paused.transaction
         });
-        self.may_write = paused.may_write;
+        self.status.blocked = paused.blocked;
         self.hold = self.hold.max(paused.hold);
-        let is_owner_gone = self.standing != Standing::Primary;
+        let is_owner_gone = self.status.standing() != Standing::Primary;
         match paused.end.or(is_owner_gone.then_some(ScriptEnd::OwnerChanged)) {
             None => Ok(()),
             Some(end) => {
@@ -134,7 +134,7 @@ impl Turn<'_> {
             paused.waiting.wake();
             // Later commands of this turn don't inherit its time and its credit.
             self.state.image.begin_turn(self.wall, self.mode);
-            self.may_write = self.state.may_write();
+            self.status.blocked = self.state.refuses_writes();
         }
         self.end_transaction();
     }
@@ -191,11 +191,11 @@ impl Turn<'_> {
 
     /// Notes that any key may have changed: those that a script wrote before a pause are noted for an earlier record.
     fn note_all_written(&mut self) {
-        let State { image, role, .. } = &mut *self.state;
+        let State { image, pipeline, .. } = &mut *self.state;
         if image.effects_bytes() == image.settled_bytes() {
             return;
         }
-        if let Some(pipeline) = role.pipeline_mut() {
+        if let Some(pipeline) = pipeline {
             let all = Lookups {
                 keys: Vec::new(),
                 all: true,

@@ -7,7 +7,6 @@ use tenure_engine::Reply;
 use tenure_engine::command::Flags;
 
 use super::Dispatch;
-use super::waits::uses_data;
 use crate::output::Writer;
 use crate::session::{Next, Registered, Rejection};
 
@@ -25,7 +24,7 @@ impl Dispatch<'_, '_> {
         } else if is_queueing && !flags.has(Flags::NOT_QUEUED) {
             self.output.put(b"+QUEUED\r\n");
             Some(Ok(Next::Continue))
-        } else if uses_data(command) || flags.has(Flags::PUBSUB) {
+        } else if command.request().uses_data() || flags.has(Flags::PUBSUB) {
             // The watch ends here, because the application may have forgotten it and never send EXEC.
             let (frontend, watch) = (&self.replica.frontend, self.session.watch.take());
             if let Some(warning) = watch.and(frontend.lost_watch_warning(self.client)) {

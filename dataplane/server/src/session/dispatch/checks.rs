@@ -5,10 +5,10 @@ use std::num::NonZeroU8;
 
 use tenure_engine::command::{BorrowedSpec, Flags, specs};
 use tenure_engine::{Args, DatabaseNumber};
+use tenure_ownership::life::Admit;
 use tracing::debug;
 
 use super::Dispatch;
-use super::waits::uses_data;
 use crate::access::{Context, Denial, Lack, check};
 use crate::client::Client;
 use crate::command_name::CommandName;
@@ -39,12 +39,21 @@ impl Dispatch<'_, '_> {
         }
     }
 
-    /// Checks whether a command of the client or of its script may run or be queued. Returns the slots of its keys.
-    pub(in crate::session) fn admit(
+    /// Checks whether a command of a script may run. Returns the slots of its keys.
+    pub(in crate::session) fn check_call(&self, command: &Registered, args: Args<'_>) -> Result<KeySlots, Rejection> {
+        let slots = KeySlots::of(&command.spec(), args);
+        let admit = self.turn.status().admit(&self.describe(command, slots));
+        self.check(command, args, Context::Script, (slots, admit))
+    }
+
+    /// Checks whether a command may run or be queued, given the slots of its keys and the decision of the replica. Returns the slots of all
+    /// keys that it reaches.
+    pub(super) fn check(
         &self,
         command: &Registered,
         args: Args<'_>,
         context: Context,
+        (mut slots, admit): (KeySlots, Admit),
     ) -> Result<KeySlots, Rejection> {
         let spec = command.spec();
         // 1. The number of arguments fits.
@@ -75,14 +84,12 @@ impl Dispatch<'_, '_> {
             permitted => permitted?,
         }
         // 5. A connection that is reserved for messages allows the command.
-        let is_for_subscribers = spec.flags.has(Flags::ALLOW_SUBSCRIBED);
-        if self.session.is_listening() && !is_for_subscribers {
+        if self.session.is_listening() && !spec.flags.has(Flags::ALLOW_SUBSCRIBED) {
             let command = command.name();
             return Err(Rejection::Subscribed { command });
         }
         // 6. The keys may meet, and this replica serves their slots. For EXEC: those of all queued commands.
-        let mut slots = KeySlots::of(&spec, args);
-        self.check_route(slots, &spec, self.session.readonly)?;
+        self.check_route(slots, admit)?;
         if let Some(transaction) = transaction.filter(|_| spec.flags.has(Flags::RUNS_QUEUE)) {
             slots = self.admit_exec(transaction)?;
         }
@@ -92,14 +99,8 @@ impl Dispatch<'_, '_> {
             self.replica.note_crossed_slots();
         }
         // 7. The state of the replica allows the command.
-        match command {
-            // Outside of a transaction, the turn checks this when it runs the command.
-            Registered::Engine(_) | Registered::Plugin(_) if transaction.is_some() => self.turn.can_run(spec.flags)?,
-            Registered::Engine(_) | Registered::Plugin(_) => {}
-            // Subscriptions work without the data, so PING must not make a subscriber reconnect.
-            Registered::Session(_) if is_for_subscribers && self.session.subscriber.is_some() => {}
-            Registered::Session(_) if self.is_asleep() && !uses_data(command) => {}
-            Registered::Session(command) => self.turn.can_answer(command.spec.flags)?,
+        if let Admit::Refuse(reason) = admit {
+            return Err(Refusal::from(reason).into());
         }
         Ok(slots)
     }
@@ -166,8 +167,14 @@ impl Dispatch<'_, '_> {
             .map(|queued| queued.slots)
             .fold(KeySlots::None, KeySlots::and);
         self.routes.check_together(all)?;
-        for queued in queue {
-            self.check_route(queued.slots, &queued.command.spec(), self.session.readonly)?;
+        // A sealed replica has no better address for a command without keys, and would hide the redirection of a later one.
+        let is_sealed = self.replica.is_sealed();
+        for queued in queue
+            .iter()
+            .filter(|queued| !is_sealed || queued.slots != KeySlots::None)
+        {
+            let request = self.describe(&queued.command, queued.slots);
+            self.check_route(queued.slots, self.turn.status().admit(&request))?;
         }
         Ok(all)
     }
