@@ -236,7 +236,7 @@ async fn after_a_merge_the_spare_addresses_answer_without_keys_and_redirect_the_
     let (mut client, mut subscriber) = (connect(spare.1).await, connect(kept.1).await);
     client.ask("INCR a", ":1\r\n").await;
     subscriber.subscribe("subscribe", "news").await;
-    client.send("MULTI\r\nDBSIZE\r\nINCR a\r\n").await;
+    client.send("MULTI\r\nFUNCTION DUMP\r\nINCR a\r\n").await;
     client.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n").await;
     nodes.load(shards(60, &[kept])).await;
     nodes.switch().await;
