@@ -244,7 +244,9 @@ impl Life {
             (Phase::Waking(_, Wake::Unowned(..)), _) => {
                 matches!(event, Event::Idle(_) | Event::Progressed) || phase.lacks_room() != before.lacks_room()
             }
-            (_, Event::ChangeExpected | Event::Fencing | Event::Granted) => true,
+            // A log that reports a status but commits no fence must not prolong the wait with each attempt.
+            (_, Event::Fencing) => self.waits_until(now).is_none(),
+            (_, Event::ChangeExpected | Event::Granted) => true,
             _ => stops_owning,
         };
         let end_role = (before.standing(None), before.owns()) != (phase.standing(None), phase.owns());

@@ -157,6 +157,17 @@ fn requests_wait_for_a_replica_that_wakes_only_while_it_makes_progress() {
     assert_eq!(following.waits_until(at(110)), None);
 }
 
+#[test]
+fn fences_without_an_answer_hold_no_request_for_ever() {
+    let following = after(Life::new(false, LEASE, START), &[Event::Loaded, Event::CaughtUp], START);
+    let attempt = |life, second| after(life, &[Event::Fencing, Event::NotGranted], at(second));
+    let life = (100..106).fold(following, attempt);
+    assert_eq!(
+        (life.waits_until(at(105)), life.waits_until(at(106))),
+        (Some(at(106)), None)
+    );
+}
+
 /// Returns the kinds of requests, which are the columns of [`TABLE`].
 fn requests() -> [(&'static str, Request); 15] {
     let of = |kind, flags: &[Flags], keys| Request {
@@ -347,7 +358,7 @@ fn every_state_answers_every_kind_of_request_as_the_table_says() {
 
 #[test]
 fn the_table_has_every_phase() {
-    // These details decide which replica takes the shard, and no request.
+    // The table omits the kind of clients and `is_heir`: they only affect which replica takes the shard.
     let plain = |phase: Phase| {
         format!("{phase:?}")
             .replace("Forwarded", "Direct")
