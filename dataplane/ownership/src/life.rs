@@ -28,7 +28,7 @@ const LEASES_MAX: u32 = 2;
 /// Maximum wait for a replica that wakes and makes no progress.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same without room: enough for a move, and less than the default timeout of client libraries.
+/// Maximum wait for a replica that lacks the memory to wake. Enough for a move, and less than the default timeout of client libraries.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Phase of a replica, and the time for which its requests wait for an owner.
@@ -65,7 +65,7 @@ pub enum Step {
     CatchingUp,
     /// The replica applies the records of the owner, and answers reads unless it is stale.
     Following(Follower),
-    /// The same, while its fence is in flight.
+    /// The replica follows, and its fence is in flight.
     TakingOver(Follower),
     /// The replica owns an epoch. The [`Validity`] of its lease determines what it executes.
     Owning,
@@ -117,20 +117,20 @@ pub enum Wake {
 /// Kinds of clients that have come to a replica since its shard last had a primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Clients {
-    /// None, or only those of its own address.
+    /// No client has come by the URL.
     Direct,
-    /// Those of the URL. The replica takes the shard before the others, because these clients follow no redirection.
+    /// A client has come by the URL. The replica takes the shard before the others, because such clients follow no redirection.
     Forwarded,
 }
 
 /// Distance of a child from its parents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Distance {
-    /// It loads a parent, or lags behind one.
+    /// The child loads a parent, or lags behind one.
     Far,
-    /// It would have the seals within a moment, so requests may wait for it.
+    /// The child is close behind all parents, so requests may wait for it.
     Close,
-    /// It has the seals of all parents, and catches up with its own stream.
+    /// The child has the seals of all parents, and catches up with its own stream.
     Arrived,
 }
 
@@ -147,7 +147,7 @@ pub enum Why {
     Damaged,
 }
 
-/// Something that has happened to a replica.
+/// Event in the life of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     /// An owner is about to come or go: a request has met a replica that sleeps, the owner stops executing, or a parent is sealed.

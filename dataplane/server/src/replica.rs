@@ -162,7 +162,7 @@ pub(crate) struct Replica {
     /// Plugins that are attached to the cluster.
     plugins: Rc<Plugins>,
     state: RefCell<State>,
-    /// Beside the state, because it is read during turns, which borrow that. Changed by [`Replica::advance`].
+    /// State machine, changed by [`Replica::advance`]. Not a part of `state`, because a turn reads it while it borrows `state`.
     life: Cell<Life>,
     used: Use,
     health: Health,

@@ -230,6 +230,7 @@ impl Chaos {
         match self.random.below(1000) {
             0..500 if self.pause_left > 0 => {
                 self.nodes.iter().for_each(Node::poll);
+                // The clock of tokio is paused, so this only skips time towards `sleep_after`.
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
             0..4 if self.layout.sleeps_after(STREAM).is_some() => {
