@@ -21,12 +21,11 @@ use tenure_log::{
 };
 use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId};
 use tenure_wire::{USERS_LEASE, control_v1 as wire};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use crate::desired;
-use crate::shared::Shared;
+use crate::shared::{Shared, Worlds};
 use crate::view::View;
 
 const STREAM: StreamId = StreamId::BULLETIN;
@@ -61,7 +60,7 @@ struct Bulletin {
 }
 
 /// Compares the database with the bulletin, and keeps that current while this process leads. Never returns.
-pub(crate) async fn keep_bulletin(shared: Shared, mut world: watch::Receiver<Option<Arc<World>>>) {
+pub(crate) async fn keep_bulletin(shared: Shared, mut world: Worlds) {
     let (mut bulletin, began) = (Bulletin::default(), Instant::now());
     let generation = |world: &Option<Arc<World>>| world.as_ref().map(|world| world.generation);
     loop {

@@ -5,8 +5,6 @@ use std::net::Ipv6Addr;
 
 use tenure_control_model::{Cluster, Gateway, PortRange, RestingPort, SharedPort, World, Write, free_client_port};
 
-use crate::service::{ApiError, Code};
-
 /// Addresses at which applications connect. Every data node accepts clients of every cluster there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clients {
@@ -119,20 +117,6 @@ impl Clients {
             .count();
         let resting = world.resting_ports.iter().filter(|row| free.remove(&row.port)).count();
         [used, resting, free.len()]
-    }
-
-    /// Returns the error for a URL that can't get a port.
-    pub(crate) fn no_free_port(&self, world: &World) -> ApiError {
-        let [_, resting, _] = self.count_ports(world);
-        let free = match resting {
-            0 => String::new(),
-            _ => format!(", or to free some of the {resting} that other tenants have left, with `tenure port free`"),
-        };
-        let detail = format!(
-            "every port for clients is taken: delete a cluster, or ask the operator to add ports to [clients] ports in the \
-             configuration of the control plane{free}"
-        );
-        ApiError::new(Code::NoCapacity, detail)
     }
 
     fn has(&self, port: u16) -> bool {

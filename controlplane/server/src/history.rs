@@ -3,18 +3,15 @@
 //! almost nothing. Nothing is stored in SQL, so the history begins with the start of this process.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tenure_admin::{Latency, MetricsHistory, MetricsPoint};
 use tenure_control_model::{Cluster, ClusterId, World};
 use tenure_types::{NodeId, StreamId, WallTime};
 use tenure_wire::control_v1::{self as wire, ReplicaTraffic};
-use tokio::sync::watch;
 
-use crate::focus::Focus;
 use crate::observed::is_recent;
-use crate::shared::Shared;
 use crate::view::View;
 
 /// Time for which a report counts. Nodes report every two seconds, and a longer time would hide a failover.
@@ -80,6 +77,12 @@ impl History {
         let by_stream = |replica: ReplicaTraffic| (StreamId::from_bits(replica.stream), replica);
         let replicas = report.replicas.into_iter().map(by_stream).collect();
         self.lock().traffic.insert(NodeId::new(report.node), (now, replicas));
+    }
+
+    /// Returns the time until the next sample, which is taken just after the beginning of a step.
+    pub(crate) fn next_sample_in(now: WallTime) -> Duration {
+        let step_millis = Range::FiveMinutes.step_seconds() * 1000;
+        Duration::from_millis(step_millis - now.as_unix_millis() % step_millis + 10)
     }
 
     /// Adds a point to every cluster in focus, and forgets deleted ones. Returns those that need a point next time, too.
@@ -172,21 +175,6 @@ impl Series {
         let open = self.open.filter(|open| open.0 == step).map(|open| open.2);
         let quiet = self.quiet_from.filter(|from| *from <= step);
         complete.or(open).or(quiet.map(|_| MetricsPoint::default()))
-    }
-}
-
-/// Samples all clusters at the beginning of each step, forever.
-pub(crate) async fn record(shared: Shared, worlds: watch::Receiver<Option<Arc<World>>>) {
-    let step_millis = Range::FiveMinutes.step_seconds() * 1000;
-    let mut focus = Focus::default();
-    loop {
-        let left_millis = step_millis - shared.now().as_unix_millis() % step_millis;
-        tokio::time::sleep(Duration::from_millis(left_millis + 10)).await;
-        let world = worlds.borrow().clone();
-        if let Some(world) = world {
-            let view = focus.next(&shared.view_of(World::clone(&world), Duration::ZERO));
-            focus.keep(shared.history.sample(&view));
-        }
     }
 }
 

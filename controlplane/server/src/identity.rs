@@ -4,7 +4,6 @@
 
 mod enrolment;
 mod own;
-mod port;
 
 use std::collections::BTreeSet;
 
@@ -16,11 +15,8 @@ use tenure_identity::{
 };
 use tenure_types::{NodeName, NodeRole, WallTime};
 
-#[cfg(test)]
-pub(crate) use self::enrolment::{Refusal, decide, visit};
+pub(crate) use self::enrolment::{Enrolled, Refusal, decide, visit};
 pub use self::own::OwnIdentity;
-pub(crate) use self::port::renew_expired;
-pub(crate) use self::port::{Peer, Port, connections};
 use crate::view::View;
 
 /// Process that needs a grant.

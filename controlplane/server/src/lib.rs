@@ -7,28 +7,45 @@
 //!   rest ─▶ service ─▶ requests, operations ─▶ Store ◀─ reconcilers, workflows ◀─ observed ◀─ log (Describe)
 //!                                                │                │                            ▲
 //!                                                ▼                └── Fence, Delete ───────────┘
-//!                                     sessions, snapshots ──▶ data nodes and snapshotters (desired state down, reported state up)
+//!                                  sessions, snapshotters ──▶ data nodes and snapshotters (desired state down, reported state up)
+//! ```
+//!
+//! A module imports only those after it. `cargo xtask verify` checks that.
+//!
+//! ```modules
+//! run, recover                                              # start a control plane, or a recovery
+//! rest, observe, sessions, snapshotters                     # talk to users, the log, data nodes and snapshotters
+//! node_port, process_reports                                # admit nodes, and store what processes report
+//! reconcile, requests, operations                           # decide on changes
+//! moves, handover, waits, workflow, reader, settings        # steps and rules that the decisions share
+//! service, bulletin, shared                                 # run requests, write the bulletin, hold the dependencies
+//! metrics, history, status, show                            # describe the state to people
+//! certificates, processes, identity, view                   # the state at one moment, and what follows from it
+//! snapshots, desired, convert, stall, observed, text        # facts and formats that need no view
+//! options, clients, backup, timeline, built_in, plugin_check, generated    # configuration and interfaces to the outside
 //! ```
 
-mod allocations;
 mod backup;
 mod built_in;
 mod bulletin;
+mod certificates;
 mod clients;
 mod convert;
 mod desired;
-mod focus;
 #[allow(missing_docs, clippy::all, unreachable_pub)]
 mod generated;
+mod handover;
 mod history;
 mod identity;
 mod metrics;
 mod moves;
+mod node_port;
 mod observe;
 mod observed;
 mod operations;
 mod options;
 mod plugin_check;
+mod process_reports;
 mod processes;
 mod reader;
 mod reconcile;
@@ -41,13 +58,16 @@ mod sessions;
 mod settings;
 mod shared;
 mod show;
-mod sleep;
 mod snapshots;
+mod snapshotters;
 mod stall;
+mod status;
 #[cfg(test)]
 mod testing;
+mod text;
 mod timeline;
 mod view;
+mod waits;
 mod workflow;
 
 pub use backup::{BackupPlan, BackupState, BackupTarget};

@@ -19,7 +19,7 @@ use tenure_types::NodeId;
 
 pub(crate) use self::progress::{abort, finish, in_progress, plan};
 use crate::service::body::{Field, is_whole};
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Maximum number of moves that a request plans.

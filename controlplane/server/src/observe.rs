@@ -12,12 +12,11 @@ use tenure_types::{StreamId, Timeline, WallTime};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::focus::Focus;
 use crate::observed::{Observed, Unsaved, since};
 use crate::reconcile::fence_after;
 use crate::sessions::ReportBuffer;
-use crate::shared::Shared;
-use crate::sleep::asleep_in;
+use crate::shared::{Shared, Worlds};
+use crate::view::{Focus, asleep_in};
 
 /// Interval between rounds: a sixth of the shortest lease, so that silent owners are noticed as early as by the nodes.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +34,7 @@ const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// Polls the log, and sends the result of each round to `sender`. Returns only if the timeline of the database was superseded.
 pub(crate) async fn observe(
     shared: Shared,
-    mut world: watch::Receiver<Option<Arc<World>>>,
+    mut world: Worlds,
     sender: watch::Sender<Arc<Observed>>,
     reports: Arc<ReportBuffer>,
 ) -> Timeline {
@@ -248,7 +247,7 @@ mod tests {
     #[test]
     fn the_log_is_not_asked_while_all_replicas_sleep_in_the_epoch_that_it_has_shown_released() {
         let is_spared = |edit: fn(&mut World, &mut StreamSeen)| {
-            let (mut world, observed) = crate::sleep::tests::asleep();
+            let (mut world, observed) = crate::testing::asleep();
             let mut streams = observed.streams;
             edit(&mut world, streams.get_mut(&stream(1)).unwrap());
             confirm_asleep(&mut streams, &world, &world.shards[0], NOW)

@@ -1,4 +1,5 @@
 //! Operations, one file each: the request that starts it, and the workflow that carries it out.
+//! Only the workflow of a failover is elsewhere, in `handover`, because moves share its steps and have to wait for it.
 
 pub(crate) mod change_password;
 pub(crate) mod create_cluster;
@@ -13,8 +14,8 @@ pub(crate) mod rotate_authority;
 pub(crate) mod update_cluster;
 pub(crate) mod upgrade;
 pub(crate) mod verify_log;
-pub(crate) mod waits;
 
+use crate::handover::Failover;
 use crate::workflow::Kind;
 
 /// Workflows of all operations.
@@ -25,7 +26,7 @@ pub(crate) const WORKFLOWS: &[Kind] = &[
     Kind::of::<delete_cluster::DeleteCluster>(),
     Kind::of::<drain_node::DrainNode>(),
     Kind::of::<drain_node::RemoveNode>(),
-    Kind::of::<failover::Failover>(),
+    Kind::of::<Failover>(),
     Kind::of::<plugins::AttachPlugin>(),
     Kind::of::<plugins::DetachPlugin>(),
     Kind::of::<rebalance::Rebalance>(),

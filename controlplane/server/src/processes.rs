@@ -1,30 +1,24 @@
-//! Processes of the platform: which of their reports count, and the report of this control plane.
-//! Nodes report when they ask for their grants. `requests/status/machines` finds the problems in the reports.
+//! Processes of the platform: which of their reports count, and when they are silent or forgotten.
+//! `process_reports` stores the reports, and `status/machines` finds the problems in them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tenure_control_model::{Process, World, Write};
+use tenure_control_model::Process;
 use tenure_types::{NodeName, ProcessReport, StoreSeen};
-use tokio::sync::watch;
-use tokio::time::timeout;
-use tracing::{debug, info};
 
 use crate::observed::is_recent;
-use crate::operations::upgrade::restart_ordered;
-use crate::requests::discovery::UNLIST_AFTER;
-use crate::shared::Shared;
 use crate::view::View;
-
-/// Maximum interval between two reports of a process.
-pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time without a report after which a process is silent.
 const SILENT_AFTER: Duration = Duration::from_secs(25);
 
-/// Newest state of the database. `None` before the first one is read.
-pub(crate) type Worlds = watch::Receiver<Option<Arc<World>>>;
+/// Time without a renewal of its row after which a control plane is down.
+pub(crate) const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time without contact after which a control plane, a snapshotter, or a data node without replicas, is no longer listed. Others do its
+/// work by then, and its alerts have been active for a day.
+pub(crate) const UNLIST_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// This process and its machine.
 #[async_trait]
@@ -79,40 +73,5 @@ impl View {
     /// Whether the reports of a process have stopped.
     pub(crate) fn is_silent(&self, process: &Process) -> bool {
         !is_recent(process.seen_at, self.now, SILENT_AFTER)
-    }
-}
-
-/// Stores a report. A lost one is repeated soon.
-pub(crate) async fn store(shared: &Shared, process: Process) {
-    if let Err(error) = shared.store.apply(Write::PutProcess(process).into()).await {
-        debug!(
-            error = crate::error_chain(&error),
-            "the report of a process could not be stored"
-        );
-    }
-}
-
-/// Reports this process forever, and stops it when an upgrade says so.
-pub(crate) async fn report_own(shared: Shared, mut worlds: Worlds) {
-    let (name, own) = (&shared.options.name, &shared.own);
-    loop {
-        let Some(report) = own.report().await else {
-            tokio::time::sleep(REPORT_INTERVAL).await;
-            continue;
-        };
-        let process = Process {
-            name: name.clone(),
-            seen_at: report.clock,
-            report,
-        };
-        store(&shared, process.clone()).await;
-        if timeout(REPORT_INTERVAL, restart_ordered(&mut worlds, &process))
-            .await
-            .is_ok()
-        {
-            info!("restarting for an upgrade");
-            own.stop();
-            return std::future::pending().await;
-        }
     }
 }

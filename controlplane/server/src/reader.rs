@@ -20,7 +20,7 @@ pub(crate) fn open(view: &View, cluster: &mut Cluster, preferred: Option<u16>) -
     if cluster.port.is_some() {
         let clients = &view.options.clients;
         let port = clients.free_port(view, cluster, &name, preferred);
-        cluster.spec.reader_port = Some(port.ok_or_else(|| clients.no_free_port(view))?);
+        cluster.spec.reader_port = Some(port.ok_or_else(|| ApiError::no_free_port(view))?);
     }
     Ok(())
 }

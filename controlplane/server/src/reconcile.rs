@@ -29,6 +29,7 @@ mod quarantine;
 mod recovery;
 mod replace;
 mod retired;
+mod sleep;
 mod slots_crossed;
 mod snapshots;
 mod spread;
@@ -46,14 +47,12 @@ use tenure_wire::control_v1::Engines;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-pub(crate) use self::certificates::completed_certificate;
 pub(crate) use self::failover::fence_after;
 pub(crate) use self::lease::resign;
-use crate::focus::Focus;
 use crate::metrics::Reconciler;
 use crate::operations::WORKFLOWS;
 use crate::shared::Shared;
-use crate::view::View;
+use crate::view::{Focus, View};
 use crate::workflow::Driver;
 
 /// Interval between passes without a wake-up. Changes wake the reconcilers, and so does `observe` while an operation
@@ -251,7 +250,7 @@ impl Leading {
         let plans: [fn(&View) -> Vec<Change>; 9] = [
             epochs::plan,
             crate::moves::plan,
-            crate::sleep::plan,
+            sleep::plan,
             snapshots::plan,
             cleanup::plan,
             gateway::plan,

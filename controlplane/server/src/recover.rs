@@ -8,7 +8,7 @@ use tenure_types::WallTime;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::identity::renew_expired;
+use crate::node_port::renew_expired;
 use crate::options::Options;
 use crate::timeline::{TimelineError, begin_recovery};
 

@@ -24,19 +24,23 @@ use crate::backup::{Backup, BackupPlan, BackupState};
 use crate::built_in::BuiltInPlugins;
 use crate::generated::nodes_server::NodesServer;
 use crate::generated::snapshotters_server::SnapshottersServer;
-use crate::identity::{OwnIdentity, Port, ca_pem, connections};
+use crate::history::History;
+use crate::identity::{OwnIdentity, ca_pem};
 use crate::metrics::Metrics;
+use crate::node_port::{Port, connections};
 use crate::observe::observe;
 use crate::observed::Observed;
 use crate::options::Options;
 use crate::plugin_check::PluginCheck;
-use crate::processes::{OwnProcess, report_own};
+use crate::process_reports::report_own;
+use crate::processes::OwnProcess;
 use crate::reconcile::{Reconcilers, resign};
 use crate::rest::{Bounds, RestError, router, serve_rest};
 use crate::service::Service;
 use crate::sessions::{ReportBuffer, Sessions, Transfers, store_reports};
-use crate::shared::Shared;
-use crate::snapshots::Exchanges;
+use crate::shared::{Shared, Worlds};
+use crate::snapshotters::Exchanges;
+use crate::view::Focus;
 
 /// Maximum size of a message from a node or snapshotter: the desired state that a node returns for a recovery.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -179,7 +183,7 @@ pub async fn run(parts: Parts, stop: impl Future<Output = ()> + Send + 'static) 
     let observing = observe(shared.clone(), world.clone(), observed_sender, Arc::clone(&buffer));
     tasks.spawn(async move { Err(RunError::Superseded(observing.await)) });
     tasks.spawn(forever(crate::bulletin::keep_bulletin(shared.clone(), world.clone())));
-    tasks.spawn(forever(crate::history::record(shared.clone(), world.clone())));
+    tasks.spawn(forever(record_history(shared.clone(), world.clone())));
     tasks.spawn(forever(store_reports(shared.clone(), world, buffer)));
     tasks.spawn(forever(
         Reconcilers::new(shared.clone(), world_sender, engines_sender).run(),
@@ -220,12 +224,7 @@ async fn forever(task: impl Future<Output = ()>) -> Result<(), RunError> {
 }
 
 /// Keeps the credentials of this process and `exported` current, forever.
-async fn renew(
-    mut own: OwnIdentity,
-    shared: Shared,
-    mut worlds: watch::Receiver<Option<Arc<World>>>,
-    exported: watch::Sender<String>,
-) {
+async fn renew(mut own: OwnIdentity, shared: Shared, mut worlds: Worlds, exported: watch::Sender<String>) {
     // Certificates expire while the database does not answer, too.
     while !matches!(
         tokio::time::timeout(RENEWAL_INTERVAL, worlds.changed()).await,
@@ -242,6 +241,19 @@ async fn renew(
         }
         let pem = ca_pem(&world, shared.supplied.borrow().as_deref());
         exported.send_if_modified(|known| std::mem::replace(known, pem.clone()) != pem);
+    }
+}
+
+/// Samples all clusters for their history, forever.
+async fn record_history(shared: Shared, worlds: Worlds) {
+    let mut focus = Focus::default();
+    loop {
+        tokio::time::sleep(History::next_sample_in(shared.now())).await;
+        let world = worlds.borrow().clone();
+        if let Some(world) = world {
+            let view = focus.next(&shared.view_of(World::clone(&world), Duration::ZERO));
+            focus.keep(shared.history.sample(&view));
+        }
     }
 }
 

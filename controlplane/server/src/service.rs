@@ -28,7 +28,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_control_model::{ApiKey, ApiKeyId, OperationId, Tenant, TenantKey, World};
+use tenure_control_model::{ApiKey, OperationId, Tenant, TenantKey, World};
 use tenure_types::BootTime;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -48,9 +48,6 @@ pub(crate) use self::request::{Argument, Body, DRY_RUN, Form, IF_MATCH, Reply, R
 pub use self::token::{ParseTokenError, Token};
 use crate::shared::Shared;
 use crate::view::{CATCH_UP_MAX, View};
-
-/// Key of requests that a client has sent to its cluster, such as ACL SETUSER. No API key has this id.
-pub(crate) const NO_KEY: ApiKeyId = ApiKeyId::new(0);
 
 /// Maximum number of requests that wait for the end of an operation. Each reads the database five times a second.
 pub(crate) const WAITING_MAX: usize = 256;

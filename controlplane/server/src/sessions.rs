@@ -37,11 +37,11 @@ pub(crate) use self::module::Transfers;
 use crate::convert::{self, Registration};
 use crate::desired::{self, desired};
 use crate::generated::nodes_server::Nodes;
-use crate::identity::Peer;
+use crate::node_port::Peer;
 use crate::observed::is_recent;
 use crate::service::Service;
-use crate::shared::Shared;
-use crate::show::data_node;
+use crate::shared::{Shared, Worlds};
+use crate::text::data_node;
 
 /// Timeout for the first message of a node.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ pub(crate) struct Sessions {
     pub(crate) shared: Shared,
     pub(crate) buffer: Arc<ReportBuffer>,
     /// Newest state that was read from the database. `None` before the first read.
-    pub(crate) world: watch::Receiver<Option<Arc<World>>>,
+    pub(crate) world: Worlds,
     /// Engines of all nodes, which each node is sent. `None` before the first pass of the reconcilers.
     pub(crate) engines: watch::Receiver<Option<wire::Engines>>,
     pub(crate) transfers: Transfers,

@@ -14,7 +14,6 @@ use tenure_log::Log;
 use tenure_types::{Clock, Vocabulary, WallTime};
 use tokio::sync::{Notify, watch};
 
-use crate::allocations::Allocations;
 use crate::backup::BackupState;
 use crate::built_in::BuiltInPlugins;
 use crate::history::History;
@@ -24,7 +23,10 @@ use crate::options::Options;
 use crate::plugin_check::PluginCheck;
 use crate::processes::OwnProcess;
 use crate::stall::Stalls;
-use crate::view::View;
+use crate::view::{Allocations, View};
+
+/// Newest state of the database. `None` before the first one is read.
+pub(crate) type Worlds = watch::Receiver<Option<Arc<World>>>;
 
 /// Dependencies that all parts of the control plane share. Clones refer to the same instances.
 #[derive(Clone)]

@@ -12,7 +12,6 @@ mod record;
 mod shard;
 mod snapshot;
 mod tenant;
-mod text;
 
 pub(crate) use cluster::{cluster, deleted_cluster, trusted_by_clients, user};
 pub(crate) use conditions::conditions;
@@ -22,8 +21,7 @@ pub(crate) use lease::{lease, log_groups};
 pub(crate) use node::node;
 pub(crate) use operation::operation;
 pub(crate) use plugin::{plugin, plugin_log_line};
-pub(crate) use record::{audit_entry, event};
+pub(crate) use record::{NO_KEY, audit_entry, event};
 pub(crate) use shard::shards;
 pub(crate) use snapshot::snapshot;
 pub(crate) use tenant::tenant;
-pub(crate) use text::{data_node, data_node_of, etag, log_node, time, time_of};

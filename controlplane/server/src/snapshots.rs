@@ -1,12 +1,7 @@
-//! Snapshotters: their orders, their reports, and the state of the snapshots of clusters.
-//! Guarantees that one snapshotter is active at a time, as far as this control plane can tell, and that its report is
-//! in SQL before it is answered. Reports of inactive snapshotters change nothing. The snapshotter decides when to make
-//! a snapshot, and what the log trims.
+//! State of the snapshots of clusters, and of the snapshotters that make them.
+//! Only reads the world. `snapshotters` stores the reports that it comes from, and sends the orders.
 
-mod exchange;
 mod freshness;
-mod orders;
-mod report;
 mod window;
 
 use std::time::Duration;
@@ -14,10 +9,7 @@ use std::time::Duration;
 use tenure_control_model::{ClusterId, Shard, Snapshotter, World};
 use tenure_types::WallTime;
 
-pub(crate) use self::exchange::Exchanges;
 pub(crate) use self::freshness::{Freshness, Stale, freshness};
-#[cfg(test)]
-pub(crate) use self::orders::orders;
 pub(crate) use self::window::{
     first_moment, inherited_from, lineage_of, restorable_lineage, short_window, window_from,
 };

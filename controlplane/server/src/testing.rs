@@ -73,9 +73,9 @@ static AUTHORITIES: LazyLock<World> = LazyLock::new(|| {
 });
 
 /// Returns a caller with the certificate of a node.
-pub(crate) fn peer(role: tenure_types::NodeRole, number: u64) -> crate::identity::Peer {
+pub(crate) fn peer(role: tenure_types::NodeRole, number: u64) -> crate::node_port::Peer {
     let name = Some(role.node(NodeId::new(number)).into());
-    crate::identity::Peer { name, ip: None }
+    crate::node_port::Peer { name, ip: None }
 }
 
 pub(crate) fn gateway_node(number: u8) -> GatewayNode {
@@ -345,6 +345,19 @@ pub(crate) fn observed() -> Observed {
         streams: [(stream(1), seen(1, 1)), (stream(2), seen(2, 2))].into(),
         ..Observed::default()
     }
+}
+
+/// Returns the state in which both shards of `shop` are asleep.
+pub(crate) fn asleep() -> (World, Observed) {
+    let (mut world, mut observed) = (world(), observed());
+    world.clusters[SHOP].spec.sleep_after_seconds = Some(600);
+    for (node, replica) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        world.reports[node].replicas[replica].standing = Standing::Asleep;
+    }
+    for seen in observed.streams.values_mut() {
+        (seen.released, seen.silent) = (true, Duration::from_secs(60));
+    }
+    (world, observed)
 }
 
 fn shard(number: u32, preferred: u64) -> Shard {

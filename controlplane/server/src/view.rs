@@ -2,6 +2,10 @@
 //! Adds to the lookups of [`World`] what depends on the time. Decisions use only recent reports; `last_…` returns them at any age, for
 //! display. Creating a view takes constant time.
 
+mod allocations;
+mod focus;
+mod sleep;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,7 +18,9 @@ use tenure_control_model::{
 use tenure_identity::Supplied;
 use tenure_types::{BootTime, Check, Epoch, NodeId, Owner, Quota, QuotaUse, WallTime};
 
-use crate::allocations::Allocations;
+pub(crate) use self::allocations::Allocations;
+pub(crate) use self::focus::Focus;
+pub(crate) use self::sleep::asleep_in;
 use crate::observed::{Observed, is_recent, since};
 use crate::options::Options;
 use crate::snapshots::SNAPSHOTTER_TIMEOUT;

@@ -18,7 +18,7 @@ use tenure_wire::control_v1::EnrolmentRequest;
 use tenure_wire::control_v1::enrolment_answer::Outcome;
 
 use super::{Subject, event, grant, trusted_for_nodes};
-use crate::show::time;
+use crate::text::time;
 use crate::view::View;
 
 /// Maximum number of nodes whose keys are not revoked.

@@ -13,8 +13,9 @@ use tenure_control_model::{Cluster, ClusterState, World, largest_shard};
 use tenure_types::{ClusterSpec, QuotaUse, TenantCode};
 
 use super::gauge_value;
-use crate::requests::status::of_platform;
-use crate::show::{conditions, data_node};
+use crate::show::conditions;
+use crate::status::of_platform;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Metric and the function that fills its series from the state.

@@ -5,11 +5,11 @@ use tenure_control_model::{Change, NodePolicy, Replica, Shard, Standing, Write};
 use tenure_types::NodeId;
 
 use super::event;
+use crate::handover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
 use crate::observed::since;
-use crate::operations::failover::{hand_over, is_failing_over, is_handing_over, most_advanced, withdrawn};
-use crate::operations::waits::{ROLLOUT_TIMEOUT, is_lost, not_following, not_loaded, not_started, without_generation};
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
+use crate::waits::{ROLLOUT_TIMEOUT, is_lost, not_following, not_loaded, not_started, without_generation};
 
 pub(crate) fn plan(view: &View) -> Vec<Change> {
     let added = view.replicas_in_focus().filter(|replica| replica.replaces.is_some());

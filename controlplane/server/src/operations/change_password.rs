@@ -7,11 +7,11 @@ use tenure_admin::{self as api, ClusterChange, PasswordAction};
 use tenure_control_model::{Change, ClusterId, ClusterState, Lock, Role, Write};
 use tenure_types::{Allowed, User};
 
-use super::waits::{IRREVOCABLE, OnNode, rollout_with_users};
 use crate::service::body::Field;
 use crate::service::{ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape};
 use crate::settings::{PASSWORD, hash};
 use crate::view::View;
+use crate::waits::{IRREVOCABLE, OnNode, rollout_with_users};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 const APPLY: &str = "apply on nodes";

@@ -257,7 +257,7 @@ fn client_port(view: &View, new: &New, preferred: Option<u16>) -> Result<Option<
     if port.is_some() || has_name && own_port.is_none() {
         return Ok(port);
     }
-    Err(clients.no_free_port(view))
+    Err(ApiError::no_free_port(view))
 }
 
 /// Returns the plugins of a new cluster: the requested eviction policy, and those of the source.

@@ -21,12 +21,12 @@ use tenure_log::{Delete, Log};
 use tenure_types::{Lsn, StreamId, Timeline, WallTime};
 use tokio::time::{sleep, timeout};
 
-use super::waits::still_hosted;
 use crate::service::{ApiError, Argument, Call, Code, Decision, Form, IF_MATCH, Reply, Request, Scope};
-use crate::show::data_node;
 use crate::snapshots::{first_moment, lacking, lineage_of, next_begin, obstacle};
+use crate::text::data_node;
 use crate::timeline::is_superseded;
 use crate::view::View;
+use crate::waits::still_hosted;
 use crate::workflow::{self, Progress, Run, Workflow};
 
 /// Timeout for deleting streams, which takes two calls to the log.

@@ -17,14 +17,15 @@ use tenure_control_model::{
 use tenure_types::{NodeId, NodeRole};
 
 use super::WORKFLOWS;
-use super::failover::{hand_over, is_handing_over, most_advanced};
-use super::waits::{is_lost, is_still_hosted};
+use crate::handover::{hand_over, is_handing_over, most_advanced};
 use crate::identity::revoke;
 use crate::moves::{self, PARALLEL, PARALLEL_DEFAULT, PARALLEL_MAX, PLANNED_MAX, Planner, Target};
 use crate::service::body::{Field, read_or_default};
 use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape};
-use crate::show::{self, data_node};
+use crate::show;
+use crate::text::data_node;
 use crate::view::View;
+use crate::waits::{is_lost, is_still_hosted};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 /// Left out if the node keeps its clients.

@@ -14,13 +14,12 @@ use tenure_control_model::{
 use tenure_control_store::Limit;
 use tenure_plugin_abi::Manifest;
 
-use super::waits::{IRREVOCABLE, OnNode, rollout};
-use crate::requests::plugins::find_or_built_in;
 use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, IF_MATCH, Reply, Request, Scope, Shape, limit_reached,
 };
 use crate::view::View;
+use crate::waits::{IRREVOCABLE, OnNode, rollout};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 const LOAD: &str = "load on nodes";
@@ -61,7 +60,7 @@ async fn attach_version(call: &Call, version: &str) -> Result<Answer, ApiError> 
     let view = call.service.view().await?;
     // Looked up first, so that a wrong name of a cluster is reported as such.
     let cluster = call.cluster(&view)?;
-    let (plugin, storing) = find_or_built_in(call, call.name("name")?, version).await?;
+    let (plugin, storing) = call.plugin_or_built_in(call.name("name")?, version).await?;
     let mut checked = Vec::new();
     for other in view.attachments_of(cluster.id) {
         check_commands(&plugin, &call.plugin(&other.name, &other.version.to_string()).await?)?;
@@ -272,9 +271,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::operations::waits::ROLLOUT_TIMEOUT;
     use crate::options::Options;
     use crate::testing::{attachment, before, drive, observed, operation, world};
+    use crate::waits::ROLLOUT_TIMEOUT;
     use tenure_control_model::{OperationState, PluginSeen, Refusal};
     use tenure_types::TenantId;
 

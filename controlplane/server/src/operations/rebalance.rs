@@ -10,12 +10,12 @@ use tenure_admin::{self as api, MoveKind};
 use tenure_control_model::{Change, ClusterId, Lock, Role, Shard, ShardId, World, Write};
 use tenure_types::NodeId;
 
-use super::failover::{hand_over, is_handing_over};
-use super::waits::{follows, is_still_hosted};
+use crate::handover::{hand_over, is_handing_over};
 use crate::moves::{self, PARALLEL, PARALLEL_DEFAULT, PLANNED_MAX, Planner, Target};
 use crate::service::body::read_or_default;
 use crate::service::{ApiError, Body, Call, DRY_RUN, Decision, Reply, Request, Scope, Shape};
 use crate::view::View;
+use crate::waits::{follows, is_still_hosted};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 const MOVE: &str = "move replicas";

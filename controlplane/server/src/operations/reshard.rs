@@ -21,11 +21,11 @@ use tenure_types::{ClusterSpec, EvictionPolicy, NodeId, StreamId, WallTime};
 
 use super::create_cluster::added_shards;
 use super::delete_cluster::{removals, restoring_from};
-use super::waits::{follows, loaded, not_loaded, not_started, without_generation};
 use crate::service::{ApiError, Call, Code, Decision};
-use crate::show::data_node;
 use crate::snapshots::{idle, lacking, next_begin, obstacle};
+use crate::text::data_node;
 use crate::view::View;
+use crate::waits::{follows, loaded, not_loaded, not_started, without_generation};
 use crate::workflow::{self, Progress, Run, Workflow};
 
 const PREPARE: &str = "save old shards";

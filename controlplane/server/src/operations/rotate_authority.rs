@@ -17,7 +17,7 @@ use tracing::error;
 
 use crate::identity::add_authority;
 use crate::observed::{is_recent, since};
-use crate::requests::status::CONTROL_PLANE_TIMEOUT;
+use crate::processes::CONTROL_PLANE_TIMEOUT;
 use crate::service::body::{Field, read_nothing};
 use crate::service::{Answer, ApiError, Body, Call, Code, Decision, Reply, Request, Scope, Shape};
 use crate::show;

@@ -25,15 +25,15 @@ use tenure_types::{Allowed, ClusterMode, ClusterSpec, StreamId, User};
 use super::create_cluster::{body, create, streams};
 use super::plugins::{attaching, detaching};
 use super::reshard;
-use super::waits::{OnNode, not_following, not_started, rollout_with_users, still_hosted};
+use crate::certificates::completed_certificate;
 use crate::clients::port_taken;
-use crate::reconcile::completed_certificate;
 use crate::service::body::Field;
 use crate::service::{
     Answer, ApiError, Argument, Body, Call, Code, DRY_RUN, Decision, Form, IF_MATCH, Reply, Request, Scope, Shape,
 };
 use crate::snapshots::window_from;
 use crate::view::View;
+use crate::waits::{OnNode, not_following, not_started, rollout_with_users, still_hosted};
 use crate::workflow::{self, Progress, Run, Workflow};
 use crate::{moves, reader, settings};
 

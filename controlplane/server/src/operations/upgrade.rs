@@ -18,11 +18,11 @@ use tenure_control_model::{Change, ClusterId, Expect, Lock, Node, NodePolicy, Pr
 use tenure_types::{NodeId, NodeName, NodeRole, WallTime};
 
 use super::drain_node::DrainNode;
-use crate::processes::Worlds;
-use crate::requests::status::problems;
 use crate::service::body::{Field, read_or_default};
 use crate::service::{Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, Reply, Request, Scope, Shape};
 use crate::show;
+use crate::status::problems;
+use crate::text;
 use crate::view::View;
 use crate::workflow::{self, Progress, Run, Workflow};
 
@@ -93,14 +93,6 @@ fn start(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let answer = Answer::json(if started.is_some() { 202 } else { 200 }, &body)?;
     let writes = Vec::from_iter(operation.map(|operation| Write::PutOperation(operation, Expect::Absent)));
     Ok(Decision::new(Change { writes }, answer))
-}
-
-/// Resolves when an upgrade wants this start of a process to end.
-pub(crate) async fn restart_ordered(worlds: &mut Worlds, process: &Process) {
-    let ordered = worlds.wait_for(|world| world.as_ref().is_some_and(|world| is_ordered(world, process)));
-    if ordered.await.is_err() {
-        std::future::pending().await
-    }
 }
 
 /// Whether an upgrade wants this start of a process to end.
@@ -263,13 +255,13 @@ impl Upgrade {
             return Err(format!("{name} has ended again after its restart"));
         }
         // The clients of the drained node may have no other one left.
-        let is_other = |node: &&Node| self.left.first() != Some(&show::data_node(node.id));
+        let is_other = |node: &&Node| self.left.first() != Some(&text::data_node(node.id));
         let is_lost = |node: &Node| node.policy == NodePolicy::Active && view.is_dead(node.id);
         if self.drain.is_some()
             && !self.accepts("DataNodeDown")
             && let Some(lost) = view.nodes.iter().filter(is_other).find(|node| is_lost(node))
         {
-            return Err(format!("{} is down", show::data_node(lost.id)));
+            return Err(format!("{} is down", text::data_node(lost.id)));
         }
         if self.phase == Phase::Checking
             && let Some(waiting) = self.check(view)?

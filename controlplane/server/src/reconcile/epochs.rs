@@ -2,7 +2,7 @@
 
 use tenure_control_model::{Change, Event, Shard, Write};
 
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 pub(super) fn plan(view: &View) -> Vec<Change> {
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_wakes_where_it_was_changes_no_desired_state() {
-        let (world, mut observed) = crate::sleep::tests::asleep();
+        let (world, mut observed) = crate::testing::asleep();
         let mut changes = |node| {
             observed.streams.get_mut(&stream(1)).unwrap().owned = Some((Epoch::new(4), owner(node, 1)));
             plan(&View::of(&world, &observed, &Options::default())).len()

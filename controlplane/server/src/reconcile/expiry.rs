@@ -8,7 +8,7 @@ use tenure_control_model::Change;
 use tenure_types::NodeName;
 
 use crate::identity::event;
-use crate::show::time;
+use crate::text::time;
 use crate::view::View;
 
 /// Time after a start in which running nodes have renewed their certificates.

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use super::apply;
 use crate::observed::since;
 use crate::shared::Shared;
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::{View, new_id};
 
 /// Timeout of a fence. After that, its outcome is read from the log.
@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn an_epoch_that_was_released_for_sleep_is_left_to_the_nodes() {
-        let (mut world, observed) = crate::sleep::tests::asleep();
+        let (mut world, observed) = crate::testing::asleep();
         world.reports[1].replicas[0].standing = Standing::Replica;
         let mut fences = |sleep_after_seconds| {
             world.clusters[0].spec.sleep_after_seconds = sleep_after_seconds;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tenure_control_model::{Change, Event, Node, Table, Write};
 use tenure_types::{BootTime, NodeId, WallTime};
 
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Maximum gap between two passes. A larger one means that this process was suspended.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tenure_control_model::{Attachment, Change, Cluster, ClusterId, Event, Write};
 use tenure_types::{NodeId, TenantId};
 
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Plugin of a cluster on a node.

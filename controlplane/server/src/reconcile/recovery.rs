@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use self::adopt::Adoption;
 use super::apply;
 use crate::shared::Shared;
-use crate::show::{data_node, time};
+use crate::text::{data_node, time};
 use crate::view::{View, new_id};
 
 /// Maximum number of clusters that a message names.

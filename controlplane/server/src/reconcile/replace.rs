@@ -13,7 +13,7 @@ use tracing::debug;
 
 use super::fence_after;
 use crate::moves::{self, Planner, Target};
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Pause between two moves while many nodes look lost.

@@ -9,7 +9,7 @@ use tenure_types::{BootTime, NodeId};
 
 use crate::moves::PLANNED_MAX;
 use crate::operations::rebalance::Rebalance;
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 use crate::workflow;
 

@@ -10,7 +10,7 @@ use tenure_types::NodeId;
 use tenure_wire::control_v1::{Engines, NodeEngine};
 
 use super::replace::is_braked;
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 /// Returns the engines of all nodes that are not lost, for the nodes.

@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_memory_of_a_cluster_that_can_sleep_is_left_to_its_nodes() {
-        let mut swept = Swept::new(crate::sleep::tests::asleep().0);
+        let mut swept = Swept::new(crate::testing::asleep().0);
         swept.until(HOUR);
         assert_eq!(swept.hours[&0], (0, FULL_HOUR.1));
     }

@@ -11,6 +11,7 @@ use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, Token, rules,
 };
 use crate::show;
+use crate::text::time;
 use crate::view::{View, new_id};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -180,7 +181,7 @@ pub(crate) const CREATE_SIGN_IN_LINK: Request = Request {
 
 fn plan_sign_in_link(call: &Call, view: &View) -> Result<Decision, ApiError> {
     let (secret, row) = new_link(call.key.id, view.now);
-    let expires_at = show::time(row.expires_at);
+    let expires_at = time(row.expires_at);
     let body = |path| api::SignInLink {
         path,
         expires_at: expires_at.clone(),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
 use tenure_admin::ScrapeTarget;
 use tenure_control_model::{Node, Role, World};
@@ -10,12 +9,9 @@ use tenure_types::{NodeRole, WallTime};
 
 use crate::observed::{Observed, is_recent};
 use crate::options::Options;
+use crate::processes::UNLIST_AFTER;
 use crate::service::{Answer, ApiError, Call, Reply, Request, Scope, Shape};
-use crate::show;
-
-/// Time without contact after which a control plane, a snapshotter, or a data node without replicas, is no longer listed. Others do its
-/// work by then, and its alerts have been active for a day.
-pub(crate) const UNLIST_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+use crate::text::{data_node, log_node};
 
 pub(crate) const DISCOVER: Request = Request {
     name: "discover_targets",
@@ -53,7 +49,7 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
         .into_iter()
         .chain(others.filter_map(|other| target("control", other.name.clone(), "", other.metrics, &other.host)));
     let log = observed.log_members.iter().filter_map(|member| {
-        let (name, announced) = (show::log_node(member.node), member.announced.as_ref()?);
+        let (name, announced) = (log_node(member.node), member.announced.as_ref()?);
         let moved = world
             .identity(NodeRole::Log.node(member.node))
             .and_then(|identity| identity.address.clone());
@@ -62,7 +58,7 @@ fn targets(world: &World, observed: &Observed, options: &Options, here: &str, no
     });
     let data = world.nodes.iter().filter(is_needed).filter_map(|node| {
         let host = host_of(&node.host.at(1).to_string()).to_owned();
-        target("data", show::data_node(node.id), &node.zone, node.metrics, &host)
+        target("data", data_node(node.id), &node.zone, node.metrics, &host)
     });
     let snapshotters = world.snapshotters.iter();
     let snapshotters = snapshotters.filter(|snapshotter| is_recent(snapshotter.seen_at, now, UNLIST_AFTER));

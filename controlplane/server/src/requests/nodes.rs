@@ -7,7 +7,8 @@ use tenure_types::StreamId;
 use crate::service::{
     Answer, ApiError, Argument, Call, Code, Form, PAGE_SIZE, PAGE_TOKEN, PAGED, Paging, Reply, Request, Scope,
 };
-use crate::show::{self, data_node, data_node_of};
+use crate::show;
+use crate::text::{data_node, data_node_of};
 
 pub(crate) const GET: Request = Request {
     name: "get_node",

@@ -11,7 +11,7 @@ use tenure_control_model::{
     Change, Event, LineId, PLUGIN_BYTES_OF_TENANT_MAX, Plugin, PluginId, Role, Write, quota_use,
 };
 use tenure_control_store::Limit;
-use tenure_plugin_abi::{Kind, MODULE_BYTES_MAX, Manifest};
+use tenure_plugin_abi::{MODULE_BYTES_MAX, Manifest};
 use tenure_types::{Quota, QuotaUse};
 use tokio::time::timeout;
 use tracing::{error, warn};
@@ -24,7 +24,7 @@ use crate::service::{
     Request, Scope, limit_reached,
 };
 use crate::show;
-use crate::view::{View, new_id};
+use crate::view::View;
 
 /// Timeout for a permit to check a module.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +48,9 @@ pub(crate) const GET: Request = Request {
 };
 
 async fn get(call: &Call) -> Result<Answer, ApiError> {
-    let (plugin, _) = find_or_built_in(call, call.name("name")?, call.name("version")?).await?;
+    let (plugin, _) = call
+        .plugin_or_built_in(call.name("name")?, call.name("version")?)
+        .await?;
     answer(&call.view, &plugin, 200)
 }
 
@@ -98,7 +100,7 @@ async fn list_built_in(call: &Call) -> Result<Answer, ApiError> {
     let mut items = Vec::new();
     for BuiltInPlugin { manifest, .. } in (call.service.shared.built_in_plugins)() {
         if call.get(NAME.0).is_none_or(|name| name == manifest.name) {
-            let (plugin, _) = find_or_built_in(call, &manifest.name, &manifest.version).await?;
+            let (plugin, _) = call.plugin_or_built_in(&manifest.name, &manifest.version).await?;
             items.push(without_manifest(
                 show::plugin(&call.view, &plugin).ok_or_else(ApiError::internal)?,
             ));
@@ -182,7 +184,7 @@ async fn push(call: &Call) -> Result<Answer, ApiError> {
     }
     // Repeated when the plugin is written. Checked here to save the work of a plugin check, and for a dry run.
     check_quota(call)?;
-    let plugin = new_plugin(call, module, &check(call).await?)?;
+    let plugin = call.new_plugin(module, &check(call).await?)?;
     let mut built_in = (call.service.shared.built_in_plugins)().iter();
     if built_in.any(|built_in| built_in.manifest.name == plugin.name) {
         let name = &plugin.name;
@@ -202,19 +204,6 @@ async fn push(call: &Call) -> Result<Answer, ApiError> {
         Err(error) if error.code == Code::Conflict => existing(call, &plugin).await?.ok_or(error),
         outcome => outcome,
     }
-}
-
-/// Returns a version of the tenant's plugin. If it is built in and the tenant has no copy yet, also returns the change that stores one.
-pub(crate) async fn find_or_built_in(call: &Call, name: &str, version: &str) -> Result<(Plugin, Change), ApiError> {
-    let missing = match call.plugin(name, version).await {
-        Err(error) if error.code == Code::NotFound => error,
-        found => return Ok((found?, Change::default())),
-    };
-    let mut all = (call.service.shared.built_in_plugins)().iter();
-    let built_in = all.find(|plugin| plugin.manifest.name == name && plugin.manifest.version == version);
-    let BuiltInPlugin { manifest, module } = built_in.ok_or(missing)?;
-    let plugin = new_plugin(call, module, manifest)?;
-    Ok((plugin.clone(), Write::AddPlugin(plugin, module.clone()).into()))
 }
 
 /// Returns the response if the tenant has this version with the same bytes, and an error if it has it with others.
@@ -262,25 +251,6 @@ async fn check(call: &Call) -> Result<Manifest, ApiError> {
             error!(error = crate::error_chain(&failed), "a module could not be checked");
             unavailable()
         }
-    })
-}
-
-fn new_plugin(call: &Call, module: &[u8], manifest: &Manifest) -> Result<Plugin, ApiError> {
-    let internal = |error: &dyn std::error::Error| {
-        error!(%error, "the manifest of a checked module cannot be used");
-        ApiError::internal()
-    };
-    Ok(Plugin {
-        id: PluginId::new(new_id()),
-        tenant: call.tenant(&call.view)?.id,
-        name: manifest.name.clone(),
-        // The rules for manifests are stricter than those for versions.
-        version: manifest.version.parse().map_err(|error| internal(&error))?,
-        sha256: Sha256::digest(module).into(),
-        bytes: module.len() as u64,
-        manifest: serde_json::to_string(manifest).map_err(|error| internal(&error))?,
-        evicts: manifest.kind == Kind::Evict,
-        created_at: call.view.now,
     })
 }
 

@@ -14,7 +14,7 @@ use crate::service::{
     Answer, ApiError, Body, Call, Code, DRY_RUN, Decision, PAGE_SIZE, PAGE_TOKEN, Paging, Reply, Request, Scope, Shape,
     rules,
 };
-use crate::show::time;
+use crate::text::time;
 use crate::view::View;
 
 pub(crate) const LIST: Request = Request {

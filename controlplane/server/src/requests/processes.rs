@@ -5,7 +5,7 @@ use tenure_control_model::{Process, Role};
 use tenure_types::StoreSeen;
 
 use crate::service::{Answer, ApiError, Call, PAGED, Paging, Reply, Request, Scope};
-use crate::show::time;
+use crate::text::time;
 use crate::view::View;
 
 pub(crate) const LIST: Request = Request {

@@ -9,7 +9,7 @@ use tenure_types::WallTime;
 
 use crate::service::concurrency::acquire;
 use crate::service::{Answer, ApiError, Argument, Call, Form, PAGE_SIZE, PAGE_TOKEN, Paging, Reply, Request, Scope};
-use crate::show::{time, time_of};
+use crate::text::{time, time_of};
 
 /// Timeout of the wait for the sums of other callers.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -27,7 +27,8 @@ use crate::service::{
     Answer, ApiError, Body, Call, Code, Decision, PAGED, Paging, Reply, Request, Scope, Shape, truncated,
 };
 use crate::settings::{PASSWORD, hash};
-use crate::show::{self, data_node, time_of};
+use crate::show;
+use crate::text::{data_node, time_of};
 use crate::view::View;
 
 /// Maximum size of the rules of a user, in bytes, and their maximum number. Both bound the time to check a key. Both are below the limits of

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tenure_control_model::Revision;
 
 use super::ApiError;
-use crate::show::etag;
+use crate::text::etag;
 
 /// Successful response of a handler.
 #[derive(Clone, PartialEq, Eq, Default)]

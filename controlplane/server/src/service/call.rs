@@ -3,14 +3,20 @@
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use tenure_control_model::{ApiKey, Cluster, ClusterState, Lock, Node, Plugin, Revision, Tenant, TenantKey, World};
+use sha2::{Digest, Sha256};
+use tenure_control_model::{
+    ApiKey, Change, Cluster, ClusterState, Lock, Node, Plugin, PluginId, Revision, Tenant, TenantKey, World, Write,
+};
 use tenure_control_store::Store;
+use tenure_plugin_abi::{Kind, Manifest};
+use tracing::error;
 
 use super::auth::visible_tenant;
 use super::body::{self, Field};
 use super::{ApiError, Code, IF_MATCH, IdempotencyKey, Request, Service};
-use crate::show::{data_node_of, etag};
-use crate::view::View;
+use crate::built_in::BuiltInPlugin;
+use crate::text::{data_node_of, etag};
+use crate::view::{View, new_id};
 
 /// Request that its caller is allowed to make.
 pub(crate) struct Call {
@@ -92,6 +98,39 @@ impl Call {
         let missing = || ApiError::not_found("plugin", &format!("{name}@{version}"));
         let (tenant, version) = (self.tenant(&self.view)?.id, version.parse().map_err(|_| missing())?);
         self.store().plugin(tenant, name, version).await?.ok_or_else(missing)
+    }
+
+    /// Returns a version of the tenant's plugin. If it is built in and the tenant has no copy yet, also returns the change that stores one.
+    pub(crate) async fn plugin_or_built_in(&self, name: &str, version: &str) -> Result<(Plugin, Change), ApiError> {
+        let missing = match self.plugin(name, version).await {
+            Err(error) if error.code == Code::NotFound => error,
+            found => return Ok((found?, Change::default())),
+        };
+        let mut all = (self.service.shared.built_in_plugins)().iter();
+        let built_in = all.find(|plugin| plugin.manifest.name == name && plugin.manifest.version == version);
+        let BuiltInPlugin { manifest, module } = built_in.ok_or(missing)?;
+        let plugin = self.new_plugin(module, manifest)?;
+        Ok((plugin.clone(), Write::AddPlugin(plugin, module.clone()).into()))
+    }
+
+    /// Returns the row of a new version of the tenant's plugin.
+    pub(crate) fn new_plugin(&self, module: &[u8], manifest: &Manifest) -> Result<Plugin, ApiError> {
+        let internal = |error: &dyn std::error::Error| {
+            error!(%error, "the manifest of a checked module cannot be used");
+            ApiError::internal()
+        };
+        Ok(Plugin {
+            id: PluginId::new(new_id()),
+            tenant: self.tenant(&self.view)?.id,
+            name: manifest.name.clone(),
+            // The rules for manifests are stricter than those for versions.
+            version: manifest.version.parse().map_err(|error| internal(&error))?,
+            sha256: Sha256::digest(module).into(),
+            bytes: module.len() as u64,
+            manifest: serde_json::to_string(manifest).map_err(|error| internal(&error))?,
+            evicts: manifest.kind == Kind::Evict,
+            created_at: self.view.now,
+        })
     }
 
     /// Checks that a cluster can be changed now. `consequence` says what is not possible if it is not active.

@@ -7,6 +7,8 @@ use tenure_control_store::{Limit, StoreError};
 use tenure_types::{Quota, QuotaUse};
 use tracing::error;
 
+use crate::view::View;
+
 /// Maximum number of invalid fields in a response.
 const ERRORS_MAX: usize = 20;
 
@@ -170,6 +172,20 @@ impl ApiError {
             operation: Some(id.to_string()),
             ..Self::new(Code::OperationInProgress, detail)
         }
+    }
+
+    /// Returns the error for a URL that can't get a port.
+    pub(crate) fn no_free_port(view: &View) -> Self {
+        let [_, resting, _] = view.options.clients.count_ports(view);
+        let free = match resting {
+            0 => String::new(),
+            _ => format!(", or to free some of the {resting} that other tenants have left, with `tenure port free`"),
+        };
+        let detail = format!(
+            "every port for clients is taken: delete a cluster, or ask the operator to add ports to [clients] ports in the \
+             configuration of the control plane{free}"
+        );
+        Self::new(Code::NoCapacity, detail)
     }
 
     /// Returns an internal error. The server's log has the cause under the request's id.

@@ -6,14 +6,14 @@ use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tenure_control_model::{Change, NodeReport, ReplicaSeen, World, Write};
+use tenure_control_model::{Change, NodeReport, ReplicaSeen, Write};
 use tenure_control_store::{Store, StoreError};
 use tenure_types::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::shared::Shared;
+use crate::shared::{Shared, Worlds};
 
 /// Interval between writes while an operation runs: it may wait for a replica to catch up, which does not count as a change.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -158,11 +158,7 @@ fn is_changed(before: &NodeReport, after: &NodeReport) -> bool {
 }
 
 /// Writes reports and leases to the database, forever.
-pub(crate) async fn store_reports(
-    shared: Shared,
-    world: watch::Receiver<Option<Arc<World>>>,
-    buffer: Arc<ReportBuffer>,
-) {
+pub(crate) async fn store_reports(shared: Shared, world: Worlds, buffer: Arc<ReportBuffer>) {
     let mut is_failing = false;
     loop {
         sleep(PAUSE_MIN).await;
@@ -221,7 +217,7 @@ mod tests {
     use crate::testing::store::Fate;
     use crate::testing::{TestDatabase, report, seen};
     use futures::FutureExt;
-    use tenure_control_model::{Expect, Standing};
+    use tenure_control_model::{Expect, Standing, World};
     use tenure_control_store::SqliteStore;
 
     #[tokio::test]

@@ -5,7 +5,7 @@ use tenure_control_model::{Change, Crash, Event, EventId, Expect, Tenant, World,
 use tenure_types::TenantId;
 
 use crate::shared::Shared;
-use crate::show::{data_node, time};
+use crate::text::{data_node, time};
 use crate::view::new_id;
 
 /// Returns the change that records these crashes, with events.

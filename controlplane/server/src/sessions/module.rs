@@ -14,7 +14,7 @@ use tonic::Status;
 use tracing::{error, info};
 
 use crate::desired::desired;
-use crate::identity::Peer;
+use crate::node_port::Peer;
 use crate::shared::Shared;
 
 /// Maximum size of one part, in bytes.

@@ -12,7 +12,8 @@ use tenure_wire::control_v1::{UserChange, UserChanged};
 use tonic::Status;
 
 use crate::requests::users::{CHANGE, decide, delete, put};
-use crate::service::{Answer, ApiError, Call, Code, Decision, Input, NO_KEY, Origin, Request, Service, truncated};
+use crate::service::{Answer, ApiError, Call, Code, Decision, Input, Origin, Request, Service, truncated};
+use crate::show::NO_KEY;
 use crate::view::View;
 
 const REQUEST: Request = Request {

@@ -8,8 +8,8 @@ use super::conditions::conditions;
 use super::plugin::plugins_of;
 use super::shard::address;
 use super::snapshot::restorable;
-use super::{etag, time};
 use crate::identity::ca_pem;
+use crate::text::{etag, time};
 use crate::view::View;
 
 /// Returns the current state of a cluster.

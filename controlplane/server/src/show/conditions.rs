@@ -8,10 +8,9 @@ use tenure_control_model::{Beginning, Cluster, Shard, Standing};
 use tenure_log::GroupStatus;
 use tenure_types::{Check, GroupId, NodeId};
 
-use super::data_node;
 use super::shard::role;
-use super::text::log_node;
 use crate::snapshots::{Freshness, Stale, freshness, short_window};
+use crate::text::{data_node, log_node};
 use crate::view::View;
 
 /// Returns all conditions of a cluster, always in the same order.

@@ -5,8 +5,8 @@ use tenure_control_model::{Authority, AuthorityState, Identity, JoinToken, Purpo
 use tenure_identity::Fingerprint;
 use tenure_types::NodeRole;
 
-use super::time;
 use crate::identity::ca_pem;
+use crate::text::time;
 use crate::view::View;
 
 pub(crate) fn join_token(token: &JoinToken) -> api::JoinToken {

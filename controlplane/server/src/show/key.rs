@@ -3,7 +3,7 @@
 use tenure_admin as api;
 use tenure_control_model::{ApiKey, Role, World};
 
-use super::time;
+use crate::text::time;
 
 /// Returns an API key.
 pub(crate) fn api_key(world: &World, key: &ApiKey) -> api::ApiKey {

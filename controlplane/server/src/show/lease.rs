@@ -4,8 +4,7 @@ use tenure_admin as api;
 use tenure_control_model::Shard;
 use tenure_log::LogStatus;
 
-use super::data_node;
-use super::text::log_node;
+use crate::text::{data_node, log_node};
 use crate::view::View;
 
 /// Returns the owner and lease of a shard. `None` if its cluster was deleted.

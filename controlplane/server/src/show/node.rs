@@ -5,7 +5,7 @@ use tenure_control_model::{Lock, Node, NodePolicy, Replica};
 use tenure_types::NodeRole;
 
 use super::shard::{address, role};
-use super::{data_node, time};
+use crate::text::{data_node, time};
 use crate::view::View;
 
 /// Returns the current state of a data node. If its replicas are limited, those that don't serve come first.

@@ -3,7 +3,7 @@
 use tenure_admin as api;
 use tenure_control_model::{Operation, OperationState, Step, StepState};
 
-use super::time;
+use crate::text::time;
 use crate::view::View;
 
 /// Returns the current state of an operation.

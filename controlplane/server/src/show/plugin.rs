@@ -9,7 +9,7 @@ use tenure_plugin_abi::Manifest;
 use tenure_types::NodeId;
 use tracing::error;
 
-use super::{data_node, time};
+use crate::text::{data_node, time};
 use crate::view::View;
 
 /// Returns a version of a plugin, with its manifest. `None` if the database has an unreadable manifest, which is logged.

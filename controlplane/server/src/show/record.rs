@@ -1,10 +1,12 @@
 //! Response bodies for events and the audit log.
 
 use tenure_admin as api;
-use tenure_control_model::{AuditRow, Event};
+use tenure_control_model::{ApiKeyId, AuditRow, Event};
 
-use super::{data_node, time};
-use crate::service::NO_KEY;
+use crate::text::{data_node, time};
+
+/// Key in the audit log of requests that a client has sent to its cluster, such as ACL SETUSER. No API key has this id.
+pub(crate) const NO_KEY: ApiKeyId = ApiKeyId::new(0);
 
 /// Returns an event.
 pub(crate) fn event(event: &Event) -> api::Event {

@@ -3,8 +3,7 @@
 use tenure_admin as api;
 use tenure_control_model::{Cluster, Replica, ReplicaState, Shard, Standing};
 
-use super::data_node;
-use super::text::slots;
+use crate::text::{data_node, slots};
 use crate::view::View;
 
 /// Returns all shards of a cluster by name.

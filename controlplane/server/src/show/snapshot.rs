@@ -4,8 +4,8 @@ use tenure_admin as api;
 use tenure_control_model::{Cluster, ListedSnapshot, Moments};
 use tenure_types::Lsn;
 
-use super::time;
 use crate::snapshots::inherited_from;
+use crate::text::time;
 use crate::view::View;
 
 /// Returns a snapshot, as the snapshotter reported it.

@@ -4,7 +4,7 @@ use tenure_admin as api;
 use tenure_control_model::Tenant;
 use tenure_types::QuotaUse;
 
-use super::time;
+use crate::text::time;
 use crate::view::View;
 
 /// Returns a tenant.

@@ -3,7 +3,7 @@
 use tenure_control_model::{Beginning, Cluster, Lineage, Shard, Tenant, World, quota_use, stored_share};
 use tenure_types::{Quota, WallTime};
 
-use crate::show::time;
+use crate::text::time;
 
 /// Returns the earliest time that the settings of a cluster promise to keep.
 pub(crate) fn window_from(cluster: &Cluster, now: WallTime) -> WallTime {

@@ -365,11 +365,11 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "orders-follow-number",
-        file: "controlplane/server/src/snapshots/orders.rs",
+        file: "controlplane/server/src/snapshotters/orders.rs",
         text: "number != 0 && number == self.number;",
         without: "number != 0;",
         target: "--package tenure-control-server --lib",
-        test: "snapshots::orders::tests::a_snapshotter_that_has_the_last_orders_gets_only_their_changes",
+        test: "snapshotters::orders::tests::a_snapshotter_that_has_the_last_orders_gets_only_their_changes",
     },
     Mutation {
         name: "stall-is-no-silence",
@@ -829,7 +829,7 @@ pub(crate) const ALL: &[Mutation] = &[
     },
     Mutation {
         name: "move-known",
-        file: "controlplane/server/src/operations/waits.rs",
+        file: "controlplane/server/src/waits.rs",
         text: "!has_it(*node) && !is_lost(view, *node)",
         without: "!has_it(*node) && is_lost(view, *node)",
         target: "--package tenure-control-server --lib",
@@ -913,7 +913,7 @@ pub(crate) const ALL: &[Mutation] = &[
         text: "None => (!store.starts_with(&format!(\"{}-\", world.platform))).then(|| {",
         without: "None => store.is_empty().then(|| {",
         target: "--package tenure-control-server --lib",
-        test: "snapshots::exchange::tests::the_object_store_of_another_platform_is_refused",
+        test: "snapshotters::tests::the_object_store_of_another_platform_is_refused",
     },
     Mutation {
         name: "store-of-another-platform",

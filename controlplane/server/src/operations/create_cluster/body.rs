@@ -8,7 +8,7 @@ use tenure_types::{ClusterMode, ClusterSpec};
 use crate::service::body::{Field, Part, read_with_parts};
 use crate::service::{ApiError, Call, rules};
 use crate::settings;
-use crate::show::time_of;
+use crate::text::time_of;
 
 /// Folder of files to import, with a subfolder for each tenant.
 pub(super) const IMPORTS: &str = "imports/";

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use tenure_control_model::{Beginning, Change, Cluster, ClusterState, Shard, Write};
 
-use crate::operations::waits::{ROLLOUT_TIMEOUT, loaded, not_following, not_loaded, not_started};
 use crate::snapshots::{final_failure, obstacle};
 use crate::view::View;
+use crate::waits::{ROLLOUT_TIMEOUT, loaded, not_following, not_loaded, not_started};
 use crate::workflow::{Progress, Run, Workflow};
 
 const PLACE: &str = "place shards";

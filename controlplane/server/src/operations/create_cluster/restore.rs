@@ -15,8 +15,8 @@ use tenure_types::{ClusterSpec, Lsn, StreamId, WallTime};
 use super::body::IMPORTS;
 use super::streams::ask_log;
 use crate::service::{ApiError, Call};
-use crate::show::{time, time_of};
 use crate::snapshots::{first_moment, restorable_lineage};
+use crate::text::{time, time_of};
 use crate::view::View;
 
 /// Time that excludes all records, so that only the LSN decides.

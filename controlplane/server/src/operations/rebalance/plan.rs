@@ -10,8 +10,8 @@ use tenure_control_model::{Cluster, ClusterId, ClusterState, Shard};
 use tenure_types::NodeId;
 
 use super::{Planned, busy};
-use crate::operations::waits::follows;
 use crate::view::View;
+use crate::waits::follows;
 
 /// Factor by which the source of a move must be more loaded than its target will be.
 const THRESHOLD: f64 = 1.1;

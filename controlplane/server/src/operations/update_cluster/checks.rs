@@ -8,7 +8,7 @@ use tenure_types::{ClusterMode, ClusterSpec};
 use crate::observed::since;
 use crate::operations::reshard::child_bytes_max;
 use crate::service::{ApiError, Code};
-use crate::show::time;
+use crate::text::time;
 use crate::view::View;
 
 /// Time for which keys of different slots must not have met before a switch to cluster mode. Covers weekly jobs.

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tenure_control_model::{Cluster, Members, PlacementRequest, Replica, ReplicaState, Shard, Write, complete, size};
 
 use crate::moves::{Move, Planner, Target};
-use crate::operations::waits::follows;
 use crate::service::{ApiError, Code};
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
+use crate::waits::follows;
 
 /// Returns the writes that add the replicas which the shards lack.
 pub(super) fn additions(view: &View, cluster: &Cluster) -> Result<Vec<Write>, ApiError> {

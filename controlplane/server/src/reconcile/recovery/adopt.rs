@@ -15,7 +15,7 @@ use tenure_wire::control_v1 as wire;
 
 use super::States;
 use crate::operations::reshard::{self, Reshard};
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::{View, new_id};
 use crate::workflow::{self, Progress};
 

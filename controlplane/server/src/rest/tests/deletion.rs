@@ -8,7 +8,7 @@ use tenure_types::{Clock, Lsn, NodeId};
 
 use super::platform::{PASSWORD, Reply, TestPlatform};
 use crate::operations::WORKFLOWS;
-use crate::snapshots::orders;
+use crate::snapshotters::orders;
 use crate::workflow::Driver;
 
 const CLUSTERS: &str = "/v1/tenants/demo/clusters";

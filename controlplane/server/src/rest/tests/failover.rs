@@ -7,7 +7,7 @@ use tenure_control_model::{Cluster, ClusterState, Expect, NodeReport, Standing, 
 use tenure_types::NodeId;
 
 use super::platform::TestPlatform;
-use crate::operations::failover::Failover;
+use crate::handover::Failover;
 use crate::workflow;
 
 const FAILOVER: &str = "/v1/tenants/demo/clusters/shop/shards/0001/failover";

@@ -6,6 +6,7 @@ use tenure_wire::control_v1::{ReplicaTraffic, Traffic};
 
 use super::fleet::{CLUSTERS, Fleet};
 use super::platform::{PASSWORD, Reply};
+use crate::text::time;
 
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const MIB: u64 = 1 << 20;
@@ -160,7 +161,7 @@ async fn a_shard_takes_the_room_of_its_node_first_and_then_moves() {
 async fn the_limit_is_halved_only_after_a_whole_period_of_little_use_and_earlier_moments_keep_theirs() {
     let mut fleet = Fleet::growing(json!({"memory_bytes": 300 * MIB})).await;
     assert_eq!(fleet.limit_after(2, 500).await, 1200);
-    let full = crate::show::time(fleet.clock.wall());
+    let full = time(fleet.clock.wall());
     assert_eq!(fleet.limit_after(35, 360).await, 1200);
     assert_eq!(fleet.limit_after(25, 1).await, 1200);
     assert_eq!(fleet.limit_after(1, 360).await, 1200);

@@ -10,7 +10,7 @@ use tenure_types::{Clock, StreamId, TenantId, WallTime};
 use super::fleet::{CLUSTERS, Fleet};
 use super::platform::{PASSWORD, Reply};
 use crate::desired::desired;
-use crate::show::time;
+use crate::text::time;
 
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
 const MIB: u64 = 1 << 20;
@@ -244,7 +244,7 @@ async fn a_switch_waits_for_the_plugins_of_new_replicas_and_a_move_does_for_a_wh
             .await
             .ends_with("is loading plugin ratelimit")
     );
-    fleet.pass(crate::operations::waits::ROLLOUT_TIMEOUT).await;
+    fleet.pass(crate::waits::ROLLOUT_TIMEOUT).await;
     assert_eq!(fleet.finish(&drain).await["state"], "SUCCEEDED");
 
     let reply = fleet.begin_resharding(3).await;
@@ -276,7 +276,7 @@ async fn parents_are_retired_only_when_every_child_has_a_snapshot() {
     }
     fleet.pass(Duration::ZERO).await;
     assert_eq!(fleet.names().await, "0001 0002 0003 0004 0005 0006");
-    let orders = crate::snapshots::orders(&world, fleet.clock.wall());
+    let orders = crate::snapshotters::orders(&world, fleet.clock.wall());
     assert_eq!(
         Vec::from_iter(orders.iter().map(|order| order.origin.is_some())),
         [false, false, true, true, true, true]

@@ -12,8 +12,8 @@ use tenure_types::{Clock, Epoch, Lsn, NodeId, WallTime};
 use super::platform::{PASSWORD, TestPlatform, owner_of};
 use super::store::{Fate, is_audit};
 use crate::operations::create_snapshots::CreateSnapshots;
-use crate::show::time;
 use crate::testing::create_stream;
+use crate::text::time;
 
 const CLUSTERS: &str = "/v1/tenants/demo/clusters";
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";

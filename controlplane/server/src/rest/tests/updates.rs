@@ -8,6 +8,7 @@ use tenure_types::{Clock, NodeId};
 
 use super::platform::{PASSWORD, Reply, TestPlatform};
 use crate::settings::hash;
+use crate::text::time;
 
 const CLUSTERS: &str = "/v1/tenants/demo/clusters";
 const SHOP: &str = "/v1/tenants/demo/clusters/shop";
@@ -282,7 +283,7 @@ async fn a_moment_from_before_the_memory_was_lowered_is_restored_with_the_memory
     let platform = TestPlatform::with_shop().await;
     let moment = async || {
         platform.advance(Duration::from_secs(1), &[1, 2, 3]).await;
-        let at = crate::show::time(platform.clock.wall());
+        let at = time(platform.clock.wall());
         platform.advance(Duration::from_secs(1), &[1, 2, 3]).await;
         at
     };

@@ -6,9 +6,8 @@ use std::sync::{Mutex, PoisonError};
 
 use tenure_control_model::{Allocation, Cluster, ClusterId, Inventory};
 
-use crate::focus::Focus;
-use crate::show::data_node;
-use crate::view::View;
+use super::{Focus, View};
+use crate::text::data_node;
 
 /// Allocations of each cluster in the view of the last call.
 #[derive(Debug, Default)]

@@ -24,12 +24,11 @@ use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, info, warn};
 
-use super::ca_pem;
-use super::enrolment::{Enrolled, Refusal, decide, visit};
-use crate::operations::upgrade::restart_ordered;
+use crate::identity::{Enrolled, Refusal, ca_pem, decide, visit};
 use crate::options::Options;
-use crate::processes::{self, OwnProcess, REPORT_INTERVAL, Worlds};
-use crate::shared::Shared;
+use crate::process_reports::{self, REPORT_INTERVAL, restart_ordered};
+use crate::processes::OwnProcess;
+use crate::shared::{Shared, Worlds};
 use crate::view::View;
 
 /// Timeout of the TLS handshake, and of each message of an enrolment.
@@ -167,7 +166,7 @@ async fn outcome(
         seen_at,
     });
     if let Some(process) = &process {
-        processes::store(shared, process.clone()).await;
+        process_reports::store(shared, process.clone()).await;
     }
     if let Some(grant) = grant {
         info!(node = %name, %ip, "sent a node its new grant");

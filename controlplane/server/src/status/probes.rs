@@ -5,7 +5,7 @@ use tenure_admin::HealthState::{Degraded, Down};
 use tenure_types::{Check, FailedCheck};
 
 use super::Findings;
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 
 pub(super) fn component(view: &View) -> Component {
@@ -142,7 +142,7 @@ mod tests {
                 "Degraded StoreDiffers*2, Down CannotWake*1",
             ),
         ] {
-            let (asleep, mut observed) = crate::sleep::tests::asleep();
+            let (asleep, mut observed) = crate::testing::asleep();
             observed.streams.get_mut(&stream(1)).unwrap().is_trimmed = is_trimmed;
             let world = World {
                 clusters: asleep.clusters,

@@ -1,25 +1,16 @@
 //! Sleep of clusters, as the control plane sees it. Data nodes decide when a cluster sleeps and wakes.
-//! Guarantees that the log isn't asked about a shard whose replicas all report that they sleep. If the operator lets sleeping clusters
-//! overcommit memory, a replica that finds no room on its node moves to one that has some.
+//! Guarantees that the log isn't asked about a shard whose replicas all report that they sleep.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tenure_control_model::{
-    Change, Cluster, ClusterState, Inventory, Node, Replica, ReplicaState, Shard, Standing, World,
-};
+use tenure_control_model::{Cluster, ClusterState, Replica, ReplicaState, Shard, Standing, World};
 use tenure_types::{Epoch, NodeId, WallTime};
 
-use crate::moves::{Planner, Target};
+use super::View;
 use crate::observed::is_recent;
-use crate::show::data_node;
-use crate::view::View;
 
 /// Maximum age of a report that spares a question to the log. Nodes report twice a second.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
-
-/// Maximum number of replicas of a node for which one pass seeks another node.
-const TRIED_MAX: usize = 8;
 
 /// Returns the newest epoch that the replicas of a shard know, if all of them have just reported that they are asleep. The stream can't
 /// change then, once the log has shown that epoch released.
@@ -85,90 +76,13 @@ impl View {
                 .all(|shard| shard.is_retired() || sleeps(shard))
             && self.operations_of(cluster.id).next().is_none()
     }
-
-    /// Returns the memory that each replica of a shard needs now, in bytes.
-    fn needed_bytes(&self, shard: &Shard) -> u64 {
-        if self.is_asleep(shard) {
-            0
-        } else {
-            self.reserved_bytes(shard)
-        }
-    }
-}
-
-/// Plans a move from a node on which more replicas are awake than it has memory for.
-pub(crate) fn plan(view: &View) -> Vec<Change> {
-    // Clusters that are out of focus sleep.
-    let mut replicas = BTreeMap::<NodeId, Vec<&Replica>>::new();
-    for replica in view.replicas_in_focus() {
-        replicas.entry(replica.node).or_default().push(replica);
-    }
-    let live = replicas.iter().filter(|(node, _)| view.is_alive(**node));
-    // One at a time, because each move needs the next generation.
-    Vec::from_iter(
-        live.filter_map(|(node, replicas)| relief(view, view.node(*node)?, replicas))
-            .take(1),
-    )
-}
-
-fn relief(view: &View, node: &Node, replicas: &[&Replica]) -> Option<Change> {
-    let stays = |replica: &&Replica| replica.state == ReplicaState::Wanted && view.successor_of(replica).is_none();
-    let staying = || {
-        let replicas = replicas.iter().copied().filter(stays);
-        replicas.filter_map(|replica| Some((replica, view.shard(replica.shard)?)))
-    };
-    let needed = staying().map(|(_, shard)| view.needed_bytes(shard));
-    if needed.fold(0, u64::saturating_add) <= node.memory_bytes {
-        return None;
-    }
-    let refused = BTreeSet::from_iter(
-        view.report_of(node.id)?
-            .refusals
-            .iter()
-            .filter_map(|refusal| refusal.stream),
-    );
-    let standing = |shard| view.seen(shard, node.id).map(|seen| seen.standing);
-    let settled = || {
-        staying()
-            .filter(|(replica, _)| replica.replaces.is_none())
-            .map(|(_, shard)| shard)
-    };
-    let waiting =
-        settled().filter(|shard| refused.contains(&shard.stream) && standing(shard) == Some(Standing::Loading));
-    // A replica can wake at the moment at which another one is placed in its memory. Then nobody waits.
-    let awake = settled().filter(|shard| {
-        view.can_sleep(shard) && matches!(standing(shard), Some(Standing::Primary | Standing::Replica))
-    });
-    let awake = awake.filter(|_| refused.is_empty());
-    let inventory = Inventory::counting(view, |node| view.is_alive(node.id), |shard| view.needed_bytes(shard));
-    let mut planner = Planner::with(view, inventory);
-    let mut candidates = waiting.chain(awake).take(TRIED_MAX);
-    let planned = candidates.find_map(|shard| planner.place(shard, node.id, Target::Anywhere).ok())?;
-    let writes = planned.begin(view, &format!("{} had no memory to wake it", data_node(node.id)));
-    Some(Change { writes: writes.into() })
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use tenure_control_model::{Refusal, Write};
-    use tenure_types::TenantId;
-
+mod tests {
     use super::*;
-    use crate::testing::{SHOP, observed, stream, world};
+    use crate::testing::{SHOP, asleep, stream};
     use crate::{Observed, Options};
-
-    /// Returns the state in which both shards of `shop` are asleep.
-    pub(crate) fn asleep() -> (World, Observed) {
-        let (mut world, mut observed) = (world(), observed());
-        world.clusters[SHOP].spec.sleep_after_seconds = Some(600);
-        for (node, replica) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
-            world.reports[node].replicas[replica].standing = Standing::Asleep;
-        }
-        for seen in observed.streams.values_mut() {
-            (seen.released, seen.silent) = (true, Duration::from_secs(60));
-        }
-        (world, observed)
-    }
 
     fn view(world: &World, observed: &Observed, factor: u16) -> View {
         let options = Options {
@@ -218,37 +132,5 @@ pub(crate) mod tests {
                 assert_eq!(unmet, None, "{standings:?} {is_released}");
             }
         }
-    }
-
-    #[test]
-    fn a_replica_that_has_no_room_to_wake_moves_to_a_node_that_has() {
-        let (mut world, observed) = asleep();
-        world.nodes[0].memory_bytes = 6 << 20;
-        let moved = |world: &World| {
-            let writes = plan(&view(world, &observed, 4))
-                .into_iter()
-                .flat_map(|change| change.writes);
-            let added = |write| {
-                if let Write::PutReplica(new, _) = write {
-                    Some((new.shard, new.node.get()))
-                } else {
-                    None
-                }
-            };
-            Vec::from_iter(writes.filter_map(added))
-        };
-        world.reports[0].replicas[0].standing = Standing::Primary;
-        assert_eq!(moved(&world), [], "one of them fits");
-        world.reports[0].replicas[1].standing = Standing::Loading;
-        world.reports[0].refusals.push(Refusal {
-            stream: Some(stream(2)),
-            tenant: TenantId::new(1),
-            cluster: "shop".to_owned(),
-            reason: "waiting for memory".to_owned(),
-            plugin: None,
-        });
-        assert_eq!(moved(&world), [(world.shards[1].id, 3)]);
-        world.nodes[2].memory_bytes = 3 << 20;
-        assert_eq!(moved(&world), [], "no node has room");
     }
 }

@@ -11,11 +11,10 @@ use tenure_control_model::{
 use tenure_types::{Lsn, Quota, StreamId, WallTime};
 use tenure_wire::control_v1 as wire;
 
-use super::{lacking, refusal, responding};
-use crate::focus::Focus;
 use crate::operations::create_snapshots::CreateSnapshots;
 use crate::operations::delete_cluster::DeleteCluster;
-use crate::view::View;
+use crate::snapshots::{lacking, refusal, responding};
+use crate::view::{Focus, View, asleep_in};
 use crate::workflow::running;
 
 /// Step in which the restore window of a source grows while a restore from it waits, so that orders do not change all the time.
@@ -231,7 +230,7 @@ impl<'a> Index<'a> {
                 .shares
                 .get(&cluster.tenant)
                 .map_or(0, |share| share.saturating_mul(archives)),
-            asleep_in_epoch: crate::sleep::asleep_in(self.world, shard, self.now).map(|epoch| epoch.get()),
+            asleep_in_epoch: asleep_in(self.world, shard, self.now).map(|epoch| epoch.get()),
         })
     }
 

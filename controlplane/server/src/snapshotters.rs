@@ -1,4 +1,10 @@
-//! gRPC service for snapshotters.
+//! gRPC service for snapshotters: reports up, orders down.
+//! Guarantees that one snapshotter is active at a time, as far as this control plane can tell, and that its report is
+//! in SQL before it is answered. Reports of inactive snapshotters change nothing. The snapshotter decides when to make
+//! a snapshot, and what the log trims.
+
+mod orders;
+mod report;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,16 +13,17 @@ use tenure_control_model::{Change, Snapshotter, World, Write};
 use tenure_control_store::StoreError;
 use tenure_types::NodeRole;
 use tenure_wire::control_v1 as wire;
-use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use super::orders::{Sent, works};
-use super::refusal;
-use super::report::{self, Report, StreamReport};
+#[cfg(test)]
+pub(crate) use self::orders::orders;
+use self::orders::{Sent, works};
+use self::report::{Report, StreamReport};
 use crate::generated::snapshotters_server::Snapshotters;
-use crate::identity::Peer;
-use crate::shared::Shared;
+use crate::node_port::Peer;
+use crate::shared::{Shared, Worlds};
+use crate::snapshots::refusal;
 
 /// Maximum number of streams written in one change. The first report of a snapshotter has all streams, and other
 /// writers must not wait for long.
@@ -30,7 +37,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Exchanges {
     pub(crate) shared: Shared,
     /// Newest state that was read from the database. `None` before the first read.
-    pub(crate) world: watch::Receiver<Option<Arc<World>>>,
+    pub(crate) world: Worlds,
     pub(crate) sent: Arc<Mutex<Sent>>,
 }
 
@@ -142,6 +149,7 @@ mod tests {
     use crate::testing::store::Fate;
     use crate::testing::{TestDatabase, failure, removal, stream};
     use tenure_types::NodeId;
+    use tokio::sync::watch;
     use tonic::Code;
 
     /// Returns a report of a stream: it has one snapshot, or it is removed.
@@ -380,7 +388,7 @@ mod tests {
         assert!(!database.exchange(2, Vec::new()).await.unwrap().works);
         database
             .clock
-            .advance(super::super::SNAPSHOTTER_TIMEOUT + std::time::Duration::from_millis(1));
+            .advance(crate::snapshots::SNAPSHOTTER_TIMEOUT + std::time::Duration::from_millis(1));
         assert!(database.exchange(2, Vec::new()).await.unwrap().works);
         assert!(database.exchange(1, Vec::new()).await.unwrap().works);
         assert!(!database.exchange(2, Vec::new()).await.unwrap().works);

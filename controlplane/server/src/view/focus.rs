@@ -9,7 +9,7 @@ use std::time::Duration;
 use tenure_control_model::{Cluster, ClusterId, Replica, Shard, World};
 use tenure_types::{BootTime, NodeId};
 
-use crate::view::View;
+use super::View;
 
 /// Maximum interval between two looks at all clusters.
 const ALL_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! Text formats of times, node names and slots.
+//! Text formats of times, etags, node names and slots.
 
 use tenure_control_model::{Revision, SlotRange};
 use tenure_types::{NodeId, WallTime};
@@ -51,7 +51,7 @@ pub(crate) fn log_node(id: NodeId) -> String {
 }
 
 /// Formats a range of slots, such as `0-8191` or `7`.
-pub(super) fn slots(range: &SlotRange) -> String {
+pub(crate) fn slots(range: &SlotRange) -> String {
     if range.first == range.last {
         range.first.to_string()
     } else {

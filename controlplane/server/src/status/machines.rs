@@ -9,6 +9,7 @@ use tenure_control_model::{Process, size};
 use tenure_types::{NodeName, NodeRole, StoreSeen};
 
 use super::Findings;
+use crate::text::time;
 use crate::view::View;
 
 /// Difference of clocks that is a problem, in milliseconds. It includes the time that a report takes.
@@ -33,7 +34,7 @@ pub(super) fn component(view: &View) -> Option<Component> {
         name.is_ok_and(|name| name.role != NodeRole::Snapshot && view.serving(name.role).contains(&name))
     };
     for row in silent.into_iter().filter(|row| !is_named_elsewhere(row)) {
-        let message = format!("silent since {}", crate::show::time(row.seen_at));
+        let message = format!("silent since {}", time(row.seen_at));
         let hint = how_to_start(view, &row.name).unwrap_or_default();
         found.add(Degraded, "ProcessSilent", &row.name, message, &hint);
     }

@@ -1,4 +1,4 @@
-//! Conditions that several operations wait for. Each function returns what is still missing, as a message.
+//! Conditions that moves and several operations wait for. Each function returns what is still missing, as a message.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tenure_types::{NodeId, TenantId};
 
 use crate::bulletin::{outlast_leases, silent_hosts};
 use crate::desired;
-use crate::show::data_node;
+use crate::text::data_node;
 use crate::view::View;
 use crate::workflow::{Progress, Run};
 
@@ -17,11 +17,11 @@ use crate::workflow::{Progress, Run};
 pub(crate) const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reason why a rollout cannot be cancelled.
-pub(super) const IRREVOCABLE: &str =
+pub(crate) const IRREVOCABLE: &str =
     "the nodes have the change already; it ends within a minute, and can then be reverted";
 
 /// State of a change on one node.
-pub(super) enum OnNode {
+pub(crate) enum OnNode {
     Done,
     NotYet,
     /// The node tries again by itself. Error code and reason.
@@ -41,7 +41,7 @@ impl From<PluginStanding<'_>> for OnNode {
 
 /// Returns the progress of a step that waits until all nodes of a cluster have applied a generation, except those that are lost.
 /// `state_on` gets the report of each node that has. `done` completes "2 of 3 nodes".
-pub(super) fn rollout(
+pub(crate) fn rollout(
     run: &Run<'_>,
     cluster: &Cluster,
     step: &'static str,
@@ -99,7 +99,7 @@ pub(super) fn rollout(
 }
 
 /// Returns the progress of a [`rollout`] that may change a password. It also waits until no lost node accepts the old one.
-pub(super) fn rollout_with_users(
+pub(crate) fn rollout_with_users(
     run: &mut Run<'_>,
     cluster: &Cluster,
     step: &'static str,
@@ -159,14 +159,14 @@ pub(crate) fn not_following(view: &View, replica: &Replica) -> Option<String> {
 }
 
 /// Whether the replica on a node follows its shard, is its primary, or sleeps like the others.
-pub(super) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
+pub(crate) fn follows(view: &View, shard: &Shard, node: NodeId) -> bool {
     let standing = view.seen(shard, node).map(|seen| seen.standing);
     matches!(standing, Some(Standing::Primary | Standing::Replica))
         || standing == Some(Standing::Asleep) && view.can_sleep(shard) && view.is_asleep(shard)
 }
 
 /// Waits until the nodes have removed the leaving replicas of a cluster, or are lost.
-pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
+pub(crate) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
     let mut replicas = view
         .all_shards_of(cluster.id)
         .flat_map(|shard| view.replicas_of(shard.id));
@@ -175,7 +175,7 @@ pub(super) fn still_hosted(view: &View, cluster: &Cluster) -> Option<String> {
 }
 
 /// Whether a replica is leaving a node that has not removed it yet, and is not lost.
-pub(super) fn is_still_hosted(view: &View, replica: &Replica) -> bool {
+pub(crate) fn is_still_hosted(view: &View, replica: &Replica) -> bool {
     replica.state == ReplicaState::Leaving && !is_lost(view, replica.node) && !view.is_removed(replica)
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn without_generation(view: &View, generation: u64) -> Option<NodeId>
 
 /// Returns how much of its data a shard has loaded on the most advanced of these nodes. Empty if one of them does not
 /// report that: it may have everything.
-pub(super) fn loaded(view: &View, shard: &Shard, nodes: impl IntoIterator<Item = NodeId>) -> String {
+pub(crate) fn loaded(view: &View, shard: &Shard, nodes: impl IntoIterator<Item = NodeId>) -> String {
     let seen = nodes.into_iter().filter_map(|node| view.seen(shard, node));
     let percentages: Option<Vec<_>> = seen.map(|seen| seen.loading.map(Loading::percent)).collect();
     match percentages.and_then(|percentages| percentages.into_iter().max()) {
