@@ -8,7 +8,7 @@
 //!                                       any server     Reference: a redis-server of our own
 //! ```
 //!
-//! [`Generator`] writes random scripts. [`Fuzzer`] compares them on two servers, and the replay test of `dataplane/server` runs them on a
+//! [`Generator`] writes random scripts. [`Fuzzer`] compares them on two servers, and the replay test of `dataplane/tenant` runs them on a
 //! primary.
 
 mod access;

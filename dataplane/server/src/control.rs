@@ -41,6 +41,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use tenure_log::EngineVersion;
+use tenure_tenant::messages::Refused;
+use tenure_tenant::process::CrashFile;
 use tenure_types::{BootTime, Host, NodeId};
 use tenure_wire::control_v1::{self as wire, Desired, DesiredChange};
 use tokio::sync::watch;
@@ -57,13 +59,10 @@ use self::modules::{ModuleId, Needed};
 use self::plugins::PendingModules;
 use self::renewal::Renewal;
 use self::usage::Usage;
-use crate::background::Task;
-use crate::cluster_name::ClusterName;
-use crate::crash::CrashFile;
-use crate::layout::{ClusterLayout, Scope};
+use crate::layout::{ClusterLayout, ClusterName, Scope};
 use crate::metrics::{self, MeasuredControl};
 use crate::node::DataNode;
-use crate::replica::Refused;
+use crate::task::Task;
 
 /// Pause before refused parts are retried. Doubles after each attempt without success.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
@@ -239,7 +238,7 @@ impl Control {
             never = Box::pin(node.probe()) => never,
             never = Box::pin(self.report_traffic(node, channels.clone())) => never,
             never = self.connect_all(node, channels) => never,
-            never = self.report_all_usage(node.meters()) => never,
+            never = self.report_all_usage(&node.tenants) => never,
             never = Box::pin(self.report_plugin_logs(node)) => never,
         }
     }
@@ -255,11 +254,9 @@ impl Control {
         {
             return;
         }
-        node.users_lease().require();
+        node.tenants.require_users_lease();
         let renewal = Renewal {
-            lease: Arc::clone(node.users_lease()),
-            clock: Arc::clone(node.clock()),
-            log: Arc::clone(node.log()),
+            tenants: Arc::clone(&node.tenants),
             received: Arc::clone(&self.received),
             configured: self.configured.subscribe(),
         };
@@ -269,9 +266,9 @@ impl Control {
 
     /// [Stops](DataNode::stop) the node, and then reports the rest of its usage, or leaves that to the next process.
     pub async fn stop(&self, node: DataNode) {
-        let meters = Arc::clone(node.meters());
+        let tenants = Arc::clone(&node.tenants);
         node.stop().await;
-        self.report_usage(&meters, true).await;
+        self.report_usage(&tenants, true).await;
     }
 
     /// Waits until the newest desired state is applied as far as possible, with the plugins whose modules are on disk, and the node is

@@ -33,6 +33,10 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use tenure_lobby::{Closer, Lobby, Seat};
+use tenure_tenant::forwarded::{Forwarded, MOVE_TIMEOUT, Purpose};
+use tenure_tenant::observe::Watchers;
+use tenure_tenant::process::Pools;
+use tenure_tenant::sockets::{BACKLOG, canonical, pause_after, set_options};
 use tenure_types::{GroupId, StreamId};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -45,13 +49,8 @@ pub(crate) use self::counters::{Counters, Refusal};
 use self::client::{Arrived, GRACE};
 use self::destinations::Destinations;
 pub(crate) use self::origin::Origin;
-use crate::background::Task;
-use crate::budget::Pools;
-use crate::client::MOVE_TIMEOUT;
-use crate::forwarded::{Forwarded, Purpose};
 use crate::layout::{GatewayLayout, ReplicaLayout};
-use crate::leases::Watchers;
-use crate::listener::{BACKLOG, canonical, pause_after, set_options};
+use crate::task::Task;
 
 /// Timeout of the first bytes of a client.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);

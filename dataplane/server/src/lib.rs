@@ -1,71 +1,47 @@
-//! Data plane: serves the shards of many clusters to Redis clients. Each write is committed to the log before it is acknowledged.
-//! Guarantees that a reply leaves only after everything that it depends on is committed, and that nothing is read after the end of the
-//! lease.
-//! Leaves to the caller the log (a [`tenure_log::Log`]), the clock and the layout.
+//! Data node: hosts the replicas that the control plane assigns to it, forwards clients to their primaries, and reports.
+//! Guarantees that it serves without the control plane, and never waits for a tenant. Leaves to [`tenure_tenant`] all that runs for one
+//! tenant, and to the caller the log (a [`tenure_log::Log`]) and the clock.
 //!
 //! ```text
-//!   socket ─▶ TLS ─▶ Connection ─▶ Session ─▶ Turn ─▶ Image        one thread per tenant: no locks, no other thread
-//!                        ▲  held     table     │        │ effects
-//!                        │ replies    of commands       ▼
-//!                        └── released ◀── Pipeline ──▶ Log         one record for each turn or more, many in flight
+//!   control plane ◀─▶ Control ──layout──▶ DataNode ──▶ Tenants ══ orders, notices ══ one Tenant each
+//!          clients ──▶ Gateway, shared port ──▶ Entrances ──┘
 //! ```
 //!
-//! Imports point one way: `control` → `node` → `metrics` and `probe` → `gateway` and `worker` → `listener` → `connection` and `commands` →
-//! `session` and `relay` → `replica` → `frontend` → `plugin` and `pubsub` → `client` → all others.
+//! A module imports only those after it. `cargo xtask verify` checks that.
+//!
+//! ```modules
+//! control                                  # the session with the control plane, and the desired state on disk
+//! node                                     # what is hosted
+//! metrics, probe, gateway, entrances       # the ports
+//! tenants                                  # all orders and notices
+//! reports, room, plugins, user_changes     # services for tenants
+//! layout, task, generated
+//! ```
 
-mod access;
-mod background;
-mod budget;
-mod client;
-mod clocks;
-mod cluster_name;
-mod command_name;
-mod commands;
-mod connection;
 mod control;
-mod crash;
-mod engines;
-mod forwarded;
-mod frontend;
+mod entrances;
 mod gateway;
 mod generated;
 mod layout;
-mod leases;
-mod listener;
-mod meter;
 mod metrics;
 mod node;
-mod output;
-mod plugin;
+mod plugins;
 mod probe;
-mod pubsub;
-mod quota;
-mod relay;
-mod replica;
+mod reports;
 mod room;
-mod scripts;
-mod session;
-mod snapshots;
-mod statistics;
-#[cfg(test)]
-mod testing;
-mod tls;
-mod topology;
-mod tracking;
-mod worker;
+mod task;
+mod tenants;
+mod user_changes;
 
-pub use access::Users;
-pub use cluster_name::ClusterName;
-pub use commands::{VOCABULARY, waits};
 pub use control::{Control, DesiredFile, DesiredFileError, Introduction, Modules};
-pub use crash::CrashFile;
 pub use layout::{
-    ClusterLayout, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, Resharding, RouteLayout,
-    ServerCertificate, ShardLayout, SlotRange,
+    ClusterLayout, ClusterName, GatewayLayout, Layout, LayoutError, PluginLayout, ReplicaLayout, Resharding,
+    RouteLayout, ServerCertificate, ShardLayout, SlotRange, Users,
 };
 pub use metrics::Measurer;
 pub use node::{DataNode, DataNodeOptions, LogFactory, LogFactoryError, StartError};
-pub use plugin::{LogLine, PluginReport, PluginStats};
-pub use replica::{Loading, Refused, ReplicaReport};
-pub use snapshots::{Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
+pub use plugins::PluginReport;
 pub use tenure_ownership::Standing;
+pub use tenure_tenant::messages::{Loading, LogLine, PluginStats, Refused, ReplicaReport};
+pub use tenure_tenant::process::{CrashFile, Reading, Snapshot, Snapshots, SnapshotsError, TooLarge};
+pub use tenure_tenant::{VOCABULARY, waits};

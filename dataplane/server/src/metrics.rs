@@ -13,29 +13,21 @@ mod plugins;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, PullingGauge, Registry};
 use tenure_ownership::{MeasuredOwner, Standing};
+use tenure_tenant::REDIS_VERSION;
+use tenure_tenant::messages::{CommandTotals, Measured, Reason};
 use tenure_types::StreamId;
-use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
 
 use self::families::{Families, Family, Label, Series, counter, gauge, histogram};
 pub(crate) use self::gateway::register_gateway;
 pub(crate) use self::lobby::register_lobby;
 pub(crate) use self::plugins::register_plugins;
-use crate::access::Reason;
-use crate::commands::info::VERSION as REDIS_VERSION;
 use crate::layout::ClusterLayout;
-use crate::replica::Measured;
-use crate::statistics::CommandTotals;
-use crate::worker::{Order, WorkerHandle};
-
-/// Timeout for the measurements of a worker. A worker that exceeds it counts as silent, and its shards are omitted.
-const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::tenants::Tenants;
 
 /// Labels of every series of a shard.
 const SHARD_LABELS: &[Label<Measured>] = &[
@@ -147,7 +139,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
         "Time from reading a request until its reply could be sent. Writes wait for the log.",
         |shard, to| {
             for (access, durations) in [("read", &shard.tallied.reads), ("write", &shard.tallied.writes)] {
-                to.add_histogram(&[("access", access)], durations.borrow().to_proto());
+                to.add_histogram(&[("access", access)], &durations.borrow());
             }
         },
     ),
@@ -252,7 +244,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     histogram(
         "tenure_wake_seconds",
         "Time from the end of sleep until the replica served as the primary. The first request waits for it.",
-        |shard, to| to.add_histogram(&[], shard.tallied.wakes.borrow().to_proto()),
+        |shard, to| to.add_histogram(&[], &shard.tallied.wakes.borrow()),
     ),
     counter(
         "tenure_lost_histories_total",
@@ -262,7 +254,7 @@ const SHARD_FAMILIES: &[Family<Measured>] = &[
     histogram(
         "tenure_commit_seconds",
         "Time from first sending a record to the log until its commit. Replies wait for it.",
-        |shard, to| to.add_histogram(&[], shard.tallied.commits.borrow().to_proto()),
+        |shard, to| to.add_histogram(&[], &shard.tallied.commits.borrow()),
     ),
     counter(
         "tenure_hazard_waits_total",
@@ -480,7 +472,7 @@ impl Series<'_> {
 /// Measures the shards of a node for its metrics, by asking its workers.
 #[derive(Clone)]
 pub struct Measurer {
-    workers: watch::Receiver<Vec<WorkerHandle>>,
+    tenants: Weak<Tenants>,
     dormant: ListDormant,
     newest: Newest,
     count: IntGauge,
@@ -497,9 +489,9 @@ type Newest = Arc<Mutex<(Vec<Measured>, Vec<Dormant>)>>;
 type ListDormant = Arc<dyn Fn() -> BoxFuture<'static, Vec<Dormant>> + Send + Sync>;
 
 impl Measurer {
-    /// Registers the metrics of these workers. There are no measurements yet.
+    /// Registers the metrics of these tenants. There are no measurements yet.
     pub(crate) fn register(
-        workers: watch::Receiver<Vec<WorkerHandle>>,
+        tenants: Weak<Tenants>,
         dormant: ListDormant,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
@@ -539,7 +531,7 @@ impl Measurer {
             families
         })?;
         Ok(Self {
-            workers,
+            tenants,
             dormant,
             newest,
             count,
@@ -554,26 +546,24 @@ impl Measurer {
     pub async fn measure(&self) {
         // Listed before and after, because a replica may pass between its worker and the node meanwhile.
         let mut dormant = (self.dormant)().await;
-        let mut workers = self.workers.borrow().clone();
-        workers.retain(|worker| worker.orders.strong_count() > 0);
-        let answers = join_all(workers.iter().map(ask)).await;
-        // A worker may have ended meanwhile, with its last replica.
-        let is_silent =
-            |(worker, answer): &(&WorkerHandle, &Option<_>)| answer.is_none() && worker.orders.strong_count() > 0;
-        let silent = workers.iter().zip(&answers).filter(is_silent).count();
+        let workers = match self.tenants.upgrade() {
+            Some(tenants) => tenants.measure().await,
+            None => Vec::new(),
+        };
+        let silent = workers.iter().filter(|worker| worker.replicas.is_none()).count();
         self.count.set(i64::try_from(workers.len()).unwrap_or(i64::MAX));
         self.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         self.stuck.reset();
         self.memory_bytes.reset();
         self.reloads.reset();
-        for WorkerHandle { watched, .. } in &workers {
-            let tenant = [&watched.tenant_name];
-            let bytes = i64::try_from(watched.heap.held_bytes()).unwrap_or(i64::MAX);
-            self.stuck.with_label_values(&tenant).add(watched.is_stuck().into());
+        for worker in &workers {
+            let tenant = [&worker.tenant_name];
+            let bytes = i64::try_from(worker.memory_bytes).unwrap_or(i64::MAX);
+            self.stuck.with_label_values(&tenant).add(worker.is_stuck.into());
             self.memory_bytes.with_label_values(&tenant).add(bytes);
-            self.reloads.with_label_values(&tenant).inc_by(watched.heap.reloads());
+            self.reloads.with_label_values(&tenant).inc_by(worker.reloads);
         }
-        let measured = Vec::from_iter(answers.into_iter().flatten().flatten());
+        let measured = Vec::from_iter(workers.into_iter().filter_map(|worker| worker.replicas).flatten());
         let mut streams = BTreeSet::from_iter(measured.iter().map(|shard| shard.report.stream));
         dormant.extend((self.dormant)().await);
         dormant.retain(|shard| streams.insert(shard.stream));
@@ -586,18 +576,6 @@ impl fmt::Debug for Measurer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Measurer").finish_non_exhaustive()
     }
-}
-
-/// Asks a worker for measurements. `None` if it didn't answer in time, or has ended.
-pub(crate) async fn ask(worker: &WorkerHandle) -> Option<Vec<Measured>> {
-    // The queue of a stuck worker must keep room for removals.
-    let worker = worker.orders.upgrade().filter(|_| !worker.watched.is_stuck())?;
-    let (answer, answered) = oneshot::channel();
-    let asking = async {
-        worker.send(Order::Measure(answer)).await.ok()?;
-        answered.await.ok()
-    };
-    timeout(MEASURE_TIMEOUT, asking).await.ok().flatten()
 }
 
 /// Registers the metrics of a node with a control plane.

@@ -13,14 +13,14 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::AtomicU64;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -29,30 +29,24 @@ use prometheus::Registry;
 use tenure_log::{EngineVersion, Log};
 use tenure_ownership::ENGINE_VERSION;
 use tenure_scripts::Compiler;
-use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId, TenantLoad};
+use tenure_tenant::forwarded::ForwarderId;
+use tenure_tenant::messages::{Figures, LogLine, ReplicaReport};
+use tenure_tenant::observe::observe_all;
+use tenure_tenant::process::{Account, Clocks, DEMOTE_AFTER, Heaps, Ids, Pools, Process, Settings, Snapshots};
+use tenure_types::{Clock, FailedCheck, LeaseLength, NodeId, StreamId, TenantId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 
 use self::hosted::{Inventory, Surroundings};
 use self::service::Service;
-use crate::access::{UserChanges, UsersLease};
-use crate::background::Task;
-use crate::budget::{Account, Pools};
-use crate::client::ClientIds;
-use crate::clocks::Clocks;
-use crate::cluster_name::ClusterName;
-use crate::engines::Engines;
-use crate::forwarded::{ForwarderId, Forwarders};
+use crate::entrances::Entrances;
 use crate::gateway::{Gateway, Origin};
-use crate::leases::{observe_all, renew_all};
-use crate::meter::Meters;
 use crate::metrics::{self, Measurer};
-use crate::plugin::{Attached, LogLine, PluginReport};
+use crate::plugins::{Attached, PluginReport};
 use crate::probe::{Path, Probes};
-use crate::replica::{Measured, ReplicaReport};
-use crate::room::Room;
-use crate::snapshots::Snapshots;
-use crate::worker::{DEMOTE_AFTER, Reports, Shared, WorkerHandle, limit_heaps, watch_all};
+use crate::reports::Reports;
+use crate::task::Task;
+use crate::tenants::{Services, Tenants};
 
 /// Creates the node's client of the log. The first runtime is for data, the second for lease renewals and queries, so
 /// that large writes don't delay these.
@@ -77,8 +71,8 @@ pub struct DataNodeOptions {
     /// Lease length (L) of the epochs that the node requests. Default 3 s; 1.2 s in the fast profile. Since 0.1.
     pub lease: LeaseLength,
     /// Number of disks that hold a write when it is acknowledged: the majority of the log's voters. Reported by WAITAOF. The caller keeps it
-    /// current. Default 2. Since 0.1.
-    pub durable_copies: Arc<AtomicUsize>,
+    /// [current](DataNode::set_durable_copies). Default 2. Since 0.1.
+    pub durable_copies: usize,
     /// IP address on which all ports listen. May be a wildcard. Default 127.0.0.1.
     pub listen: IpAddr,
     /// Availability zone of the node. Reported by INFO, for clients that read in their own zone. Default none. Since 0.1.
@@ -112,7 +106,7 @@ impl DataNodeOptions {
             node,
             workers: NonZeroUsize::MIN,
             lease: LEASE,
-            durable_copies: Arc::new(AtomicUsize::new(2)),
+            durable_copies: 2,
             listen: IpAddr::V4(Ipv4Addr::LOCALHOST),
             zone: Arc::default(),
             connections_max: 10_000,
@@ -140,21 +134,17 @@ pub enum StartError {
 
 /// Running data node. Stops without waiting when it is dropped.
 pub struct DataNode {
-    shared: Arc<Shared>,
-    stop: watch::Sender<bool>,
+    pub(crate) tenants: Arc<Tenants>,
     hosted: Arc<Mutex<Inventory>>,
-    workers: watch::Sender<Vec<WorkerHandle>>,
-    /// Streams of its replicas, also of dormant ones, without those that are being removed.
-    streams: watch::Sender<BTreeMap<StreamId, ClusterName>>,
     /// Plugins that run on the node.
     plugins: watch::Sender<Vec<Arc<Attached>>>,
-    /// Closed when all workers have ended, since each has a sender.
-    workers_alive: (mpsc::Sender<Infallible>, mpsc::Receiver<Infallible>),
+    /// Id for the next plugin that is attached.
+    plugin_ids: AtomicU64,
+    /// Closed after a stop, when all workers have ended.
+    workers_alive: mpsc::Receiver<Infallible>,
     removal_timeout: Duration,
     gateway: Arc<Gateway>,
     probes: Probes,
-    /// Runtime with several threads, which no tenant's request or large state delays for long.
-    runtime: Handle,
     /// Dropped after the workers, which need the log until they have ended.
     _services: [Service; 3],
 }
@@ -162,8 +152,8 @@ pub struct DataNode {
 impl fmt::Debug for DataNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DataNode")
-            .field("node", &self.shared.node)
-            .field("streams", &*self.streams.borrow())
+            .field("node", &self.id())
+            .field("streams", &*self.reports().hosted.borrow())
             .finish_non_exhaustive()
     }
 }
@@ -179,120 +169,93 @@ impl DataNode {
     ) -> Result<Self, StartError> {
         let (for_data, for_leases) = (Service::start("log")?, Service::start("leases")?);
         let for_clients = Service::start_parallel("gateway", gateway_threads())?;
-        let clock = Clocks::new(clock);
-        let shared = Arc::new(Shared {
-            node: options.node,
-            lease: options.lease,
-            durable_copies: options.durable_copies,
-            zone: options.zone,
-            reply_deadline: options.reply_deadline,
-            engine_version: options.engine_version,
-            engines: Engines::default(),
-            user_changes: UserChanges::default(),
-            users_lease: Arc::default(),
-            forwarders: Forwarders::default(),
-            meters: Meters::new(Arc::clone(&clock)),
-            clock,
-            leases: Arc::default(),
-            watchers: Arc::default(),
+        let process = Process {
+            settings: Settings {
+                node: options.node,
+                zone: options.zone,
+                workers: options.workers,
+                lease: options.lease,
+                reply_deadline: options.reply_deadline,
+                demote_after: options.demote_after,
+                engine_version: options.engine_version,
+            },
+            clock: Clocks::new(clock),
             log: log(for_data.runtime(), for_leases.runtime()).map_err(StartError::Log)?,
             snapshots,
             compiler,
-            client_ids: Arc::new(ClientIds::new()),
-            next_seed: AtomicU64::new(options.seed),
-            pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),
-            room: Arc::new(Room::new(options.memory_bytes)),
-            reports: Reports::default(),
-        });
-        let every = options.lease.as_duration() / 6;
-        let renewing = Arc::clone(&shared);
-        for_leases.run(move || {
-            let (log, leases) = (Arc::clone(&renewing.log), Arc::clone(&renewing.leases));
-            renew_all(log, leases, Arc::clone(&renewing.clock), every)
-        });
-        let (observed, watchers, clock) = (
-            Arc::clone(&shared.log),
-            Arc::clone(&shared.watchers),
-            Arc::clone(&shared.clock),
-        );
-        let now = move || clock.boot();
-        for_leases.run(move || observe_all(Arc::clone(&observed), Arc::clone(&watchers), now.clone(), every));
-        let (workers, watched) = watch::channel(Vec::new());
-        let (watching, measured) = (Arc::clone(&shared), watched.clone());
-        for_data.run(move || limit_heaps(measured.clone(), options.tenants_memory_bytes_max));
-        for_leases.run(move || watch_all(watched.clone(), Arc::clone(&watching), every, options.demote_after));
-        let (runtime, id) = (for_clients.runtime().clone(), ForwarderId(options.seed));
-        let origin = Origin::new(options.node, options.listen, id, shared.forwarders.clone());
-        let is_cut_off = shared.users_lease.losses();
-        let gateway = Arc::new(Gateway::new(
-            runtime.clone(),
-            origin,
-            &shared.watchers,
-            &shared.pools,
-            is_cut_off,
-        ));
-        let observing = Arc::clone(&gateway);
-        for_clients.run(move || observing.observe());
-        let (stop, streams, workers_alive) = (watch::Sender::new(false), watch::Sender::default(), mpsc::channel(1));
-        let hosted = Inventory::new(Surroundings {
-            shared: Arc::clone(&shared),
-            workers_max: options.workers,
-            listen: options.listen,
-            runtime,
-            gateway: Arc::downgrade(&gateway),
             supervisor: for_leases.runtime().clone(),
-            stop: stop.subscribe(),
-            alive: workers_alive.0.downgrade(),
-            workers: workers.clone(),
-            streams: streams.clone(),
+            pools: Pools::new(options.connections_max, options.clients_memory_bytes_max),
+            heaps: Heaps::default(),
+            ids: Ids::new(options.seed),
+        };
+        let (runtime, (alive, workers_alive)) = (for_clients.runtime().clone(), mpsc::channel(1));
+        let tenants = Tenants::new(process, Services::new(runtime.clone(), options.memory_bytes), alive);
+        tenants.change_platform(|platform| platform.durable_copies = options.durable_copies);
+        let every = options.lease.as_duration() / 6;
+        for_leases.run(&tenants, move |tenants| async move { tenants.renew_all(every).await });
+        for_leases.run(&tenants, move |tenants| {
+            let (log, watchers) = (Arc::clone(&tenants.process.log), Arc::clone(&tenants.services.watchers));
+            observe_all(log, watchers, move || tenants.process.clock.boot(), every)
         });
-        let checked = Arc::downgrade(&hosted);
-        for_clients.run(move || dormant::check_all(checked.clone()).map(drop));
+        let bytes_max = options.tenants_memory_bytes_max;
+        for_data.run(&tenants.process, move |process| async move {
+            process.heaps.limit(bytes_max).await
+        });
+        let (entrances, id) = (Entrances::default(), ForwarderId(options.seed));
+        let gateway = Arc::new(Gateway::new(
+            runtime,
+            Origin::new(options.node, options.listen, id, tenants.platform(), entrances.clone()),
+            &tenants.services.watchers,
+            &tenants.process.pools,
+            tenants.users_lease.losses(),
+        ));
+        for_clients.run(&gateway, |gateway| gateway.observe());
+        let hosted = Inventory::new(Surroundings {
+            tenants: Arc::clone(&tenants),
+            entrances,
+            listen: options.listen,
+            gateway: Arc::downgrade(&gateway),
+        });
+        for_clients.run(&Arc::downgrade(&hosted), |hosted| dormant::check_all(hosted).map(drop));
         Ok(Self {
-            shared,
-            stop,
-            workers,
-            streams,
-            plugins: watch::Sender::default(),
+            tenants,
             hosted,
+            plugins: watch::Sender::default(),
+            plugin_ids: AtomicU64::default(),
             workers_alive,
             removal_timeout: REMOVAL_TIMEOUT,
             gateway,
             probes: Probes::default(),
-            runtime: for_clients.runtime().clone(),
             _services: [for_data, for_leases, for_clients],
         })
     }
 
-    /// Returns the engine version of the records that the node writes, and the newest that it reads.
-    pub(crate) fn engine_version(&self) -> EngineVersion {
-        self.shared.engine_version
+    fn id(&self) -> NodeId {
+        self.tenants.process.settings.node
     }
 
-    pub(crate) fn log(&self) -> &Arc<dyn Log> {
-        &self.shared.log
+    fn reports(&self) -> &Reports {
+        &self.tenants.services.reports
     }
 
-    pub(crate) fn clock(&self) -> &Arc<Clocks> {
-        &self.shared.clock
-    }
-
-    pub(crate) fn users_lease(&self) -> &Arc<UsersLease> {
-        &self.shared.users_lease
+    /// Sets the number of disks that hold a write when it is acknowledged, after the voters of the log have changed.
+    pub fn set_durable_copies(&self, copies: usize) {
+        self.tenants
+            .change_platform(|platform| platform.durable_copies = copies);
     }
 
     /// Runs a task on a thread of the node, also while the node stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = Infallible> + Send + 'static) -> Task {
-        Task(self.runtime.spawn(task.map(drop)))
+        Task(self.tenants.services.runtime.spawn(task.map(drop)))
     }
 
     /// Probes the path of its clients. Never returns.
     pub(crate) async fn probe(&self) -> Infallible {
         let path = Path {
             gateway: Arc::clone(&self.gateway),
-            log: Arc::clone(&self.shared.log),
-            lease: self.shared.lease,
-            engines: self.engines().clone(),
+            log: Arc::clone(&self.tenants.process.log),
+            lease: self.tenants.process.settings.lease,
+            platform: self.tenants.platform(),
         };
         self.probes.run(path).await
     }
@@ -302,62 +265,31 @@ impl DataNode {
         self.probes.failed()
     }
 
-    /// Returns the known state of the other nodes.
-    pub(crate) fn engines(&self) -> &Engines {
-        &self.shared.engines
-    }
-
-    /// Returns the load of each tenant on this node.
-    pub(crate) fn loads(&self) -> Vec<TenantLoad> {
-        self.shared.pools.quotas.loads(self.shared.clock.boot())
-    }
-
-    /// Replaces the loads of its tenants on the other nodes.
-    pub(crate) fn set_loads_elsewhere(&self, loads: impl IntoIterator<Item = TenantLoad>) {
-        self.shared.pools.quotas.set_elsewhere(loads, self.shared.clock.boot());
-    }
-
-    /// Returns the measurements of its replicas, except of those whose workers don't answer in time.
-    pub(crate) async fn measure(&self) -> impl Iterator<Item = Measured> {
-        let workers = self.workers.borrow().clone();
-        let answers = futures::future::join_all(workers.iter().map(metrics::ask)).await;
-        answers.into_iter().flatten().flatten()
-    }
-
     /// Returns the account of a tenant in the pool of memory for connections, scripts and plugins.
     pub(crate) fn memory_of(&self, tenant: TenantId) -> Account {
-        Account::of(&self.shared.pools.memory_bytes, tenant)
-    }
-
-    /// Returns the meters of its replicas.
-    pub(crate) fn meters(&self) -> &Arc<Meters> {
-        &self.shared.meters
-    }
-
-    /// Returns the way by which clients change users.
-    pub(crate) fn user_changes(&self) -> &UserChanges {
-        &self.shared.user_changes
+        Account::of(&self.tenants.process.pools.memory_bytes, tenant)
     }
 
     /// Returns the reports of its replicas, by stream. Replicas are included until their removal is complete, or their worker is stuck.
     pub fn report(&self) -> Vec<ReplicaReport> {
-        self.shared.reports.list(&self.streams.borrow())
+        self.reports().list()
     }
 
     /// Returns the reports that may have changed since the last call, and the streams whose replicas may be gone.
     pub(crate) fn take_news(&self) -> (Vec<ReplicaReport>, Vec<StreamId>) {
-        self.shared.reports.take_news(&self.streams.borrow())
+        self.reports().take_news()
     }
 
     /// Registers the metrics of its shards and plugins. Shards show their last measurements, see [`Measurer::measure`].
     pub fn register_metrics(&self, registry: &Registry) -> Result<Measurer, prometheus::Error> {
-        let (plugins, clock) = (self.plugins.subscribe(), Arc::clone(&self.shared.clock));
-        metrics::register_plugins(registry, move || reported(&plugins.borrow(), &clock))?;
+        let (plugins, tenants) = (self.plugins.subscribe(), Arc::downgrade(&self.tenants));
+        let report = move || Some(reported(&plugins.borrow(), &*tenants.upgrade()?));
+        metrics::register_plugins(registry, move || report().unwrap_or_default())?;
         metrics::register_gateway(registry, Arc::clone(self.gateway.counters()))?;
-        metrics::register_lobby(registry, self.shared.pools.lobby.clone())?;
+        metrics::register_lobby(registry, self.tenants.process.pools.lobby.clone())?;
         let hosted = Arc::downgrade(&self.hosted);
         let dormant = Arc::new(move || dormant::list(hosted.clone()).boxed());
-        Measurer::register(self.workers.subscribe(), dormant, registry)
+        Measurer::register(Arc::downgrade(&self.tenants), dormant, registry)
     }
 
     /// Returns a function that tells whether the node accepts clients at the stable addresses: it knows their routes, and is neither drained nor
@@ -369,12 +301,12 @@ impl DataNode {
 
     /// Returns a function that tells whether the port of a cluster leads to a primary on this node, so that its clients aren't forwarded.
     pub fn has_primary(&self) -> impl Fn(u16) -> bool + Send + Sync + use<> {
-        let (gateway, shared) = (Arc::downgrade(&self.gateway), Arc::downgrade(&self.shared));
+        let (gateway, services) = (Arc::downgrade(&self.gateway), Arc::downgrade(&self.tenants.services));
         move |port| {
             let stream = gateway.upgrade().and_then(|gateway| gateway.stream_at(port));
             stream
-                .zip(shared.upgrade())
-                .is_some_and(|(stream, shared)| shared.reports.is_primary(stream))
+                .zip(services.upgrade())
+                .is_some_and(|(stream, services)| services.reports.is_primary(stream))
         }
     }
 
@@ -395,7 +327,7 @@ impl DataNode {
 
     /// Returns the plugins that run on the node, one for each cluster.
     pub fn plugins(&self) -> Vec<PluginReport> {
-        reported(&self.plugins.borrow(), &self.shared.clock)
+        reported(&self.plugins.borrow(), &self.tenants)
     }
 
     /// Returns the same plugins, with their state.
@@ -415,7 +347,7 @@ impl DataNode {
     /// Resolves when a report has changed since this call: at once for a standing, an incarnation or an epoch, within a second for other
     /// numbers.
     pub fn report_changed(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut changes = self.shared.reports.changes();
+        let mut changes = self.reports().changes();
         async move {
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
@@ -426,14 +358,14 @@ impl DataNode {
     /// Waits until all shards of this node are served, by this node or by another one that this node follows. Ignores replicas that are
     /// being removed, and broken ones of shards that nobody serves.
     pub async fn ready(&self) {
-        let mut streams = self.streams.subscribe();
+        let mut streams = self.reports().hosted.subscribe();
         loop {
             // Subscribe before the check, so that no change is missed.
             let changed = std::pin::pin!(self.report_changed());
             streams.mark_unchanged();
             let settled = self.report().into_iter().filter(|replica| replica.has_settled);
             let settled = BTreeSet::from_iter(settled.map(|replica| replica.stream));
-            if self.streams.borrow().keys().all(|stream| settled.contains(stream)) {
+            if streams.borrow().keys().all(|stream| settled.contains(stream)) {
                 return;
             }
             tokio::select! {
@@ -445,19 +377,19 @@ impl DataNode {
 
     /// Stops the node: closes its ports, sends clients away, waits until executed writes are acknowledged, and releases the epochs. Takes a
     /// limited time.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
         drop(self.probes);
         // First, so that no client that is sent away comes back to this node.
         self.gateway.close_ports().await;
-        self.stop.send_replace(true);
+        self.tenants.stop();
         self.hosted.lock().await.close_ports();
-        let (own, mut workers_alive) = self.workers_alive;
-        drop(own);
         // Nothing is ever sent. The channel closes when all workers have ended.
-        let workers = tokio::time::timeout(STOP_TIMEOUT, workers_alive.recv());
+        let workers = tokio::time::timeout(STOP_TIMEOUT, self.workers_alive.recv());
         let ((), ended) = tokio::join!(self.gateway.stop(), workers);
         if ended.is_err() {
             tracing::warn!("a worker did not stop in time, exiting without it");
+            // Its tenant won't end, and so not send the rest by itself.
+            self.tenants.count(Figures::Usage);
         }
     }
 }
@@ -467,16 +399,10 @@ fn gateway_threads() -> usize {
     available_parallelism().map_or(1, NonZeroUsize::get).div_ceil(2)
 }
 
-fn reported(plugins: &[Arc<Attached>], clock: &Clocks) -> Vec<PluginReport> {
-    let now = clock.boot();
-    let report = |attached: &Arc<Attached>| PluginReport {
-        cluster: attached.cluster.clone(),
-        tenant_name: attached.tenant_name.clone(),
-        name: attached.layout.name.clone(),
-        version: attached.layout.version.clone(),
-        sha256: attached.layout.sha256,
-        quarantined: attached.quarantined(now),
-        stats: attached.stats(),
-    };
-    plugins.iter().map(report).collect()
+fn reported(plugins: &[Arc<Attached>], tenants: &Tenants) -> Vec<PluginReport> {
+    if !plugins.is_empty() {
+        tenants.count(Figures::Plugins);
+    }
+    let now = tenants.process.clock.boot();
+    plugins.iter().map(|plugin| plugin.report(now)).collect()
 }

@@ -17,16 +17,17 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tenure_log::Log;
+use tenure_tenant::error_chain;
+use tenure_tenant::messages::Platform;
 use tenure_types::{Check, FailedCheck, GroupId, LeaseLength};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use crate::background::Task;
-use crate::engines::Engines;
 use crate::gateway::Gateway;
 use crate::layout::ReplicaLayout;
-use crate::replica::error_chain;
+use crate::task::Task;
 
 /// Pause after an attempt: if it has succeeded, and otherwise. Each success costs the log nodes a sync.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -62,7 +63,7 @@ pub(crate) struct Path {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) lease: LeaseLength,
-    pub(crate) engines: Engines,
+    pub(crate) platform: watch::Receiver<Arc<Platform>>,
 }
 
 impl Probes {
@@ -129,7 +130,7 @@ impl Target {
         match self {
             Self::Url(host, port) => step(&format!("connecting to {host}:{port}"), connect(host, *port)).await,
             // A node that is down gets no clients, and is reported by itself.
-            Self::Replica(one) if path.engines.is_silent(one.node) => Ok(()),
+            Self::Replica(one) if path.platform.borrow().is_silent(one.node) => Ok(()),
             Self::Replica(one) => step(&format!("connecting to {}", one.address), path.gateway.knock(one)).await,
             Self::Log(group) => log::write_and_read(&*path.log, *group, path.lease).await,
         }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tenure_types::StreamId;
 
-/// Memory of a node for its replicas. Shared by all workers.
+/// Memory of a node for its replicas.
 #[derive(Debug)]
 pub(crate) struct Room {
     bytes: u64,

@@ -14,7 +14,6 @@ mod surroundings;
 use std::future;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -108,9 +107,6 @@ async fn run_node(
     let (control, _fault_handler) = plane.open(node, &config.data_dir, metrics)?;
     let (log, made_log) = log_factory(config, &credentials)?;
     let contact = LogContact::default();
-    contact
-        .durable_copies
-        .store(config.log.len() / 2 + 1, Ordering::Relaxed);
     info!(%node, profile = ?config.profile, "starting");
     let own_store = config.snapshots.as_ref().map(|own| own.location()).transpose()?;
     let store = match &own_store {
@@ -120,7 +116,7 @@ async fn run_node(
     store.register_metrics(metrics_port.registry()).or_hint(DEFECT)?;
     let store = watch::Sender::new(store);
     let snapshots = Arc::new(StoredSnapshots(store.subscribe()));
-    let options = options(config, node, &contact, open_files_max);
+    let options = options(config, node, open_files_max);
     let command = Box::new(script_compiler::command);
     let compiler = CompilerPool::new(command, memory::unused_bytes, metrics_port.registry());
     let compiler = Arc::new(compiler.or_hint(DEFECT)?);
@@ -151,7 +147,7 @@ async fn run_node(
     tokio::select! {
         () = stop.next() => metrics_port.stopping(),
         never = control.run(&data_node, channels) => match never {},
-        never = contact.follow(&**log) => match never {},
+        never = contact.follow(&**log, &data_node) => match never {},
         never = follow_settings(&credentials, &data_node, &store, own_store.as_ref(), process) => match never {},
         () = report_ready => {}
     }
@@ -170,14 +166,14 @@ async fn run_node(
     Ok(())
 }
 
-fn options(config: &Config, node: NodeId, contact: &LogContact, open_files_max: usize) -> DataNodeOptions {
+fn options(config: &Config, node: NodeId, open_files_max: usize) -> DataNodeOptions {
     let offered_bytes = usize::try_from(config.control.memory_bytes).unwrap_or(usize::MAX);
     let usable_bytes = usize::try_from(memory::usable_bytes()).unwrap_or(usize::MAX);
     let defaults = DataNodeOptions::new(node, rand::random());
     DataNodeOptions {
         workers: config.workers,
         lease: lease(config.profile),
-        durable_copies: Arc::clone(&contact.durable_copies),
+        durable_copies: config.log.len() / 2 + 1,
         connections_max: open_files_max
             - (open_files_max / 8).clamp(RESERVED_FILES_MIN.min(open_files_max), RESERVED_FILES_MAX),
         clients_memory_bytes_max: usable_bytes / 8,

@@ -14,6 +14,7 @@ mod generated;
 mod links;
 mod lints;
 mod manifests;
+mod modules;
 mod mutations;
 mod promises;
 mod pure_dependencies;
@@ -89,6 +90,11 @@ pub(crate) const ALL: &[Check] = &[
         name: "edges",
         rule: "packages are on the map and have only allowed dependencies",
         run: Run::Tree(edges::run),
+    },
+    Check {
+        name: "modules",
+        rule: "the modules of the servers import each other in the order of their lib.rs",
+        run: Run::Tree(modules::run),
     },
     Check {
         name: "doors",

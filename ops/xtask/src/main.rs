@@ -20,6 +20,7 @@ mod pictures;
 mod release;
 mod repo;
 mod soak;
+mod tokens;
 mod tree;
 mod verify;
 mod workspace;

@@ -59,8 +59,8 @@ const PARTS: [(Part, u32); 18] = [
     (Part::Test("--test all random_commands"), 4),
     (Part::Test("--test all random_code"), 1),
     (Part::Test("--test all generated_programs"), 1),
-    (Part::Test("-p tenure-server --lib replay::"), 2),
-    (Part::Test("-p tenure-server --lib ceiling::"), 1),
+    (Part::Test("-p tenure-tenant --lib replay::"), 2),
+    (Part::Test("-p tenure-tenant --lib ceiling::"), 1),
 ];
 
 /// Runs the parts one after another. The exit code is 1 if one of them fails.

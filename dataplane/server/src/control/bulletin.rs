@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError};
 use futures::StreamExt;
 use prost::Message;
 use tenure_log::{Log, Unknown};
+use tenure_tenant::Batches;
 use tenure_types::{Lsn, StreamId, TenantId};
 use tenure_wire::USERS_LEASE;
 use tenure_wire::control_v1::{Bulletin, Cluster, ClusterUsers, Desired, DesiredChange};
@@ -16,9 +17,7 @@ use tokio::time::timeout;
 use tracing::{error, info};
 
 use super::{Acceptance, DesiredFileError, Received, changes};
-use crate::cluster_name::ClusterName;
-use crate::layout::Scope;
-use crate::replica::Batches;
+use crate::layout::{ClusterName, Scope};
 
 /// Reason why a read has failed.
 type Failure = Box<dyn std::error::Error + Send + Sync>;

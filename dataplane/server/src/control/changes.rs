@@ -4,8 +4,7 @@
 use tenure_types::{StreamId, TenantId};
 use tenure_wire::control_v1::{Cluster, Desired, DesiredChange, Gateway};
 
-use crate::cluster_name::ClusterName;
-use crate::layout::Scope;
+use crate::layout::{ClusterName, Scope};
 
 /// Returns a state in the order that the other functions need.
 pub(super) fn sorted(mut desired: Desired) -> Desired {

@@ -5,10 +5,10 @@
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use tenure_tenant::process::{Crash, CrashFile};
 use tenure_wire::control_v1 as wire;
 use tracing::{error, warn};
 
-use crate::crash::{Crash, CrashFile};
 use crate::layout::Layout;
 
 /// Crashes that the control plane may not know yet.

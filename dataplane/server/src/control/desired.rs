@@ -6,16 +6,14 @@ use std::collections::BTreeSet;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
 use tenure_preface::PeerKey;
+use tenure_tenant::messages::Refused;
 use tenure_types::{Epoch, NodeId, StreamId, TenantId, TenantSpec, User};
 use tenure_wire::control_v1::{self as wire, Desired};
 
-use crate::access::Users;
-use crate::cluster_name::ClusterName;
 use crate::layout::{
-    ClusterLayout, GatewayLayout, Layout, PluginLayout, ReplicaLayout, Resharding, RouteLayout, ServerCertificate,
-    ShardLayout, SlotRange,
+    ClusterLayout, ClusterName, GatewayLayout, Layout, PluginLayout, ReplicaLayout, Resharding, RouteLayout,
+    ServerCertificate, ShardLayout, SlotRange, Users,
 };
-use crate::replica::Refused;
 
 /// Maximum length of the name of a cluster, a shard or a user.
 const NAME_BYTES_MAX: usize = 256;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use tenure_plugin_abi::MODULE_BYTES_MAX;
+use tenure_tenant::error_chain;
 use tenure_wire::control_v1::{ModulePart, ModuleRequest};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use super::modules::{ModuleId, id_of};
 use crate::generated::nodes_client::NodesClient;
-use crate::replica::error_chain;
 
 /// Timeout for each part of a module. A slow download goes on, because the next one would be as slow.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);

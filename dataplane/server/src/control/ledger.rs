@@ -6,11 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tenure_tenant::messages::Amounts;
 use tenure_types::{StreamId, WallTime};
 use tenure_wire::control_v1::UsageTotal;
 use tracing::error;
-
-use crate::meter::Amounts;
 
 /// Time for which a stream without clients keeps its processor time to itself, in milliseconds. All streams use a little.
 const IDLE_MILLIS: u64 = 60_000;

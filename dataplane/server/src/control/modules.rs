@@ -18,11 +18,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sha2::{Digest, Sha256};
 use tenure_plugin_abi::{Compiler, Fault, Instance, MODULE_BYTES_MAX, Manifest, Module, Unfit};
+use tenure_tenant::process::{Account, Share};
 use tenure_types::TenantId;
 use tracing::{error, warn};
 
 use super::desired_file::{DesiredFileError, io_error};
-use crate::budget::{Account, Share};
 use crate::layout::PluginLayout;
 
 /// SHA-256 of a module, which identifies it.

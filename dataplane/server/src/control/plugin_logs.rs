@@ -16,7 +16,7 @@ use super::fetch::Source;
 use super::usage::{CALL_TIMEOUT, PAUSE_FACTOR, PAUSE_MAX};
 use crate::generated::nodes_client::NodesClient;
 use crate::node::DataNode;
-use crate::plugin::Attached;
+use crate::plugins::Attached;
 
 /// Minimum interval between calls.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -4,16 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tenure_tenant::messages::Refused;
 use tenure_types::TenantId;
 use tenure_wire::control_v1::Desired;
 use tracing::{info, warn};
 
 use super::Control;
 use super::modules::{ModuleError, ModuleId, Needed};
-use crate::cluster_name::ClusterName;
-use crate::layout::Layout;
+use crate::layout::{ClusterName, Layout};
 use crate::node::DataNode;
-use crate::replica::Refused;
 
 /// Modules that plugins of the layout need and that can't run yet.
 #[derive(Debug, Default)]
@@ -132,7 +131,7 @@ impl Control {
             let failure = match source.fetch(*id).await {
                 Ok(bytes) => match modules.store(*id, bytes).await {
                     Ok(()) => None,
-                    Err(error) => Some(crate::replica::error_chain(&error)),
+                    Err(error) => Some(tenure_tenant::error_chain(&error)),
                 },
                 Err(error) => Some(error.to_string()),
             };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tenure_log::Log;
+use tenure_tenant::{LeaseState, error_chain};
 use tenure_types::BootTime;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -15,9 +15,7 @@ use tracing::{debug, warn};
 
 use super::Received;
 use super::bulletin::Reader;
-use crate::access::{LeaseState, UsersLease};
-use crate::clocks::Clocks;
-use crate::replica::error_chain;
+use crate::tenants::Tenants;
 
 /// Rest of the lease at which the bulletin is read.
 const READ_AT: Duration = Duration::from_secs(1);
@@ -27,9 +25,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// Parts of the node and its control that the renewal needs. It runs apart from both, because all clients wait if it is late.
 pub(super) struct Renewal {
-    pub(super) lease: Arc<UsersLease>,
-    pub(super) clock: Arc<Clocks>,
-    pub(super) log: Arc<dyn Log>,
+    pub(super) tenants: Arc<Tenants>,
     pub(super) received: Arc<Received>,
     /// See [`Control::configured`](super::Control::configured).
     pub(super) configured: watch::Receiver<u64>,
@@ -41,28 +37,30 @@ impl Renewal {
         tokio::select! {
             never = self.by_control_plane(granted) => never,
             never = self.by_bulletin() => never,
-            never = self.lease.watch(&self.clock) => never,
+            never = self.tenants.watch_users_lease() => never,
         }
     }
 
     async fn by_control_plane(&self, mut granted: watch::Receiver<BootTime>) -> Infallible {
+        let (lease, clock) = (&self.tenants.users_lease, &self.tenants.process.clock);
         while granted.changed().await.is_ok() {
             let asked_at = *granted.borrow_and_update();
             // With a valid lease, the control plane itself waits for the changes that are not applied yet. No client has to.
-            if self.lease.state(self.clock.boot()) != LeaseState::Valid {
+            if lease.state(clock.boot()) != LeaseState::Valid {
                 self.users_applied().await;
             }
-            self.lease.renew(asked_at);
+            self.tenants.renew_users_lease(asked_at);
         }
         std::future::pending().await
     }
 
     async fn by_bulletin(&self) -> Infallible {
+        let (lease, clock) = (&self.tenants.users_lease, &self.tenants.process.clock);
         let mut reader = Reader::default();
         loop {
-            let asked_at = self.clock.boot();
-            if self.lease.left(asked_at) <= READ_AT {
-                match reader.read(&*self.log).await {
+            let asked_at = clock.boot();
+            if lease.left(asked_at) <= READ_AT {
+                match reader.read(&*self.tenants.process.log).await {
                     Ok(users) => {
                         let is_any = !users.is_empty();
                         let accept = |received: &Received| received.accept_users(users);
@@ -75,12 +73,12 @@ impl Renewal {
                         }
                         // Also those from a session: the bulletin drops what a node has stored.
                         self.users_applied().await;
-                        self.lease.renew(asked_at);
+                        self.tenants.renew_users_lease(asked_at);
                     }
                     Err(error) => debug!(%error, "the bulletin cannot be read"),
                 }
             }
-            let until_due = self.lease.left(self.clock.boot()).saturating_sub(READ_AT);
+            let until_due = lease.left(clock.boot()).saturating_sub(READ_AT);
             sleep(until_due.max(PAUSE_MIN)).await;
         }
     }

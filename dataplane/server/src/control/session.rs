@@ -10,6 +10,8 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tenure_log::EngineVersion;
 use tenure_ownership::Standing;
+use tenure_tenant::error_chain;
+use tenure_tenant::messages::{Refused, ReplicaReport};
 use tenure_types::{BootTime, FailedCheck, Lsn, NodeId, TenantLoad, WallTime};
 use tenure_wire::control_v1::{self as wire, Down, Up, down, up};
 use tokio::sync::mpsc;
@@ -22,8 +24,7 @@ use super::{Acceptance, Control, DesiredFileError, users_generation};
 use crate::generated::nodes_client::NodesClient;
 use crate::layout::Scope;
 use crate::node::DataNode;
-use crate::plugin::PluginReport;
-use crate::replica::{Refused, ReplicaReport, error_chain};
+use crate::plugins::PluginReport;
 
 /// Maximum interval between reports. After one second without a report, a node is considered dead.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -88,7 +89,7 @@ impl Control {
                 Ok(answer) => {
                     info!("connected to the control plane");
                     node.set_in_session(true);
-                    node.user_changes().connect(Some(module_channel.clone()));
+                    node.tenants.services.user_changes.connect(Some(module_channel.clone()));
                     self.source.send_replace(Some(Source::ControlPlane(module_channel)));
                     self.receive(node, answer.into_inner(), &ups).await
                 }
@@ -106,9 +107,9 @@ impl Control {
         };
         self.source.send_replace(None);
         node.set_in_session(false);
-        node.user_changes().connect(None);
-        node.engines().set(None, BTreeSet::new());
-        node.set_loads_elsewhere([]);
+        node.tenants.services.user_changes.connect(None);
+        (node.tenants).change_platform(|platform| (platform.engines, platform.silent) = (None, BTreeSet::new()));
+        node.tenants.set_loads_elsewhere([]);
         ended
     }
 
@@ -120,7 +121,8 @@ impl Control {
         let needs_whole = refused.borrow().is_some() || !crashes.is_empty() || users_generation(&wanted.borrow()) > 0;
         let generation = if needs_whole { 0 } else { self.generation() };
         let (hello, mut is_partial) = (
-            self.introduction.hello(node.engine_version(), crashes, generation),
+            self.introduction
+                .hello(node.tenants.process.settings.engine_version, crashes, generation),
             false,
         );
         if ups.send(up(up::Message::Hello(hello))).await.is_err() {
@@ -192,14 +194,17 @@ impl Control {
                 Some(down::Message::Engines(engines)) => {
                     let silent = engines.nodes.iter().filter(|node| node.is_silent);
                     let silent = silent.map(|node| NodeId::new(node.node)).collect();
-                    node.engines().set(Some(engines_of(&engines)), silent);
+                    let reported = (Some(engines_of(&engines)), silent);
+                    (node.tenants).change_platform(|platform| (platform.engines, platform.silent) = reported);
                 }
-                Some(down::Message::Loads(others)) => node.set_loads_elsewhere(others.loads.iter().map(load_of)),
+                Some(down::Message::Loads(others)) => {
+                    node.tenants.set_loads_elsewhere(others.loads.iter().map(load_of))
+                }
                 // A control plane whose state was refused doesn't know the users.
                 Some(down::Message::UsersLease(_)) if self.received.refused.borrow().is_some() => {}
                 Some(down::Message::UsersLease(sent_at)) => {
                     self.granted
-                        .send_replace(BootTime::from_nanos(sent_at).min(node.clock().boot()));
+                        .send_replace(BootTime::from_nanos(sent_at).min(node.tenants.process.clock.boot()));
                 }
                 Some(down::Message::Recall(_)) => {
                     let stored = self.received.wanted.borrow().as_deref().cloned().unwrap_or_default();
@@ -246,7 +251,7 @@ impl Control {
                 .chain(of_replicas)
                 .map(failed_check)
                 .collect(),
-            sent_at: node.clock().boot().as_nanos(),
+            sent_at: node.tenants.process.clock.boot().as_nanos(),
             is_partial,
             removed: removed.into_iter().map(tenure_types::StreamId::to_bits).collect(),
             generation: self.generation(),
@@ -258,7 +263,7 @@ impl Control {
                 .chain(applied.refused.iter().chain(troubles).map(refusal))
                 .collect(),
             plugins: node.plugins().iter().map(plugin).collect(),
-            loads: node.loads().iter().map(load).collect(),
+            loads: node.tenants.loads().iter().map(load).collect(),
         }
     }
 }

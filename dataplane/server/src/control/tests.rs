@@ -10,6 +10,7 @@ use std::path::Path;
 use futures::stream;
 use tenure_log::{Log, ManualClock, MemoryLog, MemoryOptions};
 use tenure_ownership::ENGINE_VERSION;
+use tenure_tenant::testing::Peer;
 use tenure_types::{Clock, GroupId, StreamId};
 use tenure_wire::control_v1::{Down, Report, Up, down, up};
 use tokio::net::TcpStream;
@@ -19,7 +20,6 @@ use super::desired::valid_cluster;
 use super::session::{Ended, run_sessions};
 use super::*;
 use crate::node::{DataNodeOptions, LogFactory};
-use crate::testing::Peer;
 
 /// Timeout of each step.
 const SOON: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ impl World {
             Arc::clone(&self.clock) as Arc<dyn Clock>,
             factory,
             None,
-            crate::testing::compiler(),
+            tenure_tenant::testing::compiler(),
         )
         .unwrap()
     }
@@ -646,9 +646,10 @@ async fn reported_engine_versions_are_valid_until_the_session_ends() {
     control
         .receive(&node, stream::iter([latest]), &tokio::sync::mpsc::channel(1).0)
         .await;
-    let known = || [2, 3].map(|other| node.engines().version_of(NodeId::new(other), old));
+    let platform = node.tenants.platform();
+    let known = || [2, 3].map(|other| platform.borrow().version_of(NodeId::new(other), old));
     assert_eq!(known(), [Some(new), None], "node 3 is lost");
-    let are_silent = || [2, 3].map(|other| node.engines().is_silent(NodeId::new(other)));
+    let are_silent = || [2, 3].map(|other| platform.borrow().is_silent(NodeId::new(other)));
     assert_eq!(are_silent(), [true, true]);
     // The next session fails.
     let nobody = Channel::from_static("http://127.0.0.1:1").connect_lazy();

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tenure_tenant::messages::{Durations, Measured};
 use tenure_types::StreamId;
 use tenure_wire::control_v1::{Latency, ReplicaTraffic, Traffic};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
@@ -14,8 +15,6 @@ use tonic::transport::Channel;
 use super::Control;
 use crate::generated::nodes_client::NodesClient;
 use crate::node::DataNode;
-use crate::replica::Measured;
-use crate::statistics::Durations;
 
 /// Interval between reports.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -34,7 +33,8 @@ impl Control {
             let (at, mut replicas) = (Instant::now(), Vec::new());
             // The totals of a busy worker that misses a round stay, so that the next one has its traffic.
             known.retain(|_, totals| at.duration_since(totals.at) < 10 * INTERVAL);
-            for measured in node.measure().await {
+            let workers = node.tenants.measure().await;
+            for measured in workers.into_iter().filter_map(|worker| worker.replicas).flatten() {
                 let (stream, totals) = (measured.report.stream, Totals::of(measured, at));
                 replicas.extend(known.get(&stream).and_then(|before| totals.since(before, stream)));
                 known.insert(stream, totals);

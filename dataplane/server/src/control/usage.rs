@@ -25,7 +25,7 @@ use super::desired_file::write;
 use super::fetch::Source;
 use super::ledger::Ledger;
 use crate::generated::nodes_client::NodesClient;
-use crate::meter::Meters;
+use crate::tenants::Tenants;
 
 /// Interval between collections.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -92,17 +92,17 @@ impl Usage {
 
 impl Control {
     /// Reports usage. Never returns.
-    pub(super) async fn report_all_usage(&self, meters: &Meters) -> Infallible {
+    pub(super) async fn report_all_usage(&self, tenants: &Tenants) -> Infallible {
         loop {
             sleep(INTERVAL).await;
-            self.report_usage(meters, false).await;
+            self.report_usage(tenants, false).await;
         }
     }
 
     /// Runs one round. `is_last`: whether the process ends afterwards.
-    pub(super) async fn report_usage(&self, meters: &Meters, is_last: bool) {
+    pub(super) async fn report_usage(&self, tenants: &Tenants, is_last: bool) {
         let mut state = Arc::clone(&self.usage.state).lock_owned().await;
-        let (now, collected) = meters.collect();
+        let (now, collected) = (tenants.process.clock.wall(), tenants.collect_usage());
         state.ledger.add(self.introduction.process.get(), now, &collected);
         let source = state.source();
         let mut totals = state.ledger.due(is_last);

@@ -12,6 +12,8 @@ use std::time::Duration;
 use socket2::SockRef;
 use tenure_lobby::Closer;
 use tenure_preface::Hello;
+use tenure_tenant::forwarded::{ACCEPTED, Forwarded, Purpose};
+use tenure_tenant::process::Share;
 use tenure_types::{NodeId, StreamId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,8 +24,6 @@ use super::destinations::{Destination, Destinations, Location};
 use super::heartbeat::Heartbeat;
 use super::origin::Origin;
 use super::route::{Reached, Route};
-use crate::budget::Share;
-use crate::forwarded::{ACCEPTED, Forwarded, Purpose};
 use crate::layout::ReplicaLayout;
 
 /// Maximum time that a client waits for the first answer of a primary. A failover takes a few seconds.

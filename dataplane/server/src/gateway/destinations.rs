@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tenure_tenant::messages::Observed;
+use tenure_tenant::observe::{Watcher, Watchers};
+use tenure_tenant::process::{Account, Pool, Pools};
 use tenure_types::{NodeId, StreamId};
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::time::{Instant, sleep};
@@ -14,9 +17,7 @@ use tracing::warn;
 use super::counters::Refusal;
 use super::heartbeat::Heartbeats;
 use super::rotation::Rotation;
-use crate::budget::{Account, Pool, Pools};
 use crate::layout::{GatewayLayout, ReplicaLayout, RouteLayout};
-use crate::leases::{Observed, Watcher, Watchers};
 
 /// Time for which a stream is watched after its last client has left. Clients with short connections soon come back.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
@@ -506,7 +507,6 @@ mod tests {
     use tenure_types::TenantId;
 
     use super::*;
-    use crate::budget::Budget;
     use crate::layout::RouteLayout;
 
     #[test]
@@ -537,6 +537,6 @@ mod tests {
         };
         let taken = [1, 2, 3].map(take_all);
         assert_eq!(taken.each_ref().map(Vec::len), [800, 0, 160]);
-        assert!(Budget::of(&pools, TenantId::new(1)).connect().is_none());
+        assert!(Account::of(&pools.connections, TenantId::new(1)).take(1).is_none());
     }
 }

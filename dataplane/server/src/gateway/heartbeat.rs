@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tenure_tenant::forwarded::{ALIVE, ASKING, HEARTBEAT_INTERVAL, MOVE_TIMEOUT, STOPPING};
 use tenure_types::StreamId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::futures::Notified;
@@ -19,8 +20,6 @@ use tokio::time::{Instant, sleep};
 use super::client::GRACE;
 use super::destinations::Location;
 use super::origin::Origin;
-use crate::client::MOVE_TIMEOUT;
-use crate::forwarded::{ALIVE, ASKING, HEARTBEAT_INTERVAL, STOPPING};
 use crate::layout::ReplicaLayout;
 
 /// Number of intervals without an answer after which a replica is lost: while its shard sleeps, and otherwise. The second time is longer

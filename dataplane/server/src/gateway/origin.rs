@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tenure_tenant::forwarded::{Forwarded, ForwarderId, Header};
+use tenure_tenant::messages::{Handed, Offer, Platform, Reply};
+use tenure_tenant::sockets::set_options;
 use tenure_types::{Host, NodeId, StreamId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::resolver::Resolver;
-use crate::forwarded::{Forwarded, ForwarderId, Forwarders, Handed, Header};
+use crate::entrances::Entrances;
 use crate::layout::ReplicaLayout;
-use crate::listener::set_options;
 
 /// Timeout of a connection to a replica. After a power loss nobody answers, but a lost packet is repeated after a second. News of another
 /// primary end the attempt at once.
@@ -28,19 +30,27 @@ pub(crate) struct Origin {
     /// Address on which all ports of the node listen.
     pub(super) listen: IpAddr,
     id: ForwarderId,
-    peers: Forwarders,
+    platform: watch::Receiver<Arc<Platform>>,
+    entrances: Entrances,
     resolver: Resolver,
     suspects: Mutex<BTreeMap<NodeId, ReplicaLayout>>,
     is_stopping: watch::Sender<bool>,
 }
 
 impl Origin {
-    pub(crate) fn new(node: NodeId, listen: IpAddr, id: ForwarderId, peers: Forwarders) -> Self {
+    pub(crate) fn new(
+        node: NodeId,
+        listen: IpAddr,
+        id: ForwarderId,
+        platform: watch::Receiver<Arc<Platform>>,
+        entrances: Entrances,
+    ) -> Self {
         Self {
             node,
             listen,
             id,
-            peers,
+            platform,
+            entrances,
             resolver: Resolver::default(),
             suspects: Mutex::default(),
             is_stopping: watch::Sender::new(false),
@@ -81,12 +91,12 @@ impl Origin {
 
     /// Returns the host of all URLs, if one is configured.
     pub(super) fn host(&self) -> Option<String> {
-        self.peers.host()
+        self.platform.borrow().host.clone()
     }
 
     /// Whether the replica runs in this process, and takes the sockets of clients.
     pub(super) fn hosts(&self, replica: &ReplicaLayout, stream: StreamId) -> bool {
-        replica.node == self.node && self.peers.entrances().has(stream)
+        replica.node == self.node && self.entrances.has(stream)
     }
 
     /// Offers a client to a replica that this process hosts. Returns the channel for its socket, or `None` if it is not accepted.
@@ -95,9 +105,15 @@ impl Origin {
         replica: &ReplicaLayout,
         stream: StreamId,
         forwarded: Forwarded,
-    ) -> Option<oneshot::Sender<Handed>> {
-        let header = self.header(replica, stream, Some(forwarded));
-        self.peers.entrances().offer(stream, Some(header), forwarded).await
+    ) -> Option<Reply<Handed>> {
+        let (header, addresses) = (Some(self.header(replica, stream, Some(forwarded))), forwarded);
+        self.entrances
+            .offer(Offer {
+                stream,
+                header,
+                addresses,
+            })
+            .await
     }
 
     fn header(&self, replica: &ReplicaLayout, stream: StreamId, forwarded: Option<Forwarded>) -> Header {
@@ -108,7 +124,8 @@ impl Origin {
             node: self.node,
             proof: [0; 32],
         };
-        self.peers.key_of(replica.node).map_or(header, |key| header.signed(key))
+        let key = self.platform.borrow().peers.get(&replica.node).copied();
+        key.map_or(header, |key| header.signed(key))
     }
 
     /// Sets whether the node stops forwarding. Replicas then send its clients away.

@@ -136,7 +136,7 @@ mod tests {
             known.send_modify(|known| known.ended_at = None);
             assert_eq!(reached().await, old, "the lookup is in flight");
             answers.send(answer).unwrap();
-            crate::testing::until(|| !known.borrow().is_in_flight).await;
+            tenure_tenant::testing::until(|| !known.borrow().is_in_flight).await;
             assert_eq!(reached().await, expected);
         }
     }

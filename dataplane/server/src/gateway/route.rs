@@ -7,6 +7,7 @@ use std::net::{self, Shutdown};
 use std::time::Duration;
 
 use tenure_lobby::{Closer, Replayed};
+use tenure_tenant::messages::Handed;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -14,7 +15,6 @@ use tokio::time::timeout;
 
 use super::counters::Counters;
 use super::pipes::Pipes;
-use crate::forwarded::Handed;
 
 /// Replica that has accepted a client.
 #[derive(Debug)]

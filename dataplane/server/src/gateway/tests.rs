@@ -6,15 +6,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use rustls::crypto::ring;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
+use tenure_tenant::forwarded::{ACCEPTED, ALIVE, ForwarderId, MOVING, STOPPING, read_header};
+use tenure_tenant::observe::observe_all;
+use tenure_tenant::testing::{Peer, until};
 use tenure_types::{Epoch, GroupId, Incarnation, LeaseLength, NodeId, Owner, StreamId, TenantId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::pipes::STALLED_MAX;
 use super::*;
-use crate::forwarded::{ACCEPTED, ALIVE, ForwarderId, Forwarders, MOVING, STOPPING, read_header};
 use crate::layout::{ReplicaLayout, RouteLayout};
-use crate::leases::observe_all;
-use crate::testing::{Peer, until};
 
 const STREAM: StreamId = StreamId::new(GroupId::new(1), 1);
 
@@ -41,7 +41,13 @@ impl World {
         let is_cut_off = watch::Sender::default();
         let gateway = Gateway::new(
             Handle::current(),
-            Origin::new(NodeId::new(9), host, ForwarderId(1), Forwarders::default()),
+            Origin::new(
+                NodeId::new(9),
+                host,
+                ForwarderId(1),
+                watch::channel(Arc::default()).1,
+                crate::entrances::Entrances::default(),
+            ),
             &watchers,
             &Pools::for_tests(),
             is_cut_off.subscribe(),
@@ -459,7 +465,7 @@ async fn a_reader_leaves_a_frozen_replica_and_reaches_the_primary() {
     client.send("PING").await;
     let _replica = world.accept(2, b"PING").await;
     let mut heartbeats = world.next(2, false).await;
-    heartbeats.expect([crate::forwarded::ASKING]).await;
+    heartbeats.expect([tenure_tenant::forwarded::ASKING]).await;
     let mut next = world.connect().await;
     next.send("ECHO").await;
     world.accept(1, b"ECHO").await;

@@ -4,9 +4,12 @@
 
 use std::collections::HashMap;
 
+use std::time::Duration;
+
 use prometheus::Registry;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{self, LabelPair, MetricFamily, MetricType};
+use tenure_tenant::messages::Durations;
 
 /// Metrics that every `T` has.
 pub(super) struct Families<T: 'static> {
@@ -139,9 +142,9 @@ impl Series<'_> {
         self.metrics.push(metric);
     }
 
-    pub(super) fn add_histogram(&mut self, labels: &[(&str, &str)], histogram: proto::Histogram) {
+    pub(super) fn add_histogram(&mut self, labels: &[(&str, &str)], durations: &Durations) {
         let mut metric = self.metric(labels);
-        metric.set_histogram(histogram);
+        metric.set_histogram(histogram_of(durations));
         self.metrics.push(metric);
     }
 
@@ -156,4 +159,42 @@ fn pair(name: &str, value: &str) -> LabelPair {
     pair.set_name(name.to_owned());
     pair.set_value(value.to_owned());
     pair
+}
+
+/// Buckets for Prometheus, as powers of two microseconds: 128 µs to 4.2 s.
+const SHOWN_POWERS: std::ops::RangeInclusive<u32> = 7..=22;
+
+fn histogram_of(durations: &Durations) -> proto::Histogram {
+    let bucket = |power| {
+        let mut bucket = proto::Bucket::default();
+        bucket.set_upper_bound(Duration::from_micros(1_u64 << power).as_secs_f64());
+        bucket.set_cumulative_count(durations.below(power));
+        bucket
+    };
+    let mut shown = proto::Histogram::default();
+    shown.set_bucket(SHOWN_POWERS.map(bucket).collect());
+    shown.set_sample_count(durations.count());
+    shown.set_sample_sum(durations.sum().as_secs_f64());
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prometheus_reads_cumulative_buckets() {
+        let mut durations = Durations::default();
+        for micros in [1, 127, 128, 5_000_000] {
+            durations.add(Duration::from_micros(micros), 1);
+        }
+        let shown = histogram_of(&durations);
+        let buckets: Vec<_> = shown
+            .get_bucket()
+            .iter()
+            .map(|bucket| bucket.cumulative_count())
+            .collect();
+        assert_eq!((buckets[0], buckets[1], buckets[15]), (2, 3, 3));
+        assert_eq!(shown.get_sample_count(), 4);
+    }
 }

@@ -5,7 +5,7 @@
 use prometheus::Registry;
 
 use super::families::{Families, Family, Label, counter, gauge};
-use crate::plugin::PluginReport;
+use crate::plugins::PluginReport;
 
 /// Labels of every series of a plugin.
 const LABELS: &[Label<PluginReport>] = &[

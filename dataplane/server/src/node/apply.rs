@@ -7,6 +7,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
+use tenure_tenant::error_chain;
+use tenure_tenant::messages::Refused;
 use tenure_types::StreamId;
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -15,9 +17,7 @@ use tracing::{info, warn};
 use super::DataNode;
 use super::host_error::HostError;
 use super::hosted::{HostedCluster, Identity, Inventory};
-use crate::cluster_name::ClusterName;
-use crate::layout::{ClusterLayout, Layout, Scope};
-use crate::replica::{Refused, error_chain};
+use crate::layout::{ClusterLayout, ClusterName, GatewayLayout, Layout, Scope};
 use crate::room::Reservation;
 
 /// Replicas that belong on this node.
@@ -40,7 +40,8 @@ impl DataNode {
         unchanged: &BTreeSet<ClusterName>,
         configured: impl FnOnce(),
     ) -> Vec<Refused> {
-        self.shared.forwarders.set(&layout.gateway);
+        let GatewayLayout { peers, host, .. } = &layout.gateway;
+        (self.tenants).change_platform(|platform| (platform.peers, platform.host) = (peers.clone(), host.clone()));
         let closed = self.gateway.apply(layout.gateway, scope.routes.as_ref()).err();
         let mut refused = Vec::from_iter(closed.map(|error| Refused::of_node(error_chain(&error))));
         let clusters = self.check_clusters(layout.clusters, unchanged, &mut refused).await;
@@ -82,7 +83,7 @@ impl DataNode {
             let checked = cluster.check().and_then(|()| before.as_ref().map_or(Ok(()), follows));
             match checked
                 .map_err(HostError::from)
-                .and_then(|()| HostedCluster::of(cluster, before.as_ref()))
+                .and_then(|()| HostedCluster::of(cluster, before.as_ref(), &self.plugin_ids))
             {
                 Ok(cluster) => drop(clusters.insert(name, cluster)),
                 Err(error) => {
@@ -108,13 +109,13 @@ impl DataNode {
         let mut wanted = Wanted::new();
         for layout in clusters.values().map(|cluster| &cluster.layout) {
             for shard in layout.all_shards() {
-                let (stream, Some(identity)) = (shard.stream, Identity::of(layout, shard, self.shared.node)) else {
+                let (stream, Some(identity)) = (shard.stream, Identity::of(layout, shard, self.id())) else {
                     continue;
                 };
                 match wanted.entry(stream) {
                     Entry::Vacant(free) => {
                         let (bytes, is_held) = (
-                            layout.reserved_bytes(stream, self.shared.node),
+                            layout.reserved_bytes(stream, self.id()),
                             layout.sleeps_after(stream).is_none(),
                         );
                         free.insert((identity, Reservation { bytes, is_held }));
@@ -138,7 +139,7 @@ impl DataNode {
                 .get(stream)
                 .is_some_and(|replica| replica.can_become(identity))
             {
-                self.shared.room.set(*stream, *reservation);
+                self.tenants.services.room.set(*stream, *reservation);
             }
         }
     }
@@ -151,7 +152,7 @@ impl DataNode {
         deadline: Instant,
     ) -> Result<(), HostError> {
         // Two replicas of one stream would conflict: the removal of the first would also remove the second.
-        let removal = self.hosted.lock().await.removal_of(stream, identity.cluster.tenant)?;
+        let removal = self.hosted.lock().await.removal_of(stream)?;
         if let Some(done) = removal {
             let blocked = |_| HostError::Blocked {
                 cluster: identity.cluster.name.clone(),
@@ -162,11 +163,11 @@ impl DataNode {
         let mut inventory = self.hosted.lock().await;
         let is_new = !inventory.replicas.contains_key(&stream);
         if is_new {
-            self.shared.room.set(stream, reservation);
+            self.tenants.services.room.set(stream, reservation);
         }
         let hosted = inventory.host(stream, identity);
         if is_new && hosted.is_err() {
-            self.shared.room.remove(stream);
+            self.tenants.services.room.remove(stream);
         }
         hosted
     }
@@ -208,5 +209,4 @@ fn remove_unwanted(inventory: &mut Inventory, wanted: &Wanted, scope: &Scope, re
         }
     }
     inventory.close_unused_ports();
-    inventory.publish_workers();
 }

@@ -1,6 +1,6 @@
 //! Dormant replicas: those that sleep and have no connection. They have no worker, no buffers and no statistics, only a layout and a report.
-//! Guarantees that no client is lost on the way in or out: the entrance and the port stay open, and pass between the worker and a small task
-//! of the node. A tenant whose replicas are all dormant has no thread.
+//! Guarantees that no client is lost on the way in or out: the entrance and the port stay open, and a small task of the node
+//! starts the replica for it. A tenant whose replicas are all dormant has no thread.
 //!
 //! ```text
 //!   hosted, and can sleep ──▶ dormant ──a connection, an owner in the log, or no more sleep──▶ running
@@ -15,16 +15,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use tenure_log::Ownership;
+use tenure_tenant::messages::{ReplicaReport, Unused};
 use tenure_types::StreamId;
 use tokio::net::TcpStream;
-use tokio::sync::{Mutex, Notify, oneshot};
+use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 use tracing::debug;
 
 use super::hosted::Inventory;
-use crate::forwarded::Entrance;
 use crate::metrics::Dormant;
-use crate::replica::ReplicaReport;
+use crate::tenants::Ended;
 
 /// Pause before another attempt to start a replica, or to ask the log.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -38,47 +38,30 @@ pub(super) struct Keeper {
     pub(super) inventory: Weak<Mutex<Inventory>>,
     pub(super) stream: StreamId,
     pub(super) listener: Option<Arc<TcpListener>>,
-    /// Notified when the node needs the replica. Also identifies it among the replicas that the stream has had here.
+    /// Notified when the node or a client needs the replica. Also identifies it among the replicas that the stream has had here.
     pub(super) needed: Arc<Notify>,
 }
 
-/// State of a replica, as its keeper knows it.
-pub(super) enum Kept {
-    /// A worker has it, and returns its entrance when it is unused.
-    Running(oneshot::Receiver<Entrance>),
-    Dormant(Entrance),
-}
-
 impl Keeper {
-    /// Runs until the replica is removed, or the node stops.
-    pub(super) async fn run(self, mut kept: Kept) -> Option<Infallible> {
+    /// Runs until the replica is removed, or the node stops. `ended`: its end, if it runs.
+    pub(super) async fn run(self, mut ended: Option<Ended>) -> Option<Infallible> {
         let stream = self.stream;
         loop {
-            let mut entrance = match kept {
-                Kept::Dormant(entrance) => entrance,
-                Kept::Running(unused) => {
-                    let entrance = unused.await.ok()?;
-                    self.with(|inventory| inventory.note_dormant(stream)).await?;
-                    entrance
-                }
-            };
+            if let Some(ended) = ended {
+                let Unused = ended.await.ok()?;
+                self.with(|inventory| inventory.note_dormant(stream)).await?;
+            }
             tokio::select! {
-                () = entrance.knocked() => {}
                 () = self.connected() => {}
                 () = self.needed.notified() => {}
             }
-            let start = |inventory: &mut Inventory| match inventory.start(stream, entrance) {
-                Ok(unused) => Kept::Running(unused),
-                Err(error) => {
-                    debug!(%stream, %error, "could not start a dormant replica, retrying");
-                    Kept::Dormant(inventory.node.shared.forwarders.entrances().open(stream))
-                }
-            };
-            kept = self.with(start).await?;
-            if matches!(kept, Kept::Dormant(_)) {
+            let started = self.with(|inventory| inventory.start(stream)).await?;
+            if let Err(error) = &started {
+                debug!(%stream, %error, "could not start a dormant replica, retrying");
                 sleep(RETRY_AFTER).await;
                 self.needed.notify_one();
             }
+            ended = started.ok();
         }
     }
 
@@ -98,7 +81,7 @@ impl Keeper {
     async fn with<T>(&self, change: impl FnOnce(&mut Inventory) -> T) -> Option<T> {
         let mut inventory = self.inventory.upgrade()?.lock_owned().await;
         let replica = inventory.replicas.get(&self.stream)?;
-        Arc::ptr_eq(&replica.needed, &self.needed).then(|| change(&mut inventory))
+        Arc::ptr_eq(&replica.entrance.needed, &self.needed).then(|| change(&mut inventory))
     }
 }
 
@@ -107,7 +90,7 @@ pub(super) async fn check_all(inventory: Weak<Mutex<Inventory>>) -> Option<Infal
     let (log, added) = {
         let inventory = inventory.upgrade()?.lock_owned().await;
         (
-            Arc::clone(&inventory.node.shared.log),
+            Arc::clone(&inventory.node.tenants.process.log),
             Arc::clone(&inventory.unchecked_added),
         )
     };
@@ -143,7 +126,7 @@ pub(super) async fn list(inventory: Weak<Mutex<Inventory>>) -> Vec<Dormant> {
     let dormant = inventory
         .replicas
         .iter()
-        .filter(|(_, replica)| replica.worker.is_none() && !replica.identity.is_retired);
+        .filter(|(_, replica)| replica.entrance.running().is_none() && !replica.identity.is_retired);
     let dormant = dormant.filter_map(|(stream, replica)| {
         Some(Dormant {
             stream: *stream,
@@ -157,13 +140,16 @@ pub(super) async fn list(inventory: Weak<Mutex<Inventory>>) -> Vec<Dormant> {
 impl Inventory {
     /// Applies the current layout to a replica, if it is dormant.
     pub(super) fn update_dormant(&self, stream: StreamId) {
-        let dormant = self.replicas.get(&stream).filter(|replica| replica.worker.is_none());
+        let dormant = self
+            .replicas
+            .get(&stream)
+            .filter(|replica| replica.entrance.running().is_none());
         let Some((replica, cluster)) = dormant.and_then(|one| Some((one, self.clusters.get(&one.identity.cluster)?)))
         else {
             return;
         };
         let access_digest = cluster.layout.users.digest();
-        let reports = &self.node.shared.reports;
+        let reports = &self.node.tenants.services.reports;
         reports.change_dormant(stream, |report| {
             Some(ReplicaReport {
                 access_digest,
@@ -171,14 +157,14 @@ impl Inventory {
             })
         });
         if cluster.layout.sleeps_after(stream).is_none() {
-            replica.needed.notify_one();
+            replica.entrance.needed.notify_one();
         }
     }
 
-    /// Notes that a worker has dropped a replica.
-    fn note_dormant(&mut self, stream: StreamId) {
-        if let Some(worker) = self.replicas.get_mut(&stream).and_then(|replica| replica.worker.take()) {
-            self.unload(worker);
+    /// Notes that a replica has ended because it was unused.
+    fn note_dormant(&self, stream: StreamId) {
+        if let Some(replica) = self.replicas.get(&stream) {
+            replica.entrance.set(None);
         }
         self.update_dormant(stream);
     }
@@ -203,10 +189,10 @@ impl Inventory {
                         ..report?
                     })
                 };
-                self.node.shared.reports.change_dormant(stream, settled);
+                self.node.tenants.services.reports.change_dormant(stream, settled);
                 replica.has_rested = true;
             }
-            None => replica.needed.notify_one(),
+            None => replica.entrance.needed.notify_one(),
         }
         Some(())
     }

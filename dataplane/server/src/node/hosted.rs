@@ -1,102 +1,69 @@
-//! Inventory of a data node: its clusters, replicas and workers.
-//! Guarantees that a worker runs as long as it has a replica, and that a port is open as long as a replica has it. Leaves to `apply` what is
-//! hosted, and to `dormant` when a replica needs a worker.
+//! Inventory of a data node: its clusters, replicas and ports.
+//! Guarantees that a port is open as long as a replica has it. Leaves to `apply` what is hosted, and to `dormant` when a replica has to run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::num::NonZeroUsize;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt;
-use rustls::ServerConfig;
-use tenure_types::{Incarnation, NodeId, StreamId, TenantId};
-use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Notify, mpsc, oneshot, watch};
+use tenure_tenant::messages::{Order, ReplicaReport};
+use tenure_tenant::{Undelivered, check_certificate};
+use tenure_types::{Incarnation, NodeId, StreamId};
+use tokio::sync::{Mutex, Notify};
 use tracing::info;
 
-use super::StartError;
-use super::dormant::{Keeper, Kept};
+use super::dormant::Keeper;
 use super::host_error::HostError;
 use super::port::{Bound, NodePort};
-use crate::background::Task;
-use crate::cluster_name::ClusterName;
-use crate::forwarded::Entrance;
+use crate::entrances::{Entrance, Entrances};
 use crate::gateway::Gateway;
-use crate::layout::{ClusterLayout, ShardLayout};
-use crate::plugin::Attached;
-use crate::replica::ReplicaReport;
-use crate::tls;
-use crate::worker::{self, NewReplica, Order, Removing, Shared, Stuck, Watched, WorkerHandle, WorkerId, WorkerParts};
+use crate::layout::{ClusterLayout, ClusterName, ShardLayout};
+use crate::plugins::Attached;
+use crate::task::Task;
+use crate::tenants::{Ended, Tenants};
 
-/// Maximum number of pending orders to a worker.
-const ORDERS_MAX: usize = 1024;
-
-/// Clusters, replicas and workers of a node. Never locked during a wait, because clients of dormant replicas need it.
+/// Clusters, replicas and ports of a node. Never locked during a wait, because clients of dormant replicas need it.
 pub(super) struct Inventory {
     pub(super) node: Surroundings,
     this: Weak<Mutex<Self>>,
-    /// Order channel of each worker with replicas, and their number. A worker ends when it is removed here, and its removals are complete.
-    pub(super) workers: BTreeMap<WorkerId, (mpsc::Sender<Order>, usize)>,
-    /// All workers that may still run.
-    handles: BTreeMap<WorkerId, WorkerHandle>,
     pub(super) clusters: BTreeMap<ClusterName, HostedCluster>,
     pub(super) replicas: BTreeMap<StreamId, HostedReplica>,
     /// Ports of the replicas without a listener.
     ports: BTreeMap<u16, NodePort>,
     /// Replicas that are being removed.
-    pub(super) removals: BTreeMap<StreamId, Removal>,
+    pub(super) removals: BTreeMap<StreamId, Ended>,
     /// Replicas that have begun dormant, and about which the log has not answered yet.
     pub(super) unchecked: BTreeSet<StreamId>,
     pub(super) unchecked_added: Arc<Notify>,
 }
 
-/// Channel that closes when the removal of a replica is complete.
-type Removal = futures::future::Shared<oneshot::Receiver<Infallible>>;
-
 /// Parts of the node that its inventory needs.
 pub(super) struct Surroundings {
-    pub(super) shared: Arc<Shared>,
-    /// Maximum number of workers for each tenant.
-    pub(super) workers_max: NonZeroUsize,
+    pub(super) tenants: Arc<Tenants>,
+    pub(super) entrances: Entrances,
     /// Address on which all ports listen.
     pub(super) listen: IpAddr,
-    /// Runtime for shared ports and dormant replicas.
-    pub(super) runtime: Handle,
     pub(super) gateway: Weak<Gateway>,
-    /// Runtime that restarts workers.
-    pub(super) supervisor: Handle,
-    pub(super) stop: watch::Receiver<bool>,
-    pub(super) alive: mpsc::WeakSender<Infallible>,
-    /// Receives the workers, whenever they change.
-    pub(super) workers: watch::Sender<Vec<WorkerHandle>>,
-    /// Receives the streams of the replicas, with their clusters.
-    pub(super) streams: watch::Sender<BTreeMap<StreamId, ClusterName>>,
 }
 
 /// Cluster with its current configuration.
 #[derive(Debug, Clone)]
 pub(super) struct HostedCluster {
     pub(super) layout: Arc<ClusterLayout>,
-    /// TLS configuration while a worker has it. With its cache of sessions it is several times as large as all else of a dormant replica.
-    tls: Weak<ServerConfig>,
     /// Separate from the layout, because connections keep the layout for longer than a plugin is attached.
     pub(super) plugins: Vec<Arc<Attached>>,
 }
 
-/// Replica and its worker.
+/// Replica that runs, or is dormant.
 #[derive(Debug)]
 pub(super) struct HostedReplica {
-    /// `None` while it is dormant.
-    pub(super) worker: Option<WorkerId>,
+    pub(super) entrance: Entrance,
     /// `None` if it has begun at the shared port. All its clients then come through its entrance.
     listener: Option<Arc<Bound>>,
     pub(super) identity: Identity,
     /// Whether its shard is known to sleep whenever it is dormant.
     pub(super) has_rested: bool,
-    /// Tells its keeper to start it.
-    pub(super) needed: Arc<Notify>,
     keeper: Option<Task>,
 }
 
@@ -113,19 +80,12 @@ pub(super) struct Identity {
     seed: u64,
 }
 
-/// Sends an order without waiting, because the thread may be busy for long, and other tenants have orders, too.
-fn order(orders: &mpsc::Sender<Order>, order: Order) -> Result<(), HostError> {
-    orders.try_send(order).map_err(|_| HostError::Busy)
-}
-
 impl Inventory {
     pub(super) fn new(node: Surroundings) -> Arc<Mutex<Self>> {
         Arc::new_cyclic(|this| {
             Mutex::new(Self {
                 node,
                 this: this.clone(),
-                workers: BTreeMap::new(),
-                handles: BTreeMap::new(),
                 clusters: BTreeMap::new(),
                 replicas: BTreeMap::new(),
                 ports: BTreeMap::new(),
@@ -136,31 +96,19 @@ impl Inventory {
         })
     }
 
-    /// Adds a cluster, or changes it. If a worker can't take the order, the cluster stays unchanged.
-    pub(super) fn configure(&mut self, name: ClusterName, mut cluster: HostedCluster) -> Result<(), HostError> {
+    /// Adds a cluster, or changes it. If its tenant can't take the order, the cluster stays unchanged.
+    pub(super) fn configure(&mut self, name: ClusterName, cluster: HostedCluster) -> Result<(), HostError> {
         if let Some(before) = self.clusters.get(&name) {
             if before.is_same(&cluster) {
                 return Ok(());
             }
-            cluster.keep_tls_of(before);
             let replicas = before
                 .layout
                 .all_shards()
                 .filter_map(|shard| self.replicas.get(&shard.stream));
-            let workers = BTreeSet::from_iter(replicas.filter_map(|replica| replica.worker));
-            for (id, (orders, _)) in workers.iter().filter_map(|id| self.workers.get_key_value(id)) {
-                if orders.capacity() < ORDERS_MAX / 2 {
-                    self.check_answers(*id)?;
-                }
-                let tls = cluster.tls()?;
-                order(
-                    orders,
-                    Order::Cluster(Arc::clone(&cluster.layout), tls, cluster.plugins.clone()),
-                )?;
-                // The worker takes its orders with the sign of life, and so before it runs another request, even if it is stuck now.
-                if let Some(handle) = self.handles.get(id) {
-                    handle.watched.pulse.request(self.node.shared.clock.boot());
-                }
+            let mut own = replicas.filter(|replica| replica.identity.cluster == name);
+            if let Some(running) = own.find_map(|replica| replica.entrance.running()) {
+                running.link.configure(&cluster.layout, &cluster.plugins)?;
             }
         }
         self.clusters.insert(name, cluster);
@@ -199,30 +147,34 @@ impl Inventory {
             self.update_dormant(stream);
             return Ok(());
         }
+        let (entrance, services) = (
+            self.node.entrances.open(stream),
+            Arc::clone(&self.node.tenants.services),
+        );
         let keeper = Keeper {
             inventory: self.this.clone(),
             stream,
             listener: listener.as_ref().map(|bound| Arc::clone(&bound.0)),
-            needed: Arc::default(),
+            needed: Arc::clone(&entrance.needed),
         };
         let replica = HostedReplica {
-            worker: None,
+            entrance,
             listener,
             identity: identity.clone(),
             has_rested: false,
-            needed: Arc::clone(&keeper.needed),
             keeper: None,
         };
         self.replicas.insert(stream, replica);
-        let kept = self
+        let ended = self
             .begin(stream, &identity.cluster)
             .inspect_err(|_| drop(self.replicas.remove(&stream)))?;
-        let keeper = Task(self.node.runtime.spawn(keeper.run(kept).map(drop)));
+        let keeper = Task(services.runtime.spawn(keeper.run(ended).map(drop)));
         self.replicas
             .entry(stream)
             .and_modify(|replica| replica.keeper = Some(keeper));
-        self.node
-            .streams
+        services
+            .reports
+            .hosted
             .send_modify(|streams| drop(streams.insert(stream, identity.cluster.clone())));
         info!(cluster = %identity.cluster.name, %stream, port = identity.port, "hosting a shard");
         Ok(())
@@ -231,98 +183,66 @@ impl Inventory {
     /// Returns the other replica with the same address. The two share their port and their worker.
     fn partner_of(&self, stream: StreamId, identity: &Identity) -> Option<&HostedReplica> {
         let layout = &self.clusters.get(&identity.cluster)?.layout;
-        self.replicas.get(&layout.partner_of(stream, self.node.shared.node)?)
+        self.replicas
+            .get(&layout.partner_of(stream, self.node.tenants.process.settings.node)?)
     }
 
-    fn begin(&mut self, stream: StreamId, cluster: &ClusterName) -> Result<Kept, HostError> {
-        let shared = &self.node.shared;
-        let entrance = shared.forwarders.entrances().open(stream);
+    /// Starts a new replica, and returns its end. `None` if it begins dormant.
+    fn begin(&mut self, stream: StreamId, cluster: &ClusterName) -> Result<Option<Ended>, Undelivered> {
+        let tenants = &self.node.tenants;
         let sleeper = self
             .clusters
             .get(cluster)
             .filter(|cluster| cluster.layout.sleeps_after(stream).is_some());
-        let incarnation = Incarnation::new(shared.next_seed.fetch_add(1, Ordering::Relaxed));
+        let incarnation = Incarnation::new(tenants.process.ids.next_seed());
         let Some((cluster, incarnation)) = sleeper.zip(incarnation) else {
-            return self.start(stream, entrance).map(Kept::Running);
+            return self.start(stream).map(Some);
         };
         let report = ReplicaReport::dormant(stream, incarnation, cluster.layout.users.digest());
-        shared.reports.put_dormant(report);
+        tenants.services.reports.put_dormant(report);
         self.unchecked.insert(stream);
         self.unchecked_added.notify_one();
-        Ok(Kept::Dormant(entrance))
+        Ok(None)
     }
 
-    /// Gives a dormant replica to a worker. Returns the channel by which that gives it back.
-    pub(super) fn start(
-        &mut self,
-        stream: StreamId,
-        entrance: Entrance,
-    ) -> Result<oneshot::Receiver<Entrance>, HostError> {
-        // The shard is missing if a worker has not taken the last change of the cluster.
-        let replica = self.replicas.get(&stream).ok_or(HostError::Busy)?;
-        let of_partner = self
-            .partner_of(stream, &replica.identity)
-            .and_then(|partner| partner.worker);
-        let worker = of_partner.unwrap_or_else(|| self.least_loaded_worker(replica.identity.cluster.tenant));
-        self.check_answers(worker)?;
-        let cluster = self
-            .clusters
-            .get_mut(&replica.identity.cluster)
-            .ok_or(HostError::Busy)?;
-        let (unused, returned) = oneshot::channel();
-        let new = NewReplica {
-            listener: replica.listener.as_ref().map(|bound| Arc::clone(&bound.0)),
-            entrance: Some(entrance),
-            is_resting: replica.has_rested,
-            unused: Some(unused),
-            shard: cluster.layout.shard(stream).ok_or(HostError::Busy)?.clone(),
-            tls: cluster.tls()?,
-            cluster: Arc::clone(&cluster.layout),
-            plugins: cluster.plugins.clone(),
-        };
-        let running = self.handles.get(&worker).and_then(|handle| handle.orders.upgrade());
-        let orders = running.map_or_else(|| self.start_worker(worker, &new.cluster.tenant_name), Ok)?;
-        order(&orders, Order::Host(Box::new(new)))?;
-        self.workers.entry(worker).or_insert((orders, 0)).1 += 1;
+    /// Gives a dormant replica to its tenant, and returns its end.
+    pub(super) fn start(&mut self, stream: StreamId) -> Result<Ended, Undelivered> {
+        let replica = self.replicas.get_mut(&stream).ok_or(Undelivered::Busy)?;
+        let listener = replica.listener.as_ref().map(|bound| Arc::clone(&bound.0));
+        let running = (self.clusters.get(&replica.identity.cluster).ok_or(Undelivered::Busy)).and_then(|cluster| {
+            let cluster = (&cluster.layout, &cluster.plugins[..]);
+            self.node.tenants.host(cluster, stream, listener, replica.has_rested)
+        });
+        replica.entrance.set(running.as_ref().ok().cloned());
+        let ended = running?.ended;
+        replica.has_rested = true;
         self.unchecked.remove(&stream);
-        let started = |replica: &mut HostedReplica| (replica.worker, replica.has_rested) = (Some(worker), true);
-        self.replicas.entry(stream).and_modify(started);
-        Ok(returned)
+        Ok(ended)
     }
 
     /// Removes a replica, and closes its port at once: its worker may be busy for long, and another tenant may be given the port.
-    pub(super) fn remove(&mut self, stream: StreamId) -> Result<(), HostError> {
-        let worker = self.replicas.get(&stream).and_then(|replica| replica.worker);
-        if let Some((worker, (orders, _))) = worker.and_then(|worker| Some((worker, self.workers.get(&worker)?))) {
-            let ((_done, done), _orders) = (oneshot::channel(), orders.clone());
-            order(orders, Order::Remove(stream, Removing { _done, _orders }))?;
-            self.removals.insert(stream, done.shared());
-            self.unload(worker);
+    pub(super) fn remove(&mut self, stream: StreamId) -> Result<(), Undelivered> {
+        if let Some(running) = self
+            .replicas
+            .get(&stream)
+            .and_then(|replica| replica.entrance.running())
+        {
+            running.link.tenant.send(Order::Remove(stream))?;
+            self.removals.insert(stream, running.ended);
         }
         self.replicas.remove(&stream);
         self.unchecked.remove(&stream);
-        let Surroundings { shared, streams, .. } = &self.node;
-        shared.forwarders.entrances().close(stream);
-        shared.reports.remove_dormant(stream);
-        shared.room.remove(stream);
-        streams.send_modify(|streams| drop(streams.remove(&stream)));
+        let services = &self.node.tenants.services;
+        services.reports.remove(stream);
+        services.room.remove(stream);
         Ok(())
     }
 
-    /// Returns the removal of a stream's earlier replica, if it may not be complete. Fails if the tenant is stuck, so that nobody waits for it.
-    pub(super) fn removal_of(&self, stream: StreamId, tenant: TenantId) -> Result<Option<Removal>, Stuck> {
-        let removal = self.removals.get(&stream).cloned();
-        let checked = removal.map(|done| self.check_answers(self.least_loaded_worker(tenant)).map(|()| done));
-        checked.transpose()
-    }
-
-    /// Notes that a worker has one replica less. It stops after the last one.
-    pub(super) fn unload(&mut self, worker: WorkerId) {
-        if let Some((_, replicas @ 2..)) = self.workers.get_mut(&worker) {
-            *replicas -= 1;
-        } else {
-            self.workers.remove(&worker);
-            self.publish_workers();
+    /// Returns the end of a stream's earlier replica, if that may still run. Fails if its worker is stuck, so that nobody waits for it.
+    pub(super) fn removal_of(&self, stream: StreamId) -> Result<Option<Ended>, Undelivered> {
+        match self.removals.get(&stream) {
+            Some(_) if self.node.tenants.services.reports.is_stuck(stream) => Err(Undelivered::Stuck),
+            removal => Ok(removal.cloned()),
         }
     }
 
@@ -341,51 +261,6 @@ impl Inventory {
     pub(super) fn close_ports(&mut self) {
         self.replicas.clear();
         self.ports.clear();
-    }
-
-    /// Starts a worker without replicas. Returns the channel for its orders.
-    fn start_worker(&mut self, id: WorkerId, tenant_name: &str) -> Result<mpsc::Sender<Order>, HostError> {
-        let ((orders, received), watched) = (mpsc::channel(ORDERS_MAX), Watched::new(tenant_name));
-        let parts = WorkerParts {
-            id,
-            shared: Arc::clone(&self.node.shared),
-            watched: Arc::clone(&watched),
-            supervisor: self.node.supervisor.clone(),
-            stop: self.node.stop.clone(),
-            orders: received,
-            // Missing once the node stops.
-            alive: self.node.alive.upgrade().ok_or(HostError::Busy)?,
-        };
-        worker::start(parts).map_err(StartError::Thread)?;
-        let handle = WorkerHandle {
-            orders: orders.downgrade(),
-            watched,
-        };
-        self.handles.insert(id, handle);
-        self.publish_workers();
-        Ok(orders)
-    }
-
-    /// Publishes the workers that may still run.
-    pub(super) fn publish_workers(&mut self) {
-        self.handles.retain(|_, handle| handle.orders.strong_count() > 0);
-        self.node.workers.send_replace(self.handles.values().cloned().collect());
-    }
-
-    /// Returns the worker of a tenant with the fewest replicas. It may not have been started yet.
-    fn least_loaded_worker(&self, tenant: TenantId) -> WorkerId {
-        let all = (0..self.node.workers_max.get()).map(|number| WorkerId { tenant, number });
-        let least = all.min_by_key(|id| self.workers.get(id).map_or(0, |(_, replicas)| *replicas));
-        least.unwrap_or(WorkerId { tenant, number: 0 })
-    }
-
-    /// Fails if a worker is stuck. Its queue must keep room for removals.
-    fn check_answers(&self, worker: WorkerId) -> Result<(), Stuck> {
-        let is_stuck = self
-            .handles
-            .get(&worker)
-            .is_some_and(|handle| handle.watched.is_stuck());
-        if is_stuck { Err(Stuck) } else { Ok(()) }
     }
 
     /// Returns the plugins of all clusters that have a replica here.
@@ -414,54 +289,27 @@ impl HostedReplica {
 }
 
 impl HostedCluster {
-    /// Whether layout and plugins are the same, so that workers need no update.
+    /// Whether layout and plugins are the same, so that the tenant needs no update.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let mut plugins = self.plugins.iter().zip(&other.plugins);
         let same_plugins = self.plugins.len() == other.plugins.len() && plugins.all(|(one, two)| Arc::ptr_eq(one, two));
         self.layout == other.layout && same_plugins
     }
 
-    /// Creates a cluster from a valid layout. Fails if its certificate can't be used.
-    pub(super) fn of(mut layout: ClusterLayout, before: Option<&Self>) -> Result<Self, HostError> {
+    /// Creates a cluster from a valid layout. Fails if its certificate can't be used. `plugin_ids`: the id for the next new plugin.
+    pub(super) fn of(
+        mut layout: ClusterLayout,
+        before: Option<&Self>,
+        plugin_ids: &AtomicU64,
+    ) -> Result<Self, HostError> {
+        if !before.is_some_and(|before| before.layout.has_certificates_of(&layout)) {
+            check_certificate(&layout)?;
+        }
         let attached = before.map(|before| before.plugins.as_slice()).unwrap_or_default();
-        let plugins = Attached::all(&layout, attached);
+        let plugins = Attached::all(&layout, attached, plugin_ids);
         layout.plugins = Vec::new();
-        let mut cluster = Self {
-            layout: Arc::new(layout),
-            tls: Weak::new(),
-            plugins,
-        };
-        if !before.is_some_and(|before| cluster.keep_tls_of(before)) {
-            cluster.tls()?;
-            cluster.tls = Weak::new();
-        }
-        Ok(cluster)
-    }
-
-    /// Takes the TLS configuration if the certificates are the same, so that TLS sessions can be resumed. Returns whether they are.
-    fn keep_tls_of(&mut self, before: &Self) -> bool {
-        let (own, other) = (&self.layout, &before.layout);
-        let is_same = own.tls == other.tls && own.users.authorities_pem() == other.users.authorities_pem();
-        if is_same {
-            self.tls = before.tls.clone();
-        }
-        is_same
-    }
-
-    /// Returns the TLS configuration for a worker. `None`: without TLS.
-    fn tls(&mut self) -> Result<Option<Arc<ServerConfig>>, HostError> {
-        let Some(shown) = &self.layout.tls else { return Ok(None) };
-        let create = || tls::server_config(shown, self.layout.users.authorities_pem());
-        let config = self
-            .tls
-            .upgrade()
-            .map_or_else(create, Ok)
-            .map_err(|source| HostError::Tls {
-                cluster: self.layout.name.clone(),
-                source,
-            })?;
-        self.tls = Arc::downgrade(&config);
-        Ok(Some(config))
+        let layout = Arc::new(layout);
+        Ok(Self { layout, plugins })
     }
 }
 

@@ -6,7 +6,11 @@ use std::io;
 use std::net::{self, SocketAddr};
 use std::sync::{Arc, Weak};
 
+use socket2::SockRef;
 use tenure_lobby::Replayed;
+use tenure_tenant::forwarded::{ACCEPTED, Forwarded, read_header};
+use tenure_tenant::messages::{Handed, Offer};
+use tenure_tenant::sockets::{BACKLOG, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
 use tenure_types::StreamId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -14,10 +18,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::hosted::Surroundings;
-use crate::background::Task;
-use crate::forwarded::{ACCEPTED, Entrances, Forwarded, Handed, read_header};
+use crate::entrances::Entrances;
 use crate::gateway::{Gateway, hello};
-use crate::listener::{self, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, pause_after, prepared};
+use crate::task::Task;
 
 /// Port that is closed when this is dropped, whoever else has its socket.
 #[derive(Debug)]
@@ -41,26 +44,32 @@ struct Router {
 
 impl Bound {
     pub(super) fn open(address: SocketAddr) -> io::Result<Arc<Self>> {
-        Ok(Arc::new(Self(Arc::new(listener::open(address)?))))
+        let listener = net::TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        // The standard library chooses a short queue. Another call changes that.
+        SockRef::from(&listener).listen(BACKLOG.into())?;
+        Ok(Arc::new(Self(Arc::new(listener))))
     }
 }
 
 impl Drop for Bound {
     fn drop(&mut self) {
-        listener::close(&self.0);
+        // Linux then lets another socket listen there. Fails only if it is closed already.
+        let _ = SockRef::from(&*self.0).shutdown(net::Shutdown::Both);
     }
 }
 
 impl NodePort {
     pub(super) fn open(address: SocketAddr, only: Option<StreamId>, node: &Surroundings) -> io::Result<Self> {
-        let (bound, _entered) = (Bound::open(address)?, node.runtime.enter());
+        let runtime = &node.tenants.services.runtime;
+        let (bound, _entered) = (Bound::open(address)?, runtime.enter());
         let (listener, lobby) = (
             TcpListener::from_std(bound.0.try_clone()?)?,
-            node.shared.pools.lobby.clone(),
+            node.tenants.process.pools.lobby.clone(),
         );
         let router = Arc::new(Router {
             only,
-            entrances: node.shared.forwarders.entrances().clone(),
+            entrances: node.entrances.clone(),
             gateway: node.gateway.clone(),
         });
         let accepting = async move {
@@ -81,7 +90,7 @@ impl NodePort {
         };
         Ok(Self {
             only,
-            _accepting: Task(node.runtime.spawn(accepting)),
+            _accepting: Task(runtime.spawn(accepting)),
             bound,
         })
     }
@@ -104,12 +113,33 @@ impl Router {
                 (stream, hello.bytes)
             }
         };
-        let replica = self.entrances.offer(stream, header, addresses).await?;
+        let replica = self
+            .entrances
+            .offer(Offer {
+                stream,
+                header,
+                addresses,
+            })
+            .await?;
         if header.is_some_and(|header| header.forwarded.is_some()) {
             socket.write_u8(ACCEPTED).await.ok()?;
         }
         let (stream, (is_open, _)) = (socket.into_std().ok()?, oneshot::channel());
         let socket = Replayed { received, stream };
         replica.send(Handed { socket, is_open }).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_clients_can_connect_at_once() {
+        let listener = Bound::open("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.0.local_addr().unwrap();
+        let connect = |_| std::net::TcpStream::connect_timeout(&address, HANDSHAKE_TIMEOUT / 2).unwrap();
+        let clients: Vec<_> = (0..500).map(connect).collect();
+        assert_eq!(clients.len(), 500);
     }
 }

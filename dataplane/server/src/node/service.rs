@@ -55,14 +55,15 @@ impl Service {
         &self.runtime
     }
 
-    /// Runs a task that never returns, and starts it again if it panics, since all tenants need it.
-    pub(super) fn run<F>(&self, task: impl Fn() -> F + Send + 'static)
+    /// Runs a task that never returns, and starts it again if it panics, since all tenants need it. Each start gets a clone of `state`.
+    pub(super) fn run<T, F>(&self, state: &T, task: impl Fn(T) -> F + Send + 'static)
     where
+        T: Clone + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let runtime = self.runtime.clone();
+        let (runtime, state) = (self.runtime.clone(), state.clone());
         self.runtime.spawn(async move {
-            while let Err(panicked) = runtime.spawn(task()).await {
+            while let Err(panicked) = runtime.spawn(task(state.clone())).await {
                 error!(error = %panicked, "a task that all tenants share panicked, restarting it");
                 tokio::time::sleep(RESTART_DELAY).await;
             }

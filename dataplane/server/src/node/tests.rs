@@ -9,8 +9,9 @@ mod many;
 mod relay;
 mod sleep;
 mod stuck;
+mod tenants;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,9 @@ use tenure_engine::{Effect, Image, ImageOptions};
 use tenure_log::{Chain, Log, ManualClock, MemoryLog, MemoryOptions, Ownership};
 use tenure_ownership::{ENGINE_VERSION, Standing};
 use tenure_scripts::Compiler;
+use tenure_tenant::messages::{Refused, ReplicaReport};
+use tenure_tenant::process::{Reading, Snapshot, Snapshots, SnapshotsError};
+use tenure_tenant::testing::{FaultyLog, Peer, cluster, compiler, request, two_shards};
 use tenure_types::{Clock, Epoch, GroupId, NodeId, StreamId, TenantId, WallTime};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -31,13 +35,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{DataNode, DataNodeOptions, LogFactory};
 use crate::Measurer;
-use crate::cluster_name::ClusterName;
-use crate::layout::{ClusterLayout, Layout, ReplicaLayout, ServerCertificate, SlotRange};
-use crate::replica::{Refused, ReplicaReport};
-use crate::snapshots::{Reading, Snapshot, Snapshots, SnapshotsError};
-use crate::testing::faulty_log::FaultyLog;
-use crate::testing::{Peer, cluster, compiler, request, two_shards};
-use crate::worker::{NewReplica, Order};
+use crate::layout::{ClusterLayout, ClusterName, Layout, ReplicaLayout, ServerCertificate, SlotRange};
 
 const NODE: NodeId = NodeId::new(1);
 const OTHER: NodeId = NodeId::new(2);
@@ -296,11 +294,11 @@ async fn a_node_can_start_empty_and_distributes_new_replicas_among_its_workers()
     for cluster in &clusters {
         connect(address(cluster)).await.ask("SET k v", "+OK\r\n").await;
     }
-    let mut of_workers = BTreeMap::<_, usize>::new();
-    for replica in node.hosted.lock().await.replicas.values() {
-        *of_workers.entry(replica.worker).or_default() += 1;
-    }
-    assert_eq!(of_workers.into_values().collect::<Vec<_>>(), [2, 2]);
+    let workers = node.tenants.measure().await.into_iter();
+    assert_eq!(
+        Vec::from_iter(workers.map(|worker| worker.replicas.unwrap().len())),
+        [2, 2]
+    );
     let incarnations: BTreeSet<_> = node.report().iter().map(|replica| replica.incarnation).collect();
     assert_eq!(incarnations.len(), 4, "each replica has its own seed");
     assert_eq!(apply(&node, clusters[1..].to_vec()).await, []);
@@ -736,31 +734,5 @@ async fn a_new_replica_waits_for_the_removal_of_another_one_of_the_same_stream()
     }
     ready(&node).await;
     assert_eq!(world.ownership(&after).await.epoch, Epoch::new(2));
-    node.stop().await;
-}
-
-#[tokio::test]
-async fn a_worker_refuses_a_second_replica_of_a_stream() {
-    let world = World::new();
-    let layout = named("c", 1);
-    let node = world.start(NODE, vec![layout.clone()]).await;
-    ready(&node).await;
-    let mut peer = connect(address(&layout)).await;
-    let second = NewReplica {
-        listener: None,
-        cluster: Arc::new(layout.clone()),
-        shard: layout.shards[0].clone(),
-        tls: None,
-        plugins: Vec::new(),
-        entrance: None,
-        is_resting: false,
-        unused: None,
-    };
-    let here = node.hosted.lock().await;
-    let (orders, _) = here.workers.values().next().unwrap();
-    assert!(orders.send(Order::Host(Box::new(second))).await.is_ok());
-    drop(here);
-    peer.ask("PING", "+PONG\r\n").await;
-    assert_eq!(node.report().len(), 1);
     node.stop().await;
 }

@@ -9,10 +9,10 @@ use tenure_log::{
     Append, AppendVerdict, CallError, Create, Description, Draft, EngineVersion, Fence, Log, Renew, StreamPoint, Trim,
     Unknown,
 };
+use tenure_tenant::Batches;
 use tenure_types::{Epoch, GroupId, Incarnation, LeaseLength, Lsn, NodeId, Owner, StreamId, TenantId, WallTime};
 
 use super::step;
-use crate::replica::Batches;
 
 // Nodes of all versions have to agree on these, and on the records.
 const TENANT: TenantId = TenantId::new(0);
@@ -126,7 +126,7 @@ mod tests {
     use tenure_log::{ManualClock, MemoryLog, MemoryOptions};
 
     use super::*;
-    use crate::testing::FaultyLog;
+    use tenure_tenant::testing::FaultyLog;
 
     const GROUP: GroupId = GroupId::new(0);
     const LEASE: LeaseLength = LeaseLength::from_millis(1200).unwrap();

@@ -2,8 +2,6 @@
 
 use std::convert::Infallible;
 use std::future;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tenure_identity::Credentials;
@@ -61,20 +59,18 @@ pub(super) async fn follow_settings(
 /// Contact of a node with the log. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct LogContact {
-    /// Majority of the voters. 0 until it is known.
-    pub(super) durable_copies: Arc<AtomicUsize>,
     /// Last time at which a leader was known.
     led_at: watch::Sender<Option<Instant>>,
 }
 
 impl LogContact {
     /// Asks the log again and again. That also tells the client of new voters while it has nothing to send.
-    pub(super) async fn follow(&self, log: &dyn Log) -> Infallible {
+    pub(super) async fn follow(&self, log: &dyn Log, node: &DataNode) -> Infallible {
         loop {
             let groups = log.status().await.map(|status| status.groups).unwrap_or_default();
             let led = groups.iter().filter(|group| group.leader.is_some());
             if let Some(voters) = led.map(|group| group.voters.len()).min() {
-                self.durable_copies.store(voters / 2 + 1, Ordering::Relaxed);
+                node.set_durable_copies(voters / 2 + 1);
                 self.led_at.send_replace(Some(Instant::now()));
             }
             sleep(LOG_INTERVAL).await;

@@ -9,7 +9,13 @@ use crate::repo::Repo;
 use crate::tree::Tree;
 
 /// Packages whose tests take longest to build.
-const TESTED: [&str; 4] = ["tenure", "tenure-control-server", "tenure-log-node", "tenure-server"];
+const TESTED: [&str; 5] = [
+    "tenure",
+    "tenure-control-server",
+    "tenure-log-node",
+    "tenure-server",
+    "tenure-tenant",
+];
 
 pub(super) fn run(repo: &Repo) -> Result<Outcome> {
     let mut findings = Vec::new();

@@ -6,12 +6,13 @@
 //! Clippy's `disallowed-types` can't do this: it needs a configuration file per package, and doesn't support modules.
 
 use anyhow::{Result, anyhow};
-use proc_macro2::{Delimiter, Group, Ident, Spacing, TokenStream, TokenTree};
+use proc_macro2::{TokenStream, TokenTree};
 
 use super::Outcome;
 use crate::architecture::{Architecture, FILE, PURE};
 use crate::finding::Finding;
 use crate::repo::Repo;
+use crate::tokens::{Named, is_attribute, is_punct, path, trees, word};
 use crate::workspace::{self, Member, Role};
 
 pub(super) fn run(repo: &Repo) -> Result<Outcome> {
@@ -102,13 +103,6 @@ fn forbidden(path: &str, source: &str, never_name: &[String]) -> Result<Vec<Find
     Ok(named.iter().filter_map(finding).collect())
 }
 
-/// Path that starts with `std`, called macro (`env!`) or attribute `#[path]`, with its last line.
-#[derive(Clone, Default)]
-struct Named {
-    parts: Vec<String>,
-    line: usize,
-}
-
 impl Named {
     fn one(word: &str, line: usize) -> Named {
         let parts = vec![word.to_owned()];
@@ -141,10 +135,6 @@ impl Named {
     }
 }
 
-fn trees(tokens: TokenStream) -> Vec<TokenTree> {
-    tokens.into_iter().collect()
-}
-
 const STD: &str = "std";
 const PATH_ATTRIBUTE: &str = "#[path]";
 
@@ -169,42 +159,6 @@ fn collect(tokens: &[TokenTree], named: &mut Vec<Named>) {
     }
 }
 
-/// Parses a path, and all paths inside of its braces.
-fn path(mut so_far: Named, tokens: &[TokenTree], named: &mut Vec<Named>) {
-    match tokens.first() {
-        Some(TokenTree::Ident(part)) => {
-            so_far.parts.push(word(part));
-            so_far.line = part.span().start().line;
-            match tokens.get(1..3) {
-                Some(separator) if is_path_separator(separator) => path(so_far, &tokens[3..], named),
-                _ => named.push(so_far),
-            }
-        }
-        Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Brace => {
-            let is_comma = |token: &TokenTree| matches!(token, TokenTree::Punct(comma) if comma.as_char() == ',');
-            for item in trees(group.stream()).split(is_comma) {
-                path(so_far.clone(), item, named);
-            }
-        }
-        Some(TokenTree::Punct(star)) if star.as_char() == '*' => {
-            so_far.parts.push("*".to_owned());
-            named.push(so_far);
-        }
-        // The path ends here, as in `std::mem::size_of::<T>`.
-        Some(_) if !so_far.parts.is_empty() => named.push(so_far),
-        _ => {}
-    }
-}
-
-/// Whether the group belongs to an attribute `#[…]` or `#![…]`.
-fn is_attribute(before: &[TokenTree], group: &Group) -> bool {
-    let hash_at = match before {
-        [.., hash, TokenTree::Punct(not)] if not.as_char() == '!' => Some(hash),
-        _ => before.last(),
-    };
-    group.delimiter() == Delimiter::Bracket && is_punct(hash_at, '#')
-}
-
 /// Collects all `path = …` in an attribute, including those inside `cfg_attr(…)`.
 fn paths_of_modules(tokens: &[TokenTree], named: &mut Vec<Named>) {
     for (at, token) in tokens.iter().enumerate() {
@@ -218,21 +172,6 @@ fn paths_of_modules(tokens: &[TokenTree], named: &mut Vec<Named>) {
             named.push(Named::one(PATH_ATTRIBUTE, ident.span().start().line));
         }
     }
-}
-
-/// Returns the name of an identifier without `r#`.
-fn word(ident: &Ident) -> String {
-    let word = ident.to_string();
-    word.strip_prefix("r#").map(str::to_owned).unwrap_or(word)
-}
-
-fn is_punct(token: Option<&TokenTree>, letter: char) -> bool {
-    matches!(token, Some(TokenTree::Punct(punct)) if punct.as_char() == letter)
-}
-
-fn is_path_separator(tokens: &[TokenTree]) -> bool {
-    matches!(tokens, [TokenTree::Punct(first), TokenTree::Punct(second)]
-        if first.as_char() == ':' && first.spacing() == Spacing::Joint && second.as_char() == ':')
 }
 
 #[cfg(test)]

@@ -6,7 +6,10 @@ use super::Outcome;
 use crate::finding::Finding;
 use crate::repo::Repo;
 
-const FILE: &str = "dataplane/server/src/client/quirks.rs";
+const FILE: &str = "dataplane/tenant/src/client/quirks.rs";
+
+/// Packages of the data node.
+const NODE: [&str; 2] = ["dataplane/server/", "dataplane/tenant/"];
 
 const LIBRARIES: [&str; 7] = [
     "redis-py",
@@ -29,7 +32,7 @@ fn findings(files: &[(String, String)]) -> Vec<Finding> {
     let exists = |test: &str| files.iter().any(|(_, text)| text.contains(&format!("fn {test}(")));
     let mut findings = Vec::new();
     for (path, text) in files {
-        if !path.starts_with("dataplane/server/") || path.contains("/tests") {
+        if !NODE.iter().any(|folder| path.starts_with(folder)) || path.contains("/tests") {
             continue;
         }
         for (line, number) in text.lines().take_while(|line| *line != "mod tests {").zip(1..) {

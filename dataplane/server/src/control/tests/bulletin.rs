@@ -3,12 +3,12 @@
 use futures::StreamExt;
 use prost::Message;
 use tenure_log::{Append, Create, Draft, Fence};
+use tenure_tenant::testing::FaultyLog;
 use tenure_types::{Epoch, Incarnation, LeaseLength, Lsn, Owner, TenantId};
 use tenure_wire::USERS_LEASE;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::*;
-use crate::testing::FaultyLog;
 
 const LEASE: LeaseLength = LeaseLength::from_millis(600).unwrap();
 
@@ -72,7 +72,7 @@ async fn at_node(test: impl AsyncFnOnce(&World, &FaultyLog, &DataNode, &Control,
     options.lease = LEASE;
     let factory: LogFactory = Arc::new(move |_, _| Ok(Arc::new(given.clone()) as Arc<dyn Log>));
     let (clock, control) = (Arc::clone(&world.clock) as Arc<dyn Clock>, world.control());
-    let node = DataNode::start(options, clock, factory, None, crate::testing::compiler()).unwrap();
+    let node = DataNode::start(options, clock, factory, None, tenure_tenant::testing::compiler()).unwrap();
     control.accept(desired(3, [shop.clone()])).await.unwrap();
     let test = async {
         assert!(reads(&shop).await);
@@ -129,7 +129,7 @@ async fn a_node_without_the_log_serves_subscribers_only_while_the_control_plane_
         world.clock.advance(USERS_LEASE);
         subscriber.expect("-CLUSTERDOWN This node reaches neither").await;
         renew().await;
-        while node.users_lease().left(world.clock.boot()).is_zero() {
+        while node.tenants.users_lease.left(world.clock.boot()).is_zero() {
             tokio::task::yield_now().await;
         }
         connect(shop).await.ask("SUBSCRIBE a", subscribed).await;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use tenure_plugin_abi::MODULE_BYTES_MAX;
+use tenure_tenant::testing::plugins::{COMPILED_BYTES, FakeCompiler, wasm};
 use tenure_wire::control_v1::ModulePart;
 
 use super::*;
 use crate::control::fetch::{FetchError, collect};
 use crate::control::modules::id_of;
-use crate::plugin::testing::{COMPILED_BYTES, FakeCompiler, wasm};
 
 const NOT_READY: &str = "-PLUGIN plugin t is not ready on this node\r\n";
 

@@ -80,11 +80,9 @@ impl Nodes {
         gateway.routes[0].stream = self.layout.shards[0].stream;
         gateway.routes[0].any_replica = self.layout.resharding.is_some();
         apply_all(&self.nodes[at], vec![self.layout.clone()], &gateway).await;
-        let workers = Vec::from_iter(self.nodes[at].hosted.lock().await.workers.values().cloned());
-        for (orders, _) in workers {
-            let (done, measured) = tokio::sync::oneshot::channel();
-            assert!(orders.send(Order::Measure(done)).await.is_ok() && measured.await.is_ok());
-        }
+        // Workers take their orders in sequence.
+        let is_silent = |worker: &tenure_tenant::messages::MeasuredWorker| worker.replicas.is_none();
+        while self.nodes[at].tenants.measure().await.iter().any(is_silent) {}
     }
 
     async fn apply(&self) {
@@ -107,7 +105,7 @@ impl Nodes {
             let mut reports = self.nodes.iter().flat_map(DataNode::report);
             reports.any(|report| (report.stream, report.standing) == (shard.stream, standing))
         };
-        crate::testing::until(|| shards.iter().all(has)).await;
+        tenure_tenant::testing::until(|| shards.iter().all(has)).await;
     }
 
     async fn switch(&mut self) {
@@ -125,7 +123,7 @@ impl Nodes {
         retired.retain(|old| shards.iter().all(|new| new.replicas != old.replicas));
         self.apply().await;
         let replicas = self.layout.all_shards().count();
-        crate::testing::until(|| self.nodes.iter().flat_map(DataNode::report).count() == replicas).await;
+        tenure_tenant::testing::until(|| self.nodes.iter().flat_map(DataNode::report).count() == replicas).await;
     }
 }
 
@@ -388,7 +386,7 @@ async fn a_node_that_has_missed_a_resharding_leads_its_clients_to_the_new_shard(
     nodes.layout = nodes.layout.resharded().unwrap();
     nodes.layout.retired.clear();
     nodes.apply().await;
-    crate::testing::until(|| nodes.nodes.iter().flat_map(DataNode::report).count() == 1).await;
+    tenure_tenant::testing::until(|| nodes.nodes.iter().flat_map(DataNode::report).count() == 1).await;
     nodes.world.log.delete(tenure_log::Delete { stream }).await.unwrap();
 
     // The second node starts with what it had stored, and no control plane tells it more.

@@ -28,7 +28,7 @@ pub(super) fn stable(clusters: &[&ClusterLayout]) -> (SocketAddr, GatewayLayout)
         shared_port: Some(free_address().port()),
         routes: clusters.iter().map(route).collect(),
         peers: (1..=3)
-            .map(|node| (NodeId::new(node), crate::testing::PEER_KEY))
+            .map(|node| (NodeId::new(node), tenure_tenant::testing::PEER_KEY))
             .collect(),
         is_closed: false,
     };
@@ -146,8 +146,8 @@ async fn a_refusal_reaches_a_client_of_the_url_that_is_still_sending() {
         };
         expect_refusal("-ERR Protocol error: invalid bulk length").await;
         let entry = if is_forwarded { &empty } else { &node };
-        let budget = crate::budget::Budget::of(&entry.shared.pools, cluster.tenant);
-        let _all = budget.connections.take_anyway(2 * budget.connections.max());
+        let account = tenure_tenant::process::Account::of(&entry.tenants.process.pools.connections, cluster.tenant);
+        let _all = Vec::from_iter(std::iter::from_fn(|| account.take(1)));
         expect_refusal("-ERR max number of clients reached: the tenant has used its share of this node").await;
         empty.stop().await;
         node.stop().await;

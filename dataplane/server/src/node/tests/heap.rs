@@ -1,10 +1,9 @@
 //! A tenant that holds far more memory than its keys count for.
 
+use tenure_tenant::testing::eval;
 use tokio::io::AsyncReadExt;
 
 use super::*;
-use crate::testing::eval;
-use crate::worker::WorkerHandle;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -40,17 +39,16 @@ async fn fragment(peer: &mut Peer<TcpStream>) {
 
 /// Waits until the memory and the reloads of each tenant meet a condition.
 async fn measured(node: &DataNode, is_so: impl Fn(&[(usize, u64)]) -> bool) {
-    let now = || -> Vec<_> {
-        let of = |worker: &WorkerHandle| (worker.watched.heap.held_bytes(), worker.watched.heap.reloads());
-        node.workers.borrow().iter().map(of).collect()
-    };
+    let mut now = Vec::new();
     let waiting = async {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
-        while !is_so(&now()) {
+        while now.is_empty() || !is_so(&now) {
             ticks.tick().await;
+            let workers = node.tenants.measure().await;
+            now = Vec::from_iter(workers.iter().map(|worker| (worker.memory_bytes, worker.reloads)));
         }
     };
-    assert!(tokio::time::timeout(SOON, waiting).await.is_ok(), "{:?}", now());
+    assert!(tokio::time::timeout(SOON, waiting).await.is_ok(), "{now:?}");
 }
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Isolation of tenants on the same node, even if one of them misbehaves. For longer attacks with measurements see ops/docs/design/isolation.md.
 
+use tenure_tenant::testing::eval;
+use tenure_tenant::testing::plugins::FakePlugin;
 use tokio::io::AsyncWriteExt;
 
 use super::*;
-use crate::plugin::testing::FakePlugin;
-use crate::testing::eval;
 
 /// Returns clusters of two different tenants.
 fn neighbours() -> [ClusterLayout; 2] {

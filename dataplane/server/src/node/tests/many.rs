@@ -6,13 +6,13 @@ use super::sleep::sleepy;
 use super::*;
 use crate::layout::Scope;
 
-/// Waits until the node has no worker, and its replicas have served before.
-async fn until_dormant(node: &DataNode) {
+/// Waits until the node runs no tenant, and its replicas have served before.
+pub(super) async fn until_dormant(node: &DataNode) {
     reported(node, |all| all.iter().all(|one| one.epoch > Epoch::NONE)).await;
-    let mut workers = node.workers.subscribe();
     let is_dormant = async {
-        while !node.hosted.lock().await.workers.is_empty() {
-            workers.changed().await.unwrap();
+        let mut ticks = tokio::time::interval(Duration::from_millis(5));
+        while !node.tenants.links().is_empty() {
+            ticks.tick().await;
         }
     };
     tokio::time::timeout(SOON, is_dormant).await.unwrap();

@@ -1,9 +1,9 @@
 //! Pub/sub and WAIT between the nodes of a cluster.
 
+use tenure_tenant::testing::relay_secret as secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::*;
-use crate::relay::secret;
 
 /// Returns a cluster with two shards. The first has replicas on both nodes, the second on this one. Channel `bar` belongs to the first.
 fn sharded() -> ClusterLayout {
@@ -117,7 +117,7 @@ async fn the_first_subscriber_is_confirmed_after_its_links_were_tried() {
     bystander.skip_until(":").await;
     let has_subscribed = bystander.skip_until("\r\n").await == "1\r\n";
     // On a very slow machine it has stopped waiting.
-    assert!(!has_subscribed || requested_at.elapsed() >= crate::relay::SUBSCRIBE_TIMEOUT);
+    assert!(!has_subscribed || requested_at.elapsed() >= tenure_tenant::testing::SUBSCRIBE_TIMEOUT);
     link.send(request("relay")).await;
     subscriber.skip_until(":1\r\n").await;
     link.send(request("plain news x")).await;
@@ -213,7 +213,7 @@ async fn a_link_is_not_opened_to_a_server_with_another_certificate() {
     let (shown, trusted) = certificate();
     layout.tls = Some(shown);
     let impostor = tokio::net::TcpListener::bind(addresses(&layout)[1]).await.unwrap();
-    let acceptor = tokio_rustls::TlsAcceptor::from(crate::tls::server_config(&certificate().0, None).unwrap());
+    let acceptor = tokio_rustls::TlsAcceptor::from(tenure_tenant::testing::server_config(&certificate().0));
     let node = world.start(NODE, vec![layout.clone()]).await;
     ready(&node).await;
     let mut subscriber = connect_tls(address(&layout), &trusted).await.unwrap();

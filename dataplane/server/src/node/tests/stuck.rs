@@ -5,10 +5,9 @@ use std::time::Instant;
 
 use rustix::process::getpriority_process;
 use tenure_scripts::{CompileError, CompileInProcess, Compiler};
+use tenure_tenant::testing::{STUCK_AFTER, eval};
 
 use super::*;
-use crate::leases::STUCK_AFTER;
-use crate::testing::eval;
 
 /// Compiler that uses the processor until it is released.
 #[derive(Debug, Default)]
@@ -126,10 +125,10 @@ async fn the_gateway_can_end_a_connection_that_it_has_handed_to_a_stuck_thread()
 async fn a_tenant_gets_no_further_thread_by_deleting_its_cluster_and_creating_another() {
     let (world, red, again) = (World::new(), named("red", 1), named("again", 2));
     let (node, compiler) = busy(&world, &red, Duration::MAX).await;
-    let first = Arc::clone(&node.workers.borrow()[0].watched);
     assert_eq!(apply(&node, Vec::new()).await, []);
     assert_eq!(apply(&node, vec![again.clone()]).await, []);
-    assert!(matches!(&node.workers.borrow()[..], [only] if Arc::ptr_eq(&only.watched, &first)));
+    let workers = node.tenants.measure().await;
+    assert!(matches!(&workers[..], [busy] if busy.replicas.is_none()), "{workers:?}");
     compiler.is_released.store(true, Ordering::Relaxed);
     ready(&node).await;
     connect(address(&again)).await.ask("SET k v", "+OK\r\n").await;

@@ -1,0 +1,50 @@
+//! Changes of the node's lease on its users, which all tenants get at once.
+//! Guarantees that a lease counts from the time at which it was asked for, on the clock of this node. Leaves to `control` when it is renewed.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tenure_tenant::messages::{LeaseTerm, Order};
+use tenure_types::BootTime;
+use tenure_wire::USERS_LEASE;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::Tenants;
+
+/// Time for which clients wait for a renewal. Enough for an election in the log, and less than libraries wait for a reply by default.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+impl Tenants {
+    /// Ends the lease until its first renewal.
+    pub(crate) fn require_users_lease(&self) {
+        self.change_term(|term| term.end = BootTime::from_nanos(0));
+    }
+
+    /// Renews the lease. The users must have every change that was answered without this node before `asked_at`.
+    pub(crate) fn renew_users_lease(&self, asked_at: BootTime) {
+        self.change_term(|term| term.end = term.end.max(asked_at.saturating_add(USERS_LEASE)));
+    }
+
+    /// Gives the lease up while it can't be renewed. A process that was frozen gets the whole time to renew it. Never returns.
+    pub(crate) async fn watch_users_lease(&self) -> Infallible {
+        let (lease, clock) = (&self.users_lease, &self.process.clock);
+        loop {
+            sleep(lease.left(clock.boot())).await;
+            if timeout(PATIENCE, lease.valid(clock)).await.is_err() {
+                warn!("closing all clients: neither the control plane nor the log confirms their users");
+                self.change_term(|term| term.is_lost = true);
+                lease.valid(clock).await;
+                self.change_term(|term| term.is_lost = false);
+                info!("serving clients again: their users are confirmed");
+            }
+        }
+    }
+
+    fn change_term(&self, change: impl FnOnce(&mut LeaseTerm)) {
+        let (mut all, mut term) = (self.lock(), self.users_lease.term());
+        change(&mut term);
+        all.links().iter().for_each(|link| link.tell(Order::UsersLease(term)));
+        self.users_lease.set(term);
+    }
+}

@@ -1,0 +1,129 @@
+//! Report of a replica for the control plane: its state, and the reason if it can't serve.
+
+use tenure_ownership::Standing;
+use tenure_types::{Epoch, FailedCheck, Incarnation, Lsn, StreamId, TenantId, WallTime};
+
+use crate::error_chain;
+use crate::layout::ClusterName;
+
+/// Report of a replica on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaReport {
+    /// Stream of the shard.
+    pub stream: StreamId,
+    /// State of the replica.
+    pub standing: Standing,
+    /// Whether it is between sleep and service, with no problem and within the time for which requests wait.
+    pub is_waking: bool,
+    /// Incarnation of its image. Needed to fence on its behalf.
+    pub incarnation: Incarnation,
+    /// Newest epoch that it knows.
+    pub epoch: Epoch,
+    /// Last position that it holds and that is known to be committed. `None` if it holds no records.
+    pub lsn: Option<Lsn>,
+    /// Progress of loading. `None` if it isn't loading, or if the total is unknown.
+    pub loading: Option<Loading>,
+    /// Number of keys.
+    pub keys: u64,
+    /// Memory used by the keys.
+    pub memory_bytes: u64,
+    /// Memory that its writes need, if the limit has to grow for them. Otherwise 0.
+    pub requested_bytes: u64,
+    /// Number of connections.
+    pub clients: u64,
+    /// Time when keys of different slots last met in a command or transaction. `None`: not since the replica was created.
+    pub slots_crossed_at: Option<WallTime>,
+    /// Time when writes on this replica last made a snapshot due, because replaying them would take long. `None` if they never did.
+    pub snapshot_due_at: Option<WallTime>,
+    /// Digest of the users that it enforces.
+    pub access_digest: u64,
+    /// Whether it has ever served, or seen another replica serve.
+    pub has_settled: bool,
+    /// Unexpected problem that keeps it from serving. It retries by itself.
+    pub trouble: Option<Refused>,
+    /// Problem of a primary, or of a replica that follows.
+    pub failed_check: Option<FailedCheck>,
+}
+
+impl ReplicaReport {
+    /// Returns the report of a replica that is dormant from its beginning.
+    pub fn dormant(stream: StreamId, incarnation: Incarnation, access_digest: u64) -> Self {
+        Self {
+            stream,
+            standing: Standing::Asleep,
+            is_waking: false,
+            incarnation,
+            epoch: Epoch::NONE,
+            lsn: None,
+            loading: None,
+            keys: 0,
+            memory_bytes: 0,
+            requested_bytes: 0,
+            clients: 0,
+            slots_crossed_at: None,
+            snapshot_due_at: None,
+            access_digest,
+            has_settled: false,
+            trouble: None,
+            failed_check: None,
+        }
+    }
+
+    /// Returns the fields whose changes are reported at once.
+    pub(crate) fn urgent(&self) -> impl PartialEq {
+        (
+            self.stream,
+            self.standing,
+            self.incarnation,
+            self.epoch,
+            [self.access_digest, self.requested_bytes],
+            [self.has_settled, self.is_waking],
+            (&self.trouble, &self.failed_check),
+        )
+    }
+}
+
+/// Progress of a replica that loads its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Loading {
+    /// Number of bytes read so far. At most `total_bytes`.
+    pub loaded_bytes: u64,
+    /// Number of bytes to read, without those written since loading started.
+    pub total_bytes: u64,
+}
+
+/// Part of a layout that couldn't be applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refused {
+    /// Cluster that it belongs to.
+    pub cluster: ClusterName,
+    /// Stream of the refused shard. `None` if the whole cluster or a plugin was refused.
+    pub stream: Option<StreamId>,
+    /// Name of the refused plugin, if it is one. The cluster is hosted without it, or with its previous version.
+    pub plugin: Option<String>,
+    /// Reason, as a sentence for an operator.
+    pub reason: String,
+}
+
+impl Refused {
+    /// Creates the report of a refused cluster or shard.
+    pub fn new(cluster: ClusterName, stream: Option<StreamId>, error: &dyn std::error::Error) -> Self {
+        Self {
+            cluster,
+            stream,
+            plugin: None,
+            reason: error_chain(error),
+        }
+    }
+
+    /// Creates the report of a part that belongs to no cluster of this node.
+    pub fn of_node(reason: String) -> Self {
+        let (tenant, name) = (TenantId::new(0), String::new());
+        Self {
+            cluster: ClusterName { tenant, name },
+            stream: None,
+            plugin: None,
+            reason,
+        }
+    }
+}

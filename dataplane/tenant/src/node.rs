@@ -1,0 +1,80 @@
+//! The node, as a tenant knows it: the way for its notices, and copies of what the node has sent.
+//! Guarantees that reading them never waits for the node, and that a change of users ends within a deadline.
+
+mod users_lease;
+
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use tenure_types::StreamId;
+use tenure_wire::control_v1::{UserChange, UserChanged};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+pub use self::users_lease::{LeaseState, UsersLease};
+use crate::messages::{ChangeError, Notice, Notices, Platform};
+
+/// Timeout of a change of users. Longer than the control plane waits for the nodes.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Node of a tenant. Shared by its workers.
+pub(crate) struct Node {
+    pub(crate) notices: Notices,
+    platform: RwLock<Arc<Platform>>,
+    /// Lease without which no client is served.
+    pub(crate) users_lease: UsersLease,
+}
+
+impl Node {
+    pub(crate) fn new(notices: Notices) -> Arc<Self> {
+        Arc::new(Self {
+            notices,
+            platform: RwLock::default(),
+            users_lease: UsersLease::default(),
+        })
+    }
+
+    pub(crate) fn tell(&self, notice: Notice) {
+        (self.notices)(notice);
+    }
+
+    /// Returns the newest facts about the platform.
+    pub(crate) fn platform(&self) -> Arc<Platform> {
+        Arc::clone(&self.platform.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn set_platform(&self, platform: Arc<Platform>) {
+        *self.platform.write().unwrap_or_else(PoisonError::into_inner) = platform;
+    }
+
+    /// Takes the reserved memory of a replica that wakes. Returns false if it doesn't fit.
+    pub(crate) async fn take_room(&self, stream: StreamId) -> bool {
+        let (reply, fits) = oneshot::channel();
+        self.tell(Notice::TakeRoom(stream, reply));
+        fits.await.unwrap_or(false)
+    }
+
+    /// Requests a change of users once one of the tenant's `permits` is free. It comes back in a layout.
+    pub(crate) async fn change_users(
+        &self,
+        change: UserChange,
+        permits: &Semaphore,
+    ) -> Result<UserChanged, ChangeError> {
+        let requesting = async {
+            let (_permit, (reply, answer)) = (permits.acquire().await, oneshot::channel());
+            self.tell(Notice::ChangeUsers(change, reply));
+            answer.await.ok()
+        };
+        let answered = timeout(CHANGE_TIMEOUT, requesting).await.ok().flatten();
+        answered.unwrap_or_else(|| {
+            let reason = "the control plane did not answer in time".to_owned();
+            Err(ChangeError::Unconfirmed { reason })
+        })
+    }
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node").finish_non_exhaustive()
+    }
+}

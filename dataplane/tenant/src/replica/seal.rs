@@ -1,0 +1,154 @@
+//! End of a shard in a resharding: when its owner seals it, and what its replicas do afterwards. A retired replica does the same.
+//! Guarantees that the seal of the first parent decides. Only that one waits for the control plane. The other owners seal when they have
+//! read it in the log, so either all slots pass to the children or none. Leaves to `own` how the seal is written.
+
+use std::time::Duration;
+
+use tenure_engine::Slot;
+use tenure_engine::slices::seal_in;
+use tenure_ownership::Standing;
+use tenure_ownership::life::{Event, Phase};
+use tenure_types::StreamId;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::info;
+
+use super::initial_data::describe;
+use super::{Refusal, Replica};
+use crate::batches::Batches;
+use crate::topology::Moved;
+
+/// Pause between two looks at the first parent while its seal is expected. Grows with the time that it takes.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// Maximum time that a seal waits for a moment without a running script, which would be rolled back.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Resolves when the owner has to seal its stream and can, with the plan of the resharding. Not before `from`.
+pub(super) async fn seal_due(replica: &Replica, from: Instant) -> u64 {
+    sleep_until(from).await;
+    let mut orders = replica.topology.layout_changes();
+    let (mut expected_at, mut decided_at) = (None, None);
+    loop {
+        let layout = replica.topology.layout();
+        let resharding = layout.resharding.as_ref().filter(|_| replica.is_parent());
+        let Some((resharding, first)) = resharding.zip(layout.shards.first()) else {
+            // The sender lives as long as the replica.
+            let _ = orders.changed().await;
+            continue;
+        };
+        let plan = resharding.plan();
+        let is_decided = match first.stream == replica.stream() {
+            true => resharding.is_sealing,
+            false => seal_of(replica, first.stream).await == Some(plan),
+        };
+        if is_decided && replica.can_seal(decided_at.get_or_insert_with(Instant::now).elapsed()) {
+            return plan;
+        }
+        let pause = match is_decided || resharding.is_sealing {
+            true => (expected_at.get_or_insert_with(Instant::now).elapsed() / 50).clamp(PAUSE_MIN, PAUSE_MAX),
+            false => PAUSE_MAX,
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = orders.changed() => {}
+        }
+    }
+}
+
+/// Returns the plan of a stream's seal, if its last record is one and the log returns it.
+async fn seal_of(replica: &Replica, stream: StreamId) -> Option<u64> {
+    let last = describe(replica, stream).await.tail?;
+    let batch = Batches::of(stream).reported(&*replica.services.log, last).await.ok()?;
+    seal_in(&batch.records.last()?.payload)
+}
+
+impl Replica {
+    /// Whether the owner can seal now: all earlier leases have expired, and the log has space. `waited`: time since it had to.
+    fn can_seal(&self, waited: Duration) -> bool {
+        let state = self.state.borrow();
+        let is_quiet = state.script.is_none() || waited > SCRIPT_TIMEOUT;
+        self.standing() == Standing::Primary && state.refuses_writes().is_none() && is_quiet
+    }
+
+    #[inline]
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.phase() == Phase::Sealed
+    }
+
+    /// Whether a resharding in progress replaces the shard.
+    pub(super) fn is_parent(&self) -> bool {
+        let layout = self.topology.layout();
+        layout.resharding.is_some() && layout.shards.iter().any(|shard| shard.stream == self.stream())
+    }
+
+    /// Whether the layout has the replica only for the clients that still know its address.
+    pub(crate) fn is_retired(&self) -> bool {
+        let layout = self.topology.layout();
+        layout.retired_on(self.stream(), self.config.node).is_some()
+    }
+
+    /// Whether the replica is retired, and its shard goes on elsewhere.
+    pub(super) fn has_left_shard(&self) -> bool {
+        let layout = self.topology.layout();
+        self.is_retired() && layout.live_shards().any(|shard| shard.stream == self.stream())
+    }
+
+    /// Whether the address of this sealed replica stands for no shard.
+    pub(super) fn is_spare(&self) -> bool {
+        let cluster = self.cluster();
+        let own = cluster.retired_on(self.stream(), self.config.node);
+        own.is_some_and(|own| own.slots.is_empty())
+    }
+
+    /// Returns the redirection of a command without keys that this sealed replica can't answer: to the shard that it stands for, or else to
+    /// the first one.
+    pub(crate) fn redirection(&self) -> Refusal {
+        let cluster = self.cluster();
+        let own = cluster.retired_on(self.stream(), self.config.node);
+        let slot = own.and_then(|own| Slot::new(own.slots.first().map_or(0, |range| range.first)));
+        Refusal::Sealed(Moved::text(slot.and_then(|slot| Moved::of(slot, &cluster))).into())
+    }
+
+    /// Whether the shard has slots now. Others have no metrics: they would look like shards without a primary, and their keys would count
+    /// twice.
+    pub(crate) fn has_slots(&self) -> bool {
+        let layout = self.topology.layout();
+        let pending = layout.resharding.iter().filter(|resharding| !resharding.is_sealing);
+        let is_pending = pending
+            .flat_map(|resharding| &resharding.children)
+            .any(|child| child.stream == self.stream());
+        self.holds_address() && !self.is_sealed() && (!is_pending || self.phase().has_data())
+    }
+
+    /// Resolves when the replica is retired.
+    pub(super) async fn retired(&self) {
+        self.got_address().await;
+        let mut orders = self.topology.layout_changes();
+        while !self.is_retired() {
+            // The sender lives as long as the replica.
+            let _ = orders.changed().await;
+        }
+    }
+
+    /// Drops the data, and from now on leaves all clients to the successor or to other nodes.
+    pub(super) fn redirect_clients(&self) {
+        if self.is_sealed() {
+            return;
+        }
+        info!(replica = ?self, "other replicas have taken over the slots");
+        let after = self.topology.layout_for(self.stream(), !self.is_retired());
+        self.frontend.note_seal(&after);
+        self.advance(Event::Sealed);
+        if self.expected_successor().is_none() {
+            self.scripts.unload();
+        }
+        self.discard_data();
+        self.reporting.note_trouble(None);
+        self.pass_on_if_due();
+        if self.holds_address() && !self.is_spare() {
+            self.frontend.end_broadcasts();
+        }
+        self.topology.notify_change();
+    }
+}

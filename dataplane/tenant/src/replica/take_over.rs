@@ -1,0 +1,212 @@
+//! Takeover of a shard: the fence by which a replica starts its own epoch.
+//! Guarantees that an epoch counts from the moment at which the answer of the log has arrived, not earlier. If the answer to a fence is
+//! lost although the fence took effect, the replica still starts the epoch that it was granted.
+
+use std::time::Duration;
+
+use tenure_log::{CallError, Create, CreateRefused, Fence, FenceRefused, Granted, Nomination, Reply, StreamStatus};
+use tenure_ownership::life::Event;
+use tenure_ownership::nominate::{self, Candidate, Decision, Takeover};
+use tenure_types::BootTime;
+use tracing::{debug, info, warn};
+
+use super::Replica;
+use super::halted::Broken;
+use crate::layout::ShardLayout;
+
+/// Pause before a call is repeated after an unknown outcome. The client of the log already retries until its own deadline, so this is
+/// for longer outages.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Pause before another attempt to create a stream while the log group is full.
+const PAUSE_WHILE_FULL: Duration = Duration::from_secs(10);
+
+/// Interval of status requests during a handover.
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Epoch that was granted to this replica.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TakenEpoch {
+    pub(super) granted: Granted,
+    /// Time at which the replica learned of the grant.
+    pub(super) granted_at: BootTime,
+}
+
+/// Creates the stream unless it exists.
+pub(super) async fn create(replica: &Replica) -> Result<(), Broken> {
+    loop {
+        let create = || {
+            replica.services.log.create(Create {
+                stream: replica.stream(),
+                tenant: replica.cluster().tenant,
+                restore_window: replica.config.restore_window,
+            })
+        };
+        match settle(replica, create).await {
+            Err(refused @ CreateRefused::GroupFull) => {
+                warn!(?replica, %refused, "the log group has no capacity for the stream yet, retrying");
+                tokio::time::sleep(PAUSE_WHILE_FULL).await;
+            }
+            // The restore window was changed from or to 0. The snapshotter archives records whatever the stream says.
+            Err(refused @ CreateRefused::AlreadyExists { tenant, .. }) if tenant == replica.cluster().tenant => {
+                debug!(?replica, %refused, "using the existing stream, which has other settings");
+                return Ok(());
+            }
+            settled => return settled.map_err(Broken::NoStream),
+        }
+    }
+}
+
+/// Fences the stream. Returns `None` if another replica won, if the owner has written meanwhile, or if the outcome is unknown. If the
+/// fence then took effect, the replica learns from the status of the stream that it is the owner.
+pub(super) async fn take_over(replica: &Replica, takeover: Takeover) -> Result<Option<TakenEpoch>, Broken> {
+    let fence = Fence {
+        stream: replica.stream(),
+        expect_epoch: takeover.expect_epoch,
+        owner: replica.owner(),
+        lease: replica.config.lease,
+        nomination: Nomination::BySelf {
+            expect_tail: takeover.expect_tail,
+        },
+    };
+    info!(?replica, expect_epoch = %takeover.expect_epoch, "taking the shard over");
+    match replica.services.log.fence(fence).await {
+        Ok(granted) => Ok(Some(TakenEpoch {
+            granted,
+            granted_at: replica.clock().boot(),
+        })),
+        Err(CallError::Refused(refused @ (FenceRefused::Lost { .. } | FenceRefused::TailMoved { .. }))) => {
+            info!(?replica, %refused, "the shard was not taken over");
+            if let FenceRefused::TailMoved { expected, tail } = refused
+                && expected > tail
+                && replica.losses() > 0
+            {
+                // The image holds records that the log has lost, so every fence would be refused. Loading detects that.
+                replica.advance(Event::Doubted);
+            }
+            Ok(None)
+        }
+        Err(CallError::Refused(
+            refused @ (FenceRefused::LeaseTooLong { .. } | FenceRefused::NoEpochsLeft | FenceRefused::NoStream),
+        )) => Err(Broken::NoEpoch(refused)),
+        Err(CallError::Unknown(unknown)) => {
+            warn!(?replica, %unknown, "unknown whether the shard was taken over");
+            Ok(None)
+        }
+    }
+}
+
+/// Repeats a call until its outcome is known.
+async fn settle<T, R>(replica: &Replica, call: impl Fn() -> Reply<T, R>) -> Result<T, R> {
+    loop {
+        let answer = call().await;
+        replica
+            .health
+            .awaits_log
+            .set(matches!(answer, Err(CallError::Unknown(_))));
+        match answer {
+            Ok(answer) => return Ok(answer),
+            Err(CallError::Refused(refused)) => return Err(refused),
+            Err(CallError::Unknown(unknown)) => debug!(?replica, %unknown, "unknown outcome, retrying"),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+impl Replica {
+    /// Resolves when a status that is reported from now on calls for a takeover.
+    pub(super) async fn next_takeover(&self) -> Takeover {
+        let mut observed = self.signals.observed.subscribe();
+        loop {
+            if observed.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+            // Don't hold the borrow across an await: it locks the channel.
+            let status = *observed.borrow_and_update();
+            match status.and_then(|status| self.decide(&status)) {
+                Some(Decision::TakeOver(takeover) | Decision::Adopt(takeover)) => return takeover,
+                Some(Decision::Follow | Decision::FollowFor(_)) | None => {}
+            }
+        }
+    }
+
+    /// Returns the time until the status must be requested again at the latest: until the owner has been silent for long enough, or a short
+    /// interval during a handover.
+    pub(super) fn due_in(&self, status: &StreamStatus) -> Option<Duration> {
+        let silence = match self.decide(status) {
+            Some(Decision::FollowFor(silence)) => Some(silence),
+            Some(Decision::TakeOver(_) | Decision::Adopt(_) | Decision::Follow) | None => None,
+        };
+        let hurry = self.takes_part_in_handover().then_some(HANDOVER_POLL_INTERVAL);
+        silence.into_iter().chain(hurry).min()
+    }
+
+    /// Whether the replica takes part in a handover: as the new owner, or as the old one, which has clients to redirect.
+    fn takes_part_in_handover(&self) -> bool {
+        let takes = |shard: &ShardLayout| shard.primary == self.config.node;
+        let gives = || self.topology.owner_of(self.config.stream) == Some(self.config.node);
+        self.topology.is_in_handover(self.config.stream)
+            && (self.topology.desired_shard(self.config.stream, takes) == Some(true) || gives())
+    }
+
+    /// Decides on the status. Returns `None` if the replica isn't following or the layout no longer has the shard.
+    fn decide(&self, status: &StreamStatus) -> Option<Decision> {
+        let (state, follower) = (self.state.borrow(), self.phase().follower()?);
+        let current = status.description.ownership;
+        let owner = current.map(|current| current.owner.node);
+        // An empty stream doesn't tell the engine versions of the others. Assume this one: replicas that can't follow it lose no data.
+        let at_least = if state.position.tail.is_some() {
+            state.written_by
+        } else {
+            self.config.engine_version
+        };
+        let engine_of = |node| self.services.node.platform().version_of(node, at_least);
+        let is_newer = |node| engine_of(node) > Some(self.config.engine_version);
+        // Can follow the existing records, but not those of this engine version.
+        let is_older = |node| {
+            engine_of(node).is_some_and(|engine| (state.written_by..self.config.engine_version).contains(&engine))
+        };
+        let (rank, is_first_choice, is_given_up, outdates_others) =
+            self.topology.desired_shard(self.config.stream, |shard| {
+                (
+                    shard.rank_of(self.config.node, owner, is_newer),
+                    shard.primary == self.config.node,
+                    shard.give_up.is_some() && shard.give_up == current.map(|current| current.epoch),
+                    shard.other_candidates(self.config.node, owner).any(is_older),
+                )
+            })?;
+        let (status, rank) = self.after_rest(*status, rank);
+        let since = if follower.is_heir {
+            follower.since
+        } else {
+            self.started_at
+        };
+        let candidate = Candidate {
+            owner: self.owner(),
+            tail: state.position.tail,
+            rank,
+            is_first_choice,
+            is_given_up,
+            outdates_others,
+            uptime: (self.clock().boot()).elapsed_since(since),
+            is_heir: follower.is_heir,
+            lease: self.config.lease,
+        };
+        Some(nominate::decide(&candidate, &status))
+    }
+
+    /// Whether a node that starts has nothing to wait for here.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.status().is_settled(self.is_served_elsewhere())
+    }
+
+    /// Whether another node owns the shard, and is in contact with the log. `None` without a status.
+    pub(super) fn is_served_elsewhere(&self) -> Option<bool> {
+        self.signals.observed.borrow().map(|status| {
+            status.description.ownership.is_some_and(|current| {
+                let is_alive = status.last_request_age < current.lease.as_duration();
+                current.owner.node != self.config.node && !current.released && is_alive
+            })
+        })
+    }
+}

@@ -1,0 +1,413 @@
+//! Replicas with a listener and a log, and stand-ins for the node.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rustls::ServerConfig;
+use tenure_lobby::Seat;
+use tenure_log::{Create, Fence, Log, ManualClock, MemoryLog, MemoryOptions};
+use tenure_ownership::{ENGINE_VERSION, Standing};
+use tenure_types::{BootTime, Clock, Epoch, Incarnation, LeaseLength, NodeId, Owner, WallTime};
+use tokio::io::{DuplexStream, duplex};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::{FaultyLog, PEER_KEY, Peer, compiler, in_time, until};
+use crate::budget::Pools;
+use crate::client::{Client, ClientIds};
+use crate::clocks::Clocks;
+use crate::connection::{Buffers, Connection};
+use crate::entrance::Entrances;
+use crate::forwarded::PeerKey;
+use crate::layout::ClusterLayout;
+use crate::leases::Leases;
+use crate::listener::{Listener, TlsSettings};
+use crate::messages::{AttachedPlugin, ChangeError, Notice, Platform, PluginId, PluginState};
+use crate::node::Node;
+use crate::observe::{Watcher, Watchers, observe_all};
+use crate::plugin::Attached;
+use crate::process::{DEMOTE_AFTER, Heaps, Ids, Process, Settings};
+use crate::replica::{Replica, ReplicaParts, Replicas, apply_observations, renew_now, run_replica};
+
+/// Running listener with its replica.
+pub(crate) struct Served {
+    pub(crate) replica: Rc<Replica>,
+    pub(crate) clock: Arc<ManualClock>,
+    advancing_clock: Arc<AdvancingClock>,
+    pub(crate) address: SocketAddr,
+    pub(crate) buffers: Rc<Buffers>,
+    /// Whether the node has memory for the replica when it wakes. Set at first.
+    pub(crate) has_room: Arc<AtomicBool>,
+    pub(crate) log: FaultyLog,
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+/// Lease length of all epochs.
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
+
+/// Serves the first shard of a cluster as node 1. Waits until that is the primary, or follows it.
+pub(crate) async fn serve(cluster: ClusterLayout) -> Served {
+    serve_with(cluster, None).await
+}
+
+/// Like [`serve`], with a connected client.
+pub(crate) async fn serve_peer(cluster: ClusterLayout) -> (Served, Peer<TcpStream>) {
+    let served = serve(cluster).await;
+    let peer = served.connect().await;
+    (served, peer)
+}
+
+pub(crate) async fn serve_with(cluster: ClusterLayout, tls: Option<Arc<ServerConfig>>) -> Served {
+    begun(serve_loading(cluster, tls).await).await
+}
+
+/// Like [`serve`], with a log that grants this much credit.
+pub(crate) async fn serve_on_credit(cluster: ClusterLayout, credit_bytes: u64) -> Served {
+    let options = MemoryOptions {
+        credit_bytes,
+        ..MemoryOptions::default()
+    };
+    begun(loading_from(options, cluster, None).await).await
+}
+
+/// Serves a shard that this node owned before it was killed.
+pub(crate) async fn serve_again(cluster: ClusterLayout) -> Served {
+    let served = serve_loading(cluster, None).await;
+    served.create().await;
+    served.fence_for(served.replica.config.node, Epoch::NONE).await;
+    follow(&served);
+    until(|| served.replica.standing() == Standing::Replica).await;
+    served
+}
+
+async fn begun(served: Served) -> Served {
+    // A follower waits until the primary has created the stream.
+    served.create().await;
+    follow(&served);
+    let is_primary = served.replica.cluster().shards[0].primary == served.replica.config.node;
+    let becomes = if is_primary {
+        Standing::Primary
+    } else {
+        Standing::Replica
+    };
+    until(|| served.replica.standing() == becomes).await;
+    served
+}
+
+/// Runs the replica.
+fn follow(served: &Served) {
+    tokio::task::spawn_local(run_replica(Rc::clone(&served.replica), served.log.never()));
+    let log: Arc<dyn Log> = Arc::new(served.log.clone());
+    let observing = observe_for_tests(
+        log,
+        Replicas::of(vec![Rc::clone(&served.replica)]),
+        Duration::from_millis(1),
+    );
+    tokio::task::spawn_local(observing);
+}
+
+/// Serves a shard that never finishes loading, and whose requests have given up waiting for that.
+pub(crate) async fn serve_stuck(cluster: ClusterLayout) -> Served {
+    let served = serve_loading(cluster, None).await;
+    served.clock.advance(LEASE * 2);
+    served
+}
+
+async fn serve_loading(cluster: ClusterLayout, tls: Option<Arc<ServerConfig>>) -> Served {
+    loading_from(MemoryOptions::default(), cluster, tls).await
+}
+
+async fn loading_from(options: MemoryOptions, cluster: ClusterLayout, tls: Option<Arc<ServerConfig>>) -> Served {
+    let clock = Arc::new(ManualClock::new());
+    let advancing_clock = Arc::new(AdvancingClock {
+        clock: Arc::clone(&clock),
+        step: Mutex::default(),
+    });
+    let log = FaultyLog::new(MemoryLog::new(Arc::clone(&clock) as _, options));
+    let mut parts = ReplicaParts::for_tests(
+        NodeId::new(1),
+        cluster,
+        Arc::clone(&advancing_clock) as _,
+        Arc::new(log.clone()),
+    );
+    parts.config.lease = LeaseLength::from_millis(LEASE.as_millis().try_into().unwrap()).unwrap();
+    let has_room = Arc::new(AtomicBool::new(true));
+    parts.services.node = Node::for_tests(Arc::clone(&has_room));
+    let replica = Replica::new(parts);
+    let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let address = socket.local_addr().unwrap();
+    let buffers = Rc::<Buffers>::default();
+    let listener = Listener {
+        replica: crate::replica::Incumbent::new(&replica),
+        next_port: Rc::default(),
+        table: Rc::new(crate::commands::testing::table()),
+        buffers: Rc::clone(&buffers),
+        ids: Arc::new(ClientIds::new()),
+        tls: Rc::new(TlsSettings::new(tls)),
+        node: Arc::clone(&replica.services.node),
+        lobby: Pools::for_tests().lobby,
+        closer: Pools::for_tests().closer,
+    };
+    let port = crate::listener::Port {
+        listener: Some(socket),
+        entrance: Entrances::default().open(replica.stream()),
+        on_unused: None,
+    };
+    let (stop, stopped) = watch::channel(false);
+    let task = tokio::task::spawn_local(listener.serve(port, stopped));
+    Served {
+        replica,
+        clock,
+        advancing_clock,
+        address,
+        buffers,
+        has_room,
+        log,
+        stop,
+        task,
+    }
+}
+
+/// Clock for [`Served::advance_clock_on_read`].
+struct AdvancingClock {
+    clock: Arc<ManualClock>,
+    step: Mutex<Duration>,
+}
+
+impl Clock for AdvancingClock {
+    fn boot(&self) -> BootTime {
+        self.clock.advance(*self.step.lock().unwrap());
+        self.clock.boot()
+    }
+
+    fn wall(&self) -> WallTime {
+        self.clock.wall()
+    }
+}
+
+impl Served {
+    /// Creates the stream of the shard.
+    async fn create(&self) {
+        let create = Create::new(self.replica.cluster().shards[0].stream, self.replica.cluster().tenant);
+        self.log.create(create).await.unwrap();
+    }
+
+    /// Believes the sender of [`super::header`] what it says about its clients.
+    pub(crate) fn trust(&self) {
+        self.share(PEER_KEY);
+    }
+
+    /// Sets the key of that sender.
+    pub(crate) fn share(&self, key: PeerKey) {
+        let node = &self.replica.services.node;
+        node.change_platform(|platform| platform.peers = [(NodeId::new(1), key)].into());
+    }
+
+    /// Renews the lease, like the worker.
+    pub(crate) async fn renew(&self) {
+        renew_now(&self.replica).await;
+    }
+
+    /// Limits the space of the log to one write of this size, and tells the replica.
+    pub(crate) async fn leave_room(&self, bytes: u64) {
+        self.log.leave_room(bytes);
+        self.renew().await;
+    }
+
+    /// Advances the clock by this time whenever the replica reads it, as if its last operation had taken that long.
+    pub(crate) fn advance_clock_on_read(&self, time: Duration) {
+        *self.advancing_clock.step.lock().unwrap() = time;
+    }
+
+    /// Delays all verdicts of the log until [`Served::release`].
+    pub(crate) fn hold(&self) {
+        self.log.close();
+    }
+
+    /// Returns the number of records without a verdict.
+    pub(crate) fn sent_records(&self) -> usize {
+        let owner = self.replica.measure().owner;
+        owner.map_or(0, |owner| owner.unacknowledged_records)
+    }
+
+    /// Loses all further appends without an answer.
+    pub(crate) fn lose_appends(&self) {
+        self.log.lose_appends();
+    }
+
+    /// Fences the given epoch for another node.
+    pub(crate) async fn fence_for(&self, node: NodeId, epoch: Epoch) {
+        let fence = Fence::by_control_plane(
+            self.replica.cluster().shards[0].stream,
+            epoch,
+            Owner::new(node, Incarnation::new(9).unwrap()),
+            LeaseLength::from_millis(LEASE.as_millis().try_into().unwrap()).unwrap(),
+        );
+        self.log.fence(fence).await.unwrap();
+    }
+
+    /// Sends the delayed verdicts, and stops delaying them.
+    pub(crate) fn release(&self) {
+        self.log.open();
+    }
+
+    /// Releases the newest epoch on behalf of its owner.
+    pub(crate) async fn release_epoch(&self) {
+        let stream = self.replica.stream();
+        let status = futures::StreamExt::next(&mut self.log.describe(vec![stream]))
+            .await
+            .unwrap()
+            .outcome;
+        let current = status.unwrap().unwrap().description.ownership.unwrap();
+        let (epoch, incarnation) = (current.epoch, current.owner.incarnation);
+        self.log
+            .release(tenure_log::Release {
+                stream,
+                epoch,
+                incarnation,
+            })
+            .await
+            .unwrap();
+    }
+
+    pub(crate) async fn connect(&self) -> Peer<TcpStream> {
+        Peer(TcpStream::connect(self.address).await.unwrap())
+    }
+
+    /// Creates a connection with a small socket buffer, to be run by the test.
+    pub(crate) fn connect_in_memory(&self) -> (DuplexStream, Connection<DuplexStream>) {
+        self.connect_in_memory_of(1024)
+    }
+
+    /// Like [`Served::connect_in_memory`], with this buffer size in each direction.
+    pub(crate) fn connect_in_memory_of(&self, socket_bytes: usize) -> (DuplexStream, Connection<DuplexStream>) {
+        let now = self.replica.clock().boot();
+        let client = Client::new(
+            self.replica
+                .frontend
+                .clients
+                .list()
+                .last()
+                .map_or(77, |newest| 77.max(newest.id + 1)),
+            self.address,
+            self.address,
+            now,
+        );
+        let (theirs, ours) = duplex(socket_bytes);
+        let (table, buffers) = (Rc::new(crate::commands::testing::table()), Rc::clone(&self.buffers));
+        let connection = Connection::new(ours, Seat::default(), client, Rc::clone(&self.replica), table, buffers);
+        (theirs, connection)
+    }
+
+    /// Runs a connection with a small socket buffer. Returns the client's end.
+    pub(crate) fn spawn_in_memory(&self) -> DuplexStream {
+        let (socket, connection) = self.connect_in_memory();
+        tokio::task::spawn_local(connection);
+        socket
+    }
+
+    /// Stops the listener.
+    pub(crate) fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Waits until the listener has stopped.
+    pub(crate) async fn stopped(self) {
+        in_time(self.task).await.unwrap();
+    }
+
+    /// Returns the newest connection.
+    pub(crate) fn newest_client(&self) -> Rc<Client> {
+        self.replica.frontend.clients.list().pop().unwrap()
+    }
+}
+
+/// Polls the status of the replicas' streams, like a node and its workers.
+pub(crate) async fn observe_for_tests(log: Arc<dyn Log>, replicas: Rc<Replicas>, every: Duration) {
+    let watchers = Arc::<Watchers>::default();
+    let watcher = Watcher::new(&watchers);
+    let hearing = apply_observations(watcher, Rc::clone(&replicas), every);
+    let now = || {
+        replicas
+            .list()
+            .first()
+            .map_or(BootTime::from_nanos(0), |replica| replica.clock().boot())
+    };
+    futures::future::join(observe_all(log, watchers, now, every), hearing).await;
+}
+
+impl Node {
+    /// Returns a node without a control plane, which has room for replicas while this is set.
+    pub(crate) fn for_tests(has_room: Arc<AtomicBool>) -> Arc<Self> {
+        let node = Self::new(Arc::new(move |notice| {
+            if let Notice::TakeRoom(_, reply) = notice {
+                let _ = reply.send(has_room.load(Ordering::Relaxed));
+            } else if let Notice::ChangeUsers(_, reply) = notice {
+                let _ = reply.send(Err(ChangeError::NoSession));
+            }
+        }));
+        node.change_platform(|platform| platform.durable_copies = 2);
+        node
+    }
+
+    pub(crate) fn change_platform(&self, change: impl FnOnce(&mut Platform)) {
+        let mut platform = self.platform();
+        change(Arc::make_mut(&mut platform));
+        self.set_platform(platform);
+    }
+}
+
+impl Leases {
+    /// Renews all epochs once, like a node.
+    pub(crate) async fn renew_for_tests(&self, log: &dyn Log, clocks: &Clocks) {
+        let (sender, notices) = std::sync::mpsc::channel();
+        self.renew(&Node::new(Arc::new(move |notice| sender.send(notice).unwrap())), clocks);
+        if let Ok(Notice::Renew(sent, renewals)) = notices.try_recv() {
+            let mut answers = log.renew(renewals);
+            while let Some(answer) = futures::StreamExt::next(&mut answers).await {
+                self.on_answer(sent, answer, clocks);
+            }
+        }
+    }
+}
+
+/// Returns the plugins in the layout of a cluster, like a node and a tenant together. Those in `before` are kept by their position.
+pub(crate) fn attach(cluster: &ClusterLayout, before: &[Arc<Attached>]) -> Vec<Arc<Attached>> {
+    let attached = |(layout, id)| AttachedPlugin {
+        id: PluginId(id),
+        layout,
+        is_on: cluster.tenant_spec.plugins,
+        state: PluginState::default(),
+    };
+    let plugins = cluster.plugins.iter().cloned().zip(0..).map(attached).collect();
+    Attached::all(cluster, plugins, before, &Node::for_tests(Arc::default()))
+}
+
+/// Returns the process of node 1, with a log of its own. Its clock stands still.
+pub(crate) fn process() -> Arc<Process> {
+    let clock = Arc::new(ManualClock::new());
+    Arc::new(Process {
+        settings: Settings {
+            node: NodeId::new(1),
+            zone: Arc::default(),
+            workers: std::num::NonZeroUsize::MIN,
+            lease: LeaseLength::from_millis(3000).unwrap(),
+            reply_deadline: Duration::from_secs(60),
+            demote_after: DEMOTE_AFTER,
+            engine_version: ENGINE_VERSION,
+        },
+        log: Arc::new(MemoryLog::new(Arc::clone(&clock) as _, MemoryOptions::default())),
+        clock: Clocks::new(clock),
+        snapshots: None,
+        compiler: compiler(),
+        supervisor: tokio::runtime::Handle::current(),
+        pools: Pools::for_tests(),
+        heaps: Heaps::default(),
+        ids: Ids::new(1),
+    })
+}
