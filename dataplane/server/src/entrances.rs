@@ -62,7 +62,7 @@ impl Entrances {
                 },
                 Err(()) => {
                     state.changed().await.ok()?;
-                    // It could not be started.
+                    // Still dormant: its start has failed.
                     state.borrow().as_ref()?;
                 }
             }
